@@ -26,7 +26,8 @@ final class AuditFile: Sendable {
 
     /// Nil if the configuration names no file.
     init?(_ environment: Environment, configuration: NodeConfiguration, logger: Logger) {
-        guard let path = configuration["martlet.audit.log"], !path.isEmpty, path != "stderr" else { return nil }
+        let path = configuration[BrokerKeys.auditLog]
+        guard !path.isEmpty, path != "stderr" else { return nil }
         self.path = path
         self.environment = environment
         self.logger = logger

@@ -3,6 +3,7 @@
 
 import Basics
 import ClusterImage
+import Configuration
 import Environment
 import Log
 import MetadataService
@@ -45,7 +46,7 @@ extension Broker {
     /// (KIP-1066). Inside its loop.
     func reportCordonedDirectories(_ image: ClusterImage) {
         guard image.knowsCordonedDirectories, let lifecycle = withState({ $0.lifecycle })?.value else { return }
-        let cordoned = replicas.local.directoryIds(named: replicas.dynamicList("cordoned.log.dirs")).sorted()
+        let cordoned = replicas.local.directoryIds(named: replicas.setting(BrokerKeys.cordonedLogDirs)).sorted()
         guard cordoned != lifecycle.cordonedDirectories ?? [] else { return }
         replicas.local.setCordoned(cordoned)
         lifecycle.cordonedDirectories = cordoned

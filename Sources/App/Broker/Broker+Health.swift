@@ -62,7 +62,9 @@ extension Broker {
     /// count, because load would otherwise take all nodes out of service together.
     func trackCatchUp() {
         let known = withState { $0.replicasCatchingUp }
-        guard known?.isEmpty != true, case let view = replicas.view, view.image.isUnfenced(node.nodeId),
+        guard known?.isEmpty != true else { return }
+        let view = replicas.view
+        guard view.image.isUnfenced(node.nodeId),
             view.image.brokers[node.nodeId]?.epoch == node.brokerEpoch
         else { return }
         let behind = (known ?? view.replicas.map { TopicIdPartition($0.topicId, partition: $0.id.partition) }).filter {

@@ -36,7 +36,7 @@ extension Broker {
         let networks = try ListenerNetworks(environment, node: configuration, logger: logger)
         let opened = try OpenedDirectories(environment, node: configuration, logger: logger, progress: progress)
         let auditFile = AuditFile(environment, configuration: configuration, logger: logger)
-        let isAudited = !(configuration["martlet.audit.log"] ?? "").isEmpty
+        let isAudited = !configuration[BrokerKeys.auditLog].isEmpty
         let audit = AuditLog(isConfigured: isAudited, clock: environment.clock) { [logger] line in
             if let auditFile { auditFile.write(line) } else { logger.write(line) }
         }
@@ -160,8 +160,8 @@ extension Broker {
                 clientId: "node-\(node.nodeId)"),
             senderInfo: QuorumSenderInfo(
                 clusterId: node.identity.clusterId, endpoints: node.configuration.ownQuorumEndpoints,
-                maxFetchBytes: node.configuration.int("controller.quorum.fetch.max.bytes"),
-                maxSnapshotBytes: node.configuration.int("controller.quorum.fetch.snapshot.max.bytes")),
+                maxFetchBytes: node.configuration[BrokerKeys.controllerQuorumFetchMaxBytes],
+                maxSnapshotBytes: node.configuration[BrokerKeys.controllerQuorumFetchSnapshotMaxBytes]),
             incarnation: replicas.local.incarnation, logger: node.logger, access: node.access,
             forwarded: ApiTable.complete.forwarded,
             callbacks: callbacks)
@@ -220,9 +220,9 @@ extension Broker {
         return NodeLifecycle.RegistrationInfo(
             id: node.nodeId, clusterId: node.identity.clusterId, incarnation: replicas.local.incarnation,
             endpoints: endpoints.map { BrokerRegistrationRequest.Listener($0) },
-            rack: node.configuration["broker.rack"],
+            rack: node.configuration[BrokerKeys.brokerRack],
             directories: replicas.local.onlineDirectoryIds,
-            previousEpoch: replicas.local.claimedEpoch(),
+            previousEpoch: replicas.local.recovery.claimedEpoch(),
             controllerEndpoints: [
                 ControllerRegistrationRequest.Listener(
                     name: own?.name ?? "CONTROLLER", host: own?.host ?? "127.0.0.1",

@@ -53,7 +53,10 @@ final class LoadReporter {
     private func measure() {
         guard !isClosed, !replicas.node.isStopping else { return }
         isMeasuring = true
-        let (replicas, last, loop, reporter) = (replicas, last, loop, Confined(self, to: loop))
+        let replicas = replicas
+        let last = last
+        let loop = loop
+        let reporter = Confined(self, to: loop)
         replicas.node.environment.pool.run {
             let sample = LoadSample(replicas)
             let load = last.map { sample.load(since: $0, service: replicas) }
@@ -121,7 +124,7 @@ private struct LoadSample: Sendable {
         let disks = service.local.directories.map(\.health).filter { !$0.isOffline }.map {
             (total: $0.diskBytes.load(ordering: .relaxed), free: $0.freeBytes.load(ordering: .relaxed))
         }
-        let configured = service.dynamicInt(BalanceSettings.capacityKey)
+        let configured = service.setting(BrokerKeys.balanceCapacityBytes)
         let capacity = configured > 0 ? configured : disks.reduce(0) { $0 + $1.total }
         // A new replica may get any log directory, and gets none while one is offline.
         let isAllOnline = disks.count == service.local.directories.count && service.local.unopened.isEmpty

@@ -109,7 +109,7 @@ final class NodeLifecycle {
     /// Registers the node. `completion` gets the broker epoch when the broker may serve clients, and -1 on a node
     /// without a broker.
     func start(_ completion: @escaping (Result<Int64, StartFailure>) -> Void) {
-        startDeadline = loop.now + .milliseconds(node.int("initial.broker.registration.timeout.ms"))
+        startDeadline = loop.now + .milliseconds(node[BrokerKeys.initialBrokerRegistrationTimeoutMs])
         if node.isController { registerController() }
         guard node.isBroker else { return completion(.success(-1)) }
         startCompletion = completion
@@ -278,7 +278,7 @@ final class NodeLifecycle {
         guard case .registered(let registration) = state else { return }
         if case .scheduled(let timer) = registration.heartbeat { loop.cancel(timer) }
         setHeartbeat(.inFlight(isNextDue: false))
-        let interval = Duration.milliseconds(node.int("broker.heartbeat.interval.ms"))
+        let interval = Duration.milliseconds(node[BrokerKeys.brokerHeartbeatIntervalMs])
         let sent = loop.now
         var request = heartbeat(registration.epoch, wantsShutdown: false)
         request.load = load.take()
@@ -309,7 +309,7 @@ final class NodeLifecycle {
         }
     }
 
-    private var sessionTimeout: Duration { .milliseconds(node.int("broker.session.timeout.ms")) }
+    private var sessionTimeout: Duration { .milliseconds(node[BrokerKeys.brokerSessionTimeoutMs]) }
 
     private func renewSession(until end: Instant, metadataEnd required: Offset) {
         // The only controller never fences its own broker, however long the process stalls.
@@ -322,7 +322,7 @@ final class NodeLifecycle {
     /// The guaranteed session duration when the active controller is local. It deducts the time an isolated quorum
     /// leader takes to resign, during which another may already be elected.
     private func localSessionDuration(_ interval: Duration) -> Duration {
-        max(sessionTimeout - .milliseconds(node.int("controller.quorum.fetch.timeout.ms")) * 3 / 2, interval * 2)
+        max(sessionTimeout - .milliseconds(node[BrokerKeys.controllerQuorumFetchTimeoutMs]) * 3 / 2, interval * 2)
     }
 
     /// A broker whose own process has the active controller sends no regular heartbeats: both end together.

@@ -97,7 +97,7 @@ struct OpenedDirectories {
         found: [(folder: LogDirectory, identity: MetaProperties?)], failed: [(path: String, reason: StorageError)]
     ) {
         var paths = node.logDirectories
-        if let own = node["metadata.log.dir"], !paths.contains(own) { paths.append(own) }
+        if let own = node[BrokerKeys.metadataLogDir], !paths.contains(own) { paths.append(own) }
         var found: [(folder: LogDirectory, identity: MetaProperties?)] = []
         var failed: [(path: String, reason: StorageError)] = []
         for path in paths {
@@ -129,7 +129,7 @@ struct OpenedDirectories {
 
     /// The log directory that has the metadata log.
     private static func metadataPath(_ node: NodeConfiguration) -> String {
-        node["metadata.log.dir"] ?? node.logDirectories[0]
+        node[BrokerKeys.metadataLogDir] ?? node.logDirectories[0]
     }
 
     /// Throws if another directory than `path` has the metadata log. The configuration has changed then, and a new log
@@ -189,7 +189,7 @@ struct OpenedDirectories {
                     "\(directory.path) belongs to node \(identity.nodeId), but node.id is \(node.nodeId)\(remedyForTrial)"
                 )
             }
-            if let cluster = node["cluster.id"], cluster != identity.clusterId {
+            if let cluster = node[BrokerKeys.clusterId], cluster != identity.clusterId {
                 throw .refused(
                     "\(directory.path) belongs to cluster \(identity.clusterId), but cluster.id is \(cluster)\(remedyForTrial)"
                 )
@@ -212,7 +212,7 @@ struct OpenedDirectories {
     ) throws(StartFailure) -> [MetaProperties?] {
         var random = RandomSourceGenerator(environment.random)
         let formation = try FormatOptions.automatic(node)
-        let known = node["cluster.id"] ?? begun.compactMap(\.self).first?.clusterId
+        let known = node[BrokerKeys.clusterId] ?? begun.compactMap(\.self).first?.clusterId
         let cluster = known ?? Uuid.random(using: &random).description
         let identities = try format(
             directories, environment: environment, node: node, cluster: cluster, formation: formation)
@@ -227,7 +227,7 @@ struct OpenedDirectories {
         formation: FormatOptions
     ) throws(StartFailure) -> [MetaProperties] {
         var random = RandomSourceGenerator(environment.random)
-        let index = node["metadata.log.dir"].flatMap { path in directories.firstIndex { $0.path == path } } ?? 0
+        let index = node[BrokerKeys.metadataLogDir].flatMap { path in directories.firstIndex { $0.path == path } } ?? 0
         let named = try formation.directory(of: NodeId(node.nodeId))
         let identities = directories.indices.map { position in
             let made = Uuid.random(using: &random)

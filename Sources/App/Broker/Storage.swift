@@ -15,7 +15,7 @@ package enum Storage {
         _ environment: Environment, node: NodeConfiguration, clusterId: String, formation: FormatOptions,
         ignoresFormatted: Bool
     ) throws(StartFailure) -> [String] {
-        if let configured = node["cluster.id"], configured != clusterId {
+        if let configured = node[BrokerKeys.clusterId], configured != clusterId {
             throw .refused("the configuration has cluster.id \(configured), not \(clusterId)")
         }
         let (found, failed) = try OpenedDirectories.open(environment, node: node)
@@ -48,7 +48,7 @@ package enum Storage {
     /// Returns the log directories of `node`, also while a broker uses them.
     package static func directories(_ environment: Environment, node: NodeConfiguration) -> [Directory] {
         var paths = node.logDirectories
-        if let own = node["metadata.log.dir"], !paths.contains(own) { paths.append(own) }
+        if let own = node[BrokerKeys.metadataLogDir], !paths.contains(own) { paths.append(own) }
         return paths.map { path in
             do throws(StorageError) {
                 return Directory(

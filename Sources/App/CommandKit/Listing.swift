@@ -70,7 +70,7 @@ extension TextTable {
 }
 
 extension Json {
-    package func print() throws { try TextTable.printText(text + "\n") }
+    package func print() throws { try TextTable.printText(encoded + "\n") }
 
     package static func nodes(_ nodes: [NodeId]) -> Json { .array(nodes.map { .int($0.rawValue) }) }
 
@@ -79,7 +79,7 @@ extension Json {
         case .string(let text), .number(let text): text
         case .array(let items) where !items.isEmpty: items.map(\.cell).joined(separator: ",")
         case .null, .array: "-"
-        case .bool, .object: text
+        case .bool, .members: encoded
         }
     }
 }

@@ -45,7 +45,8 @@ package enum ByteSize {
     /// Returns a text such as `1GiB`, `1.5MiB` or `300B`.
     package static func text(_ bytes: Int64) -> String {
         let names = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"]
-        var (divisor, index): (Int64, Int) = (1, 0)
+        var divisor: Int64 = 1
+        var index: Int = 0
         while index < names.count - 1, bytes / divisor >= 1024 {
             divisor = divisor * 1024
             index += 1

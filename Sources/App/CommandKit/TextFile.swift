@@ -21,7 +21,7 @@ package enum TextFile {
     }
 }
 
-extension JsonValue {
+extension Json {
     /// Parses a JSON file.
     package init(path: String) throws { try self.init(text: TextFile.read(path), path: path) }
 

@@ -120,7 +120,7 @@ package final class AdminServer: Sendable {
             exchange.respond(HttpResponse(status: 403, text: text))
             return true
         }
-        guard Console.serves(exchange.request.path), configuration["martlet.console"] != "off" else { return false }
+        guard Console.serves(exchange.request.path), configuration[BrokerKeys.console] != "off" else { return false }
         console.handle(
             exchange, isManagementPort: isManagementPort,
             closed: configuration.consoleRejection(at: listener).map { ConsoleUnavailable($0) })

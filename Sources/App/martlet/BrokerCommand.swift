@@ -34,12 +34,12 @@ enum BrokerCommand {
         Process.mapLargeBlocks()
         let options = try BrokerOptions(arguments)
         let node = try options.configuration()
-        let threads = node.int("martlet.threads")
+        let threads = node[BrokerKeys.threads]
         // Leave one CPU for kernel networking, disk I/O and other processes. An event loop that shares its CPU takes up
         // to twice as long per request.
         let real = try RealEnvironment.make(
             loopCount: threads > 0 ? threads : max(1, ProcessorLimit.current - 1),
-            poolThreads: node.int("martlet.pool.threads"))
+            poolThreads: node[BrokerKeys.poolThreads])
         let logger = Logger(clock: real.environment.clock) { Process.write($0, toError: true) }
         if Build.isQuick {
             logger.info(

@@ -58,7 +58,8 @@ public struct Uuid: Hashable, Comparable, Sendable, CustomStringConvertible {
         var high: UInt64 = 0
         var low: UInt64 = 0
         for (index, character) in characters.enumerated() {
-            guard case let value = Uuid.values[Int(character)], value >= 0 else { return nil }
+            let value = Uuid.values[Int(character)]
+            guard value >= 0 else { return nil }
             let bits = index == 21 ? 2 : 6
             if index == 21, value & 15 != 0 { return nil }
             high = high << UInt64(bits) | low >> UInt64(64 - bits)

@@ -1,13 +1,30 @@
-// JSON output (RFC 8259). Numbers are texts, so that 64-bit integers keep all digits.
+// JSON values and their encoding (RFC 8259). Numbers are kept as text, so that 64-bit integers keep all digits.
 
-/// A JSON value for output.
 package indirect enum Json: Sendable {
     case null
     case bool(Bool)
     case number(String)
     case string(String)
     case array([Json])
-    case object([(String, Json)])
+    /// An object. Build one with `object(_:)`.
+    case members([Member])
+
+    package struct Member: Sendable {
+        package let name: String
+        package let value: Json
+        /// The value's byte range in the parsed text; empty if it was not parsed.
+        package let source: Range<Int>
+
+        package init(name: String, value: Json, source: Range<Int> = 0..<0) {
+            self.name = name
+            self.value = value
+            self.source = source
+        }
+    }
+
+    package static func object(_ members: [(String, Json)]) -> Json {
+        .members(members.map { Member(name: $0, value: $1) })
+    }
 
     package static func int(_ value: some BinaryInteger) -> Json { .number(String(value)) }
 
@@ -15,7 +32,30 @@ package indirect enum Json: Sendable {
 
     package static func optional(_ number: Int64?) -> Json { number.map { .int($0) } ?? .null }
 
-    package var text: String {
+    // MARK: Reading
+
+    /// The content of a string, or the digits of a number.
+    package var text: String? {
+        switch self {
+        case .string(let text), .number(let text): text
+        default: nil
+        }
+    }
+
+    package var integer: Int64? { if case .number(let text) = self { Int64(text) } else { nil } }
+
+    /// The elements of an array; empty for other values.
+    package var items: [Json] { if case .array(let items) = self { items } else { [] } }
+
+    /// The first member named `name`; nil unless this is an object.
+    package subscript(name: String) -> Json? {
+        guard case .members(let members) = self else { return nil }
+        return members.first { $0.name == name }?.value
+    }
+
+    // MARK: Encoding
+
+    package var encoded: String {
         var bytes: [UInt8] = []
         append(to: &bytes)
         return String(decoding: bytes, as: UTF8.self)
@@ -34,34 +74,15 @@ package indirect enum Json: Sendable {
                 item.append(to: &bytes)
             }
             bytes.append(UInt8(ascii: "]"))
-        case .object(let fields):
+        case .members(let fields):
             bytes.append(UInt8(ascii: "{"))
             for (index, field) in fields.enumerated() {
                 if index > 0 { bytes.append(UInt8(ascii: ",")) }
-                JsonText.quote(field.0.utf8, into: &bytes)
+                JsonText.quote(field.name.utf8, into: &bytes)
                 bytes.append(UInt8(ascii: ":"))
-                field.1.append(to: &bytes)
+                field.value.append(to: &bytes)
             }
             bytes.append(UInt8(ascii: "}"))
         }
-    }
-}
-
-extension JsonValue {
-    /// The elements of an array; none for other values.
-    package var items: [JsonValue] { if case .array(let items) = self { items } else { [] } }
-}
-
-extension Json {
-    package init(_ value: JsonValue) {
-        self =
-            switch value {
-            case .null: .null
-            case .bool(let value): .bool(value)
-            case .number(let text): .number(text)
-            case .string(let bytes): .string(String(decoding: bytes, as: UTF8.self))
-            case .array(let values): .array(values.map(Json.init))
-            case .object(let fields): .object(fields.map { ($0.name, Json($0.value)) })
-            }
     }
 }

@@ -1,36 +1,5 @@
 // Parses JSON (RFC 8259) with limited depth.
 
-/// A parsed JSON value.
-package indirect enum JsonValue {
-    case null
-    case bool(Bool)
-    case number(String)
-    /// UTF-8 with resolved escapes.
-    case string([UInt8])
-    case array([JsonValue])
-    /// Fields with the byte ranges of their values.
-    case object([(name: String, value: JsonValue, source: Range<Int>)])
-
-    package var text: String? {
-        switch self {
-        case .string(let bytes): String(decoding: bytes, as: UTF8.self)
-        case .number(let text): text
-        default: nil
-        }
-    }
-
-    package var integer: Int64? {
-        if case .number(let text) = self { return Int64(text) }
-        return nil
-    }
-
-    /// The first field with the name `name`; nil for other values than objects.
-    package subscript(name: String) -> JsonValue? {
-        guard case .object(let fields) = self else { return nil }
-        return fields.first { $0.name == name }?.value
-    }
-}
-
 /// A syntax error.
 package struct JsonError: Error, CustomStringConvertible {
     package var position: Int
@@ -52,7 +21,7 @@ package struct JsonReader {
     package init(_ bytes: ByteSlice) { self.bytes = bytes }
 
     /// Parses the only value in `bytes`.
-    package static func read(_ bytes: ByteSlice) throws(JsonError) -> JsonValue {
+    package static func read(_ bytes: ByteSlice) throws(JsonError) -> Json {
         var reader = JsonReader(bytes)
         reader.skipSpace()
         let value = try reader.value(depth: 0)
@@ -75,7 +44,7 @@ package struct JsonReader {
         position += 1
     }
 
-    private mutating func value(depth: Int) throws(JsonError) -> JsonValue {
+    private mutating func value(depth: Int) throws(JsonError) -> Json {
         guard depth < JsonReader.maxDepth else {
             throw failure("the JSON value has more than \(JsonReader.maxDepth) levels")
         }
@@ -91,7 +60,7 @@ package struct JsonReader {
         }
     }
 
-    private mutating func word(_ word: String, value: JsonValue) throws(JsonError) -> JsonValue {
+    private mutating func word(_ word: String, value: Json) throws(JsonError) -> Json {
         for character in word.utf8 {
             guard next == character else { throw failure("expected a JSON value") }
             position += 1
@@ -99,7 +68,7 @@ package struct JsonReader {
         return value
     }
 
-    private mutating func number() throws(JsonError) -> JsonValue {
+    private mutating func number() throws(JsonError) -> Json {
         let start = position
         skipOne(of: "-")
         var isValid = skipOne(of: "0") || skipDigits()
@@ -130,9 +99,9 @@ package struct JsonReader {
         return position > start
     }
 
-    private mutating func array(_ depth: Int) throws(JsonError) -> JsonValue {
+    private mutating func array(_ depth: Int) throws(JsonError) -> Json {
         try expect("[")
-        var items: [JsonValue] = []
+        var items: [Json] = []
         skipSpace()
         if next == UInt8(ascii: "]") {
             position += 1
@@ -150,45 +119,43 @@ package struct JsonReader {
         }
     }
 
-    private mutating func object(_ depth: Int) throws(JsonError) -> JsonValue {
+    private mutating func object(_ depth: Int) throws(JsonError) -> Json {
         try expect("{")
-        var fields: [(name: String, value: JsonValue, source: Range<Int>)] = []
+        var fields: [Json.Member] = []
         skipSpace()
         if next == UInt8(ascii: "}") {
             position += 1
-            return .object(fields)
+            return .members(fields)
         }
         while true {
             skipSpace()
-            let name = String(decoding: try string(), as: UTF8.self)
+            let name = try string()
             try expect(":")
             skipSpace()
             let start = position
             let value = try value(depth: depth + 1)
-            fields.append((name, value, start..<position))
+            fields.append(Json.Member(name: name, value: value, source: start..<position))
             skipSpace()
             if next == UInt8(ascii: ",") {
                 position += 1
                 continue
             }
             try expect("}")
-            return .object(fields)
+            return .members(fields)
         }
     }
 
-    private mutating func string() throws(JsonError) -> [UInt8] {
+    private mutating func string() throws(JsonError) -> String {
         try expect("\"")
         var text: [UInt8] = []
-        var isAscii = true
         while let byte = next {
             position += 1
-            if byte >= 0x80 { isAscii = false }
             switch byte {
             case UInt8(ascii: "\""):
-                guard isAscii || String(validating: text, as: UTF8.self) != nil else {
+                guard let string = String(validating: text, as: UTF8.self) else {
                     throw failure("a string is not valid UTF-8")
                 }
-                return text
+                return string
             case UInt8(ascii: "\\"): try escape(&text)
             case 0..<0x20: throw failure("a string contains a control character")
             default: text.append(byte)
@@ -227,7 +194,8 @@ package struct JsonReader {
     }
 
     private mutating func hex() throws(JsonError) -> UInt32 {
-        guard bytes.count - position >= 4, case let digits = bytes[position..<position + 4].string,
+        let digits = bytes.dropFirst(position).prefix(4).string
+        guard digits.utf8.count == 4,
             digits.allSatisfy({ $0.isASCII && $0.isHexDigit }), let code = UInt32(digits, radix: 16)
         else { throw failure("\\u needs four hexadecimal digits") }
         position += 4

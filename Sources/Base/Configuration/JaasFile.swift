@@ -6,7 +6,7 @@ import Basics
 
 package struct JaasFile: Sendable {
     /// The setting that names the file. It can also be set through KAFKA_OPTS.
-    package static let key = "martlet.jaas.file"
+    package static let key = BrokerKeys.jaasFile.name
 
     /// Why the file cannot be used.
     let problem: String?

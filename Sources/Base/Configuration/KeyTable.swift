@@ -1,17 +1,4 @@
-// The configuration keys of Kafka 4.4 and their support in Martlet.
-//
-// The table is text with one key in each line, so that it is easy to read and compare. `ConfigurationKey.parse` parses
-// a line; a test checks all lines. The columns are separated by `|`:
-//
-//     name | type | default | range | mode | support | description
-//
-//     type     bool int long double string list password; `~` before it allows null
-//     default  empty: none (for a required or nullable key); "" : the empty string
-//     range    lowest..highest (either may be missing), or a choice a,b,c, or P:B for replicas, or A:N for addresses, D for delays,
-//              C=P for clients, START for the start of a share group, or empty
-//     mode     r read only at start; b dynamic for each broker; c dynamic for the whole cluster
-//     support  works; pointless (Martlet has nothing that the key could tune); later (not supported, only sizes or tunes);
-//              refused (not supported, and ignoring it would weaken security or durability)
+// Setting definitions by name, for code that validates or lists the names that users supply.
 
 import Basics
 
@@ -21,14 +8,20 @@ package struct ConfigurationKey: Sendable {
         case bool, int, long, double, string, list, password
     }
 
-    package enum Mode: String, Sendable {
-        case readOnly = "r"
-        case perBroker = "b"
-        case clusterWide = "c"
+    /// Whether the setting can change at runtime, and for which scope.
+    package enum Mode: Sendable {
+        case readOnly, perBroker, clusterWide
     }
 
+    /// The raw values appear in the JSON output of `martlet config`.
     package enum Support: String, Sendable {
-        case works, pointless, later, refused
+        case works
+        /// Martlet has nothing that the setting could tune.
+        case notApplicable = "pointless"
+        /// Unsupported, but only sizes or tunes something, so the node starts with a warning.
+        case ignored = "later"
+        /// Unsupported, and ignoring it would weaken security or durability.
+        case refused
     }
 
     package enum Range: Hashable, Sendable {
@@ -45,6 +38,8 @@ package struct ConfigurationKey: Sendable {
         case clients
         /// A value of `ShareStart`.
         case shareStart
+
+        static func atLeast(_ lowest: Double) -> Range { .between(lowest, nil) }
     }
 
     package let name: String
@@ -56,51 +51,6 @@ package struct ConfigurationKey: Sendable {
     package let mode: Mode
     package let support: Support
     package let summary: String
-
-    /// Parses a line of a table. Returns nil unless it has seven valid columns. It works on bytes, since every start of
-    /// the program parses some hundred lines.
-    static func parse(_ line: ArraySlice<UInt8>) -> ConfigurationKey? {
-        let columns = line.split(separator: UInt8(ascii: "|"), omittingEmptySubsequences: false).map(column)
-        guard columns.count == 7 else { return nil }
-        let isNullable = columns[1].utf8.first == UInt8(ascii: "~")
-        guard let kind = Kind(rawValue: isNullable ? String(columns[1].dropFirst()) : columns[1]),
-            let mode = Mode(rawValue: columns[4]), let support = Support(rawValue: columns[5]),
-            let range = range(columns[3])
-        else { return nil }
-        let value: String? = columns[2] == "\"\"" ? "" : columns[2].isEmpty ? nil : columns[2]
-        return ConfigurationKey(
-            name: columns[0], kind: kind, isNullable: isNullable, defaultValue: value, range: range, mode: mode,
-            support: support, summary: columns[6])
-    }
-
-    /// The text between the spaces that align the columns.
-    private static func column(_ bytes: ArraySlice<UInt8>) -> String {
-        let space = UInt8(ascii: " ")
-        guard let first = bytes.firstIndex(where: { $0 != space }), let last = bytes.lastIndex(where: { $0 != space })
-        else {
-            return ""
-        }
-        return String(decoding: bytes[first...last], as: UTF8.self)
-    }
-
-    private static func range(_ text: String) -> Range? {
-        if text.isEmpty { return .any }
-        if text == "P:B" { return .replicas }
-        if text == "A:N" { return .addresses }
-        if text == "D" { return .delays }
-        if text == "C=P" { return .clients }
-        if text == "START" { return .shareStart }
-        let bytes = Array(text.utf8)
-        let point = UInt8(ascii: ".")
-        guard let dots = bytes.indices.dropLast().first(where: { bytes[$0] == point && bytes[$0 + 1] == point }) else {
-            return .oneOf(text.split(separator: ",").map(String.init))
-        }
-        let low = String(decoding: bytes[..<dots], as: UTF8.self)
-        let high = String(decoding: bytes[(dots + 2)...], as: UTF8.self)
-        if !low.isEmpty, Double(low) == nil { return nil }
-        if !high.isEmpty, Double(high) == nil { return nil }
-        return .between(Double(low), Double(high))
-    }
 }
 
 /// Setting definitions, indexed by name.
@@ -108,14 +58,8 @@ package struct KeyTable: Sendable {
     package let keys: [ConfigurationKey]
     private let positions: [String: Int]
 
-    init(_ text: String) {
-        let lines = Array(text.utf8).split(separator: UInt8(ascii: "\n")).filter { $0.first != UInt8(ascii: "#") }
-        keys = lines.map { line in
-            guard let key = ConfigurationKey.parse(line) else {
-                preconditionFailure("invalid key: \(String(decoding: line, as: UTF8.self))")
-            }
-            return key
-        }
+    init(_ keys: [ConfigurationKey]) {
+        self.keys = keys
         positions = Dictionary(keys.enumerated().map { ($1.name, $0) }) { first, _ in first }
     }
 
@@ -154,10 +98,10 @@ package struct KeyTable: Sendable {
             && broker.suggestion(for: name) == nil
     }
 
-    package static let broker = KeyTable(brokerKeys)
-    package static let topic = KeyTable(topicKeys)
-    package static let group = KeyTable(groupKeys)
-    package static let clientMetrics = KeyTable(clientMetricsKeys)
+    package static let broker = KeyTable(Array(BrokerKeys.sections.joined()))
+    package static let topic = KeyTable(TopicKeys.all)
+    package static let group = KeyTable(GroupKeys.all)
+    package static let clientMetrics = KeyTable(ClientMetricsKeys.all)
 }
 
 /// Trims whitespace, including Unicode spaces pasted from editors and web pages.

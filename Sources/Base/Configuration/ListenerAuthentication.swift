@@ -9,7 +9,7 @@ package let saslMechanisms = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHB
 extension NodeConfiguration {
     /// The mechanisms that `listener` offers, in the order of the configuration.
     package func mechanisms(of listener: String) -> [String] {
-        splitList(value("sasl.enabled.mechanisms", for: listener)?.value ?? "").map { $0.uppercased() }
+        splitList(value(BrokerKeys.saslEnabledMechanisms.name, for: listener)?.value ?? "").map { $0.uppercased() }
     }
 
     private func jaasConfigKey(_ listener: String, mechanism: String) -> String {
@@ -57,7 +57,7 @@ extension NodeConfiguration {
 
     private func enabledMechanismProblems(_ listener: String) -> [ConfigurationProblem] {
         guard listeners.contains(where: { $0.name == listener }) else { return [] }
-        let key = value("sasl.enabled.mechanisms", for: listener)?.name ?? "sasl.enabled.mechanisms"
+        let key = value(BrokerKeys.saslEnabledMechanisms.name, for: listener)?.name ?? "sasl.enabled.mechanisms"
         let offered = mechanisms(of: listener)
         if let unknown = offered.first(where: { !saslMechanisms.contains($0) }) {
             let isDefault = origin(of: key) == .defaultValue
@@ -89,8 +89,8 @@ extension NodeConfiguration {
         func problem(_ key: String, _ reason: String) -> ConfigurationProblem {
             ConfigurationProblem(key: setting(key).name, reason: reason)
         }
-        if setting("sasl.oauthbearer.jwks.endpoint.url").value.isEmpty {
-            guard !bool("martlet.oauthbearer.accept.unsigned") else { return [] }
+        if setting(BrokerKeys.saslOauthbearerJwksEndpointUrl.name).value.isEmpty {
+            guard !self[BrokerKeys.oauthbearerAcceptUnsigned] else { return [] }
             return [
                 problem(
                     "sasl.oauthbearer.jwks.endpoint.url",

@@ -84,8 +84,8 @@ extension NodeConfiguration {
     /// Returns the support level of a broker setting, including per-listener, obsolete and plugin settings.
     package static func support(of name: String) -> ConfigurationKey.Support {
         if let key = KeyTable.broker[name] ?? ListenerKey(name)?.key { return key.support }
-        if ObsoleteKey(name: name) != nil { return .pointless }
-        return unsupportedPrefixes.contains(where: name.hasPrefix) ? .refused : .later
+        if ObsoleteKey(name: name) != nil { return .notApplicable }
+        return unsupportedPrefixes.contains(where: name.hasPrefix) ? .refused : .ignored
     }
 
     /// Returns the value of `key` for `listener` and the setting that supplied it. `changes` contains dynamic

@@ -2,16 +2,16 @@
 // processed records. These settings have no broker-level defaults.
 
 package struct QueueConfiguration: Hashable, Sendable {
-    package static let queueKey = "martlet.queue"
-    package static let groupsKey = "martlet.queue.groups"
-    package static let keepKey = "martlet.queue.keep.ms"
-    package static let recordsKey = "martlet.queue.max.records"
-    package static let bytesKey = "martlet.queue.max.bytes"
-    package static let overflowKey = "martlet.queue.overflow"
-    package static let ttlKey = "martlet.record.ttl.ms"
-    package static let declarationKey = "martlet.amqp.declaration"
+    package static let queueKey = TopicKeys.queue.name
+    package static let groupsKey = TopicKeys.queueGroups.name
+    package static let keepKey = TopicKeys.queueKeepMs.name
+    package static let recordsKey = TopicKeys.queueMaxRecords.name
+    package static let bytesKey = TopicKeys.queueMaxBytes.name
+    package static let overflowKey = TopicKeys.queueOverflow.name
+    package static let ttlKey = TopicKeys.recordTtlMs.name
+    package static let declarationKey = TopicKeys.amqpDeclaration.name
     /// A group setting, unlike the others.
-    package static let singleActiveKey = "martlet.share.single.active"
+    package static let singleActiveKey = GroupKeys.shareSingleActive.name
 
     /// Settings stored explicitly on a queue's topic so that broker defaults cannot change them. RabbitMQ accepts 16
     /// MiB bodies, and a batch must fit in a segment.

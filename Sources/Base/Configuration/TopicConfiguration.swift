@@ -6,7 +6,7 @@ package struct TopicConfiguration: Hashable, Sendable {
         case producer, uncompressed, gzip, snappy, lz4, zstd
     }
 
-    package static let dedupKey = "martlet.dedup.window.ms"
+    package static let dedupKey = TopicKeys.dedupWindowMs.name
 
     package var compression = Compression.producer
     package var gzipLevel = -1
@@ -63,42 +63,40 @@ package struct TopicConfiguration: Hashable, Sendable {
         let roll = TieringConfiguration.rollKey
         tiering = TieringConfiguration(
             topic, layers: layers, roll: brokerDynamic[roll] ?? clusterDynamic[roll] ?? node[roll])
-        func int(_ key: String) -> Int { layers[key].flatMap(parseInteger) ?? 0 }
-        func long(_ key: String) -> Int64 { Int64(int(key)) }
         func replicas(_ key: String) -> ThrottledReplicas {
             layers[key].flatMap { ThrottledReplicas($0) } ?? ThrottledReplicas()
         }
-        compression = layers["compression.type"].flatMap(Compression.init(rawValue:)) ?? .producer
-        gzipLevel = int("compression.gzip.level")
-        lz4Level = int("compression.lz4.level")
-        zstdLevel = int("compression.zstd.level")
-        let policy = splitList(layers["cleanup.policy"] ?? "")
+        compression = Compression(rawValue: layers[TopicKeys.compressionType]) ?? .producer
+        gzipLevel = layers[TopicKeys.compressionGzipLevel]
+        lz4Level = layers[TopicKeys.compressionLz4Level]
+        zstdLevel = layers[TopicKeys.compressionZstdLevel]
+        let policy = layers[TopicKeys.cleanupPolicy]
         // Remote segments are immutable, so tiered topics are not compacted even if the broker default becomes
         // `compact`.
         isCompacted = policy.contains("compact") && tiering == nil
         hasDeletePolicy = policy.contains("delete")
-        maxMessageBytes = int("max.message.bytes")
-        usesLogAppendTime = layers["message.timestamp.type"] == "LogAppendTime"
-        maxTimestampBefore = long("message.timestamp.before.max.ms")
-        maxTimestampAfter = long("message.timestamp.after.max.ms")
-        minimumInSync = int("min.insync.replicas")
-        allowsUncleanElection = layers["unclean.leader.election.enable"].map(isTrue) ?? false
-        segmentBytes = layers["internal.segment.bytes"].flatMap(parseInteger) ?? int("segment.bytes")
-        segmentMilliseconds = long("segment.ms")
-        segmentJitterMilliseconds = long("segment.jitter.ms")
-        segmentIndexBytes = int("segment.index.bytes")
-        indexIntervalBytes = int("index.interval.bytes")
-        retentionMilliseconds = long("retention.ms")
-        retentionBytes = int("retention.bytes")
-        fileDeleteDelayMilliseconds = long("file.delete.delay.ms")
-        deleteRetentionMilliseconds = long("delete.retention.ms")
-        cleanableRatio = layers["min.cleanable.dirty.ratio"].flatMap(parseDouble) ?? 0.5
-        compactionLagMilliseconds = long("min.compaction.lag.ms")
-        compactionLagMaxMilliseconds = long("max.compaction.lag.ms")
-        flushRecords = layers["durability"] == "fsync" ? 1 : long("flush.messages")
-        flushMilliseconds = long("flush.ms")
-        throttledLeaders = replicas("leader.replication.throttled.replicas")
-        throttledFollowers = replicas("follower.replication.throttled.replicas")
+        maxMessageBytes = layers[TopicKeys.maxMessageBytes]
+        usesLogAppendTime = layers[TopicKeys.messageTimestampType] == "LogAppendTime"
+        maxTimestampBefore = Int64(layers[TopicKeys.messageTimestampBeforeMaxMs])
+        maxTimestampAfter = Int64(layers[TopicKeys.messageTimestampAfterMaxMs])
+        minimumInSync = layers[TopicKeys.minInsyncReplicas]
+        allowsUncleanElection = layers[TopicKeys.uncleanLeaderElectionEnable]
+        segmentBytes = layers[TopicKeys.internalSegmentBytes] ?? layers[TopicKeys.segmentBytes]
+        segmentMilliseconds = Int64(layers[TopicKeys.segmentMs])
+        segmentJitterMilliseconds = Int64(layers[TopicKeys.segmentJitterMs])
+        segmentIndexBytes = layers[TopicKeys.segmentIndexBytes]
+        indexIntervalBytes = layers[TopicKeys.indexIntervalBytes]
+        retentionMilliseconds = Int64(layers[TopicKeys.retentionMs])
+        retentionBytes = layers[TopicKeys.retentionBytes]
+        fileDeleteDelayMilliseconds = Int64(layers[TopicKeys.fileDeleteDelayMs])
+        deleteRetentionMilliseconds = Int64(layers[TopicKeys.deleteRetentionMs])
+        cleanableRatio = layers[TopicKeys.minCleanableDirtyRatio]
+        compactionLagMilliseconds = Int64(layers[TopicKeys.minCompactionLagMs])
+        compactionLagMaxMilliseconds = Int64(layers[TopicKeys.maxCompactionLagMs])
+        flushRecords = layers[TopicKeys.durability] == "fsync" ? 1 : Int64(layers[TopicKeys.flushMessages])
+        flushMilliseconds = Int64(layers[TopicKeys.flushMs])
+        throttledLeaders = replicas(TopicKeys.leaderReplicationThrottledReplicas.name)
+        throttledFollowers = replicas(TopicKeys.followerReplicationThrottledReplicas.name)
     }
 }
 
@@ -143,6 +141,8 @@ package struct TopicLayers: Sendable {
         self.clusterDynamic = clusterDynamic
         self.node = node
     }
+
+    package subscript<Value>(setting: Setting<Value>) -> Value { setting.value(of: self[setting.name]) }
 
     package subscript(key: String) -> String? { all(key).first?.value }
 

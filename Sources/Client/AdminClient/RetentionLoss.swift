@@ -86,7 +86,8 @@ extension BlockingClient {
         let entries: [ConfigEntry] = try perform { $0.describeConfigs(.broker(described), completion: $1) }
         // Config sources by precedence: per-broker (2), cluster-wide (3), then the static file and the default.
         let source: Int8 = node == nil ? 3 : 2
-        var (present, next): ([String: String], [String: String]) = ([:], [:])
+        var present: [String: String] = [:]
+        var next: [String: String] = [:]
         for entry in entries {
             var layers = entry.valuesBySource.filter { $0.key >= source }
             present[entry.name] = layers.min { $0.key < $1.key }?.value

@@ -132,15 +132,15 @@ extension ConfigurationResource {
 
 extension DescribeConfigsRequest: GuardedRequest {
     private static func requiredPermission(_ type: Int8, name: String) -> (AccessOperation, Resource) {
-        switch type {
-        case metricsType, clientMetricsType, connectionsType, eventsType, rejectionsType, balanceType:
+        switch DiagnosticRpc(rawValue: type) {
+        case .metrics, .clientMetrics, .connections, .events, .rejections, .balance:
             (.describe, .cluster)
-        case delayedType where name.isEmpty: (.describe, .cluster)
-        case portsType: (.describeConfigs, .cluster)
-        case bucketType: (.alterConfigs, .cluster)
-        case searchType, delayedType: (.read, Resource(.topic, name: name))
-        case groupHistoryType, shareRecordsType: (.describe, Resource(.group, name: name))
-        default: (.describeConfigs, ConfigurationResource.aclResource(type, name: name))
+        case .delayed where name.isEmpty: (.describe, .cluster)
+        case .ports: (.describeConfigs, .cluster)
+        case .bucket: (.alterConfigs, .cluster)
+        case .search, .delayed: (.read, Resource(.topic, name: name))
+        case .groupHistory, .shareRecords: (.describe, Resource(.group, name: name))
+        case .amqp, nil: (.describeConfigs, ConfigurationResource.aclResource(type, name: name))
         }
     }
 

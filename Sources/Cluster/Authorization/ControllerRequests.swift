@@ -146,7 +146,7 @@ extension ClientAccess {
             if key == QueueConfiguration.declarationKey || key == TieringConfiguration.idKey {
                 return allows(.alterConfigs, resource: .cluster)
             }
-            guard key == "errors.deadletterqueue.topic.name", let value, !value.isEmpty else { return true }
+            guard key == GroupKeys.errorsDeadletterqueueTopicName.name, let value, !value.isEmpty else { return true }
             return allows(.write, type: .topic, name: value)
         }
     }

@@ -26,8 +26,8 @@ package final class NodeAccess: Sendable {
     package init?(_ node: NodeConfiguration, audit: AuditLog?, clock: any Clock) {
         guard node.hasAuthorizer else { return nil }
         policy = AccessPolicy(
-            superUsers: Set(node.superUsers), allowsWithoutRules: node.bool("allow.everyone.if.no.acl.found"))
-        createsTopics = node.bool("auto.create.topics.enable")
+            superUsers: Set(node.superUsers), allowsWithoutRules: node[BrokerKeys.allowEveryoneIfNoAclFound])
+        createsTopics = node[BrokerKeys.autoCreateTopicsEnable]
         self.audit = audit
         self.clock = clock
     }

@@ -48,8 +48,6 @@ package struct MoveHistory: Equatable, Sendable {
 }
 
 package struct BalanceLedger: Equatable, Sendable {
-    /// The name of the group whose keys are the entries. Nobody is a member of it.
-    package static let group = "martlet.balance/ledger"
     /// The oldest histories beyond these are dropped, so that one batch of records can remove all.
     static let maxHistories = 5000
 

@@ -1,26 +1,18 @@
-// AMQP definitions are stored in the cluster metadata as settings of 1,024 memberless groups. They are sharded because
-// a change copies all settings of its group. Every release preserves unknown keys. The Amqp module defines the keys and
-// values.
+// Lookups of AMQP definitions in `MetadataKeyValueStore`. The Amqp module defines their keys and values.
 
 import Basics
 import Configuration
 
-package enum DefinitionShard {
-    private static let prefix = "martlet.amqp/"
-    private static let count: UInt64 = 1024
+package enum StoredDefinitions {
     /// A special key in a definition change that deletes the topic whose ID is the value. If a space and a leader epoch
     /// follow the ID, the deletion is skipped when the leader has since changed.
     package static let topicKey = "topic"
 
-    /// The name of the group that has `key`.
-    package static func name(for key: String) -> String { prefix + String(stableHash(key.utf8) % count) }
-
-    package static func isShard(_ group: String) -> Bool { group.utf8.starts(with: prefix.utf8) }
-
     /// The guest policy does not count as a definition: it is never deleted, and must not block the way back to Apache
     /// Kafka.
     fileprivate static func hasDefinitions(_ group: String, values: [String: String]) -> Bool {
-        isShard(group) && values.keys.contains { $0 != GuestPolicy.definitionKey }
+        MetadataKeyValueStore(owning: group) == .amqpDefinitions
+            && values.keys.contains { $0 != GuestPolicy.definitionKey }
     }
 }
 
@@ -34,22 +26,24 @@ package func stableHash(_ bytes: some Sequence<UInt8>, seed: UInt64 = 0) -> UInt
 
 extension ClusterImage {
     package func amqpDefinition(_ key: String) -> String? {
-        configuration(.group, name: DefinitionShard.name(for: key))[key]
+        value(of: key, in: .amqpDefinitions)
     }
 
     /// Whether there is a definition, or a topic that a client of AMQP has declared. It looks at all configurations.
     package var hasAmqpDefinitions: Bool {
         configurations.contains { resource, values in
             resource.kind == .group
-                ? DefinitionShard.hasDefinitions(resource.name, values: values)
+                ? StoredDefinitions.hasDefinitions(resource.name, values: values)
                 : values[QueueConfiguration.declarationKey] != nil
         }
     }
 
     /// The groups that have definitions, in order.
     package var definitionShards: [String] {
-        configurations.filter { $0.key.kind == .group && DefinitionShard.hasDefinitions($0.key.name, values: $0.value) }
-            .map(\.key.name)
-            .sorted()
+        configurations.filter {
+            $0.key.kind == .group && StoredDefinitions.hasDefinitions($0.key.name, values: $0.value)
+        }
+        .map(\.key.name)
+        .sorted()
     }
 }

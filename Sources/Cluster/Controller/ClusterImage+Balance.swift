@@ -6,9 +6,9 @@ package import ClusterImage
 package import Configuration
 
 extension BalanceSettings {
-    package static let modeKey = "martlet.balance"
-    package static let capacityKey = "martlet.balance.capacity.bytes"
-    package static let drainKey = "martlet.balance.drain"
+    package static let modeKey = BrokerKeys.balance.name
+    package static let capacityKey = BrokerKeys.balanceCapacityBytes.name
+    package static let drainKey = BrokerKeys.balanceDrain.name
 
     /// Whether `key` is a cluster-wide balancer setting.
     static func isForAllBrokers(_ key: String) -> Bool {
@@ -36,24 +36,26 @@ extension ClusterImage {
     package func balanceSettings(_ node: NodeConfiguration) -> BalanceSettings {
         let dynamic = configuration(.broker, name: "")
         // A controller that does not know the keys has not checked their values.
-        func text(_ key: String) -> String? {
-            dynamic[key].flatMap { KeyTable.broker[key]?.validationError(for: $0) == nil ? $0 : nil } ?? node[key]
+        func value<Value>(_ setting: Setting<Value>) -> Value {
+            guard let text = dynamic[setting.name], setting.key.validationError(for: text) == nil else {
+                return node[setting]
+            }
+            return setting.value(of: text)
         }
-        func number(_ key: String) -> Int { text(key).flatMap(parseInteger) ?? 0 }
         var settings = BalanceSettings()
         settings.mode = balanceMode(node)
-        settings.interval = .milliseconds(number("martlet.balance.interval.ms"))
-        settings.bytesPerSecond = min(number("martlet.balance.bytes.per.second"), 1 << 50)
-        settings.maxMoves = number("martlet.balance.moves.max")
-        let replaceAfter = number("martlet.balance.replace.after.ms")
+        settings.interval = .milliseconds(value(BrokerKeys.balanceIntervalMs))
+        settings.bytesPerSecond = min(value(BrokerKeys.balanceBytesPerSecond), 1 << 50)
+        settings.maxMoves = value(BrokerKeys.balanceMovesMax)
+        let replaceAfter = value(BrokerKeys.balanceReplaceAfterMs)
         settings.replaceAfter = replaceAfter < 0 ? nil : .milliseconds(replaceAfter)
-        settings.stay = .milliseconds(number("martlet.balance.stay.ms"))
-        settings.tolerance = Double(number("martlet.balance.tolerance.percent")) / 100
-        settings.excludedTopics = Set(splitList(text("martlet.balance.excluded.topics") ?? ""))
+        settings.stay = .milliseconds(value(BrokerKeys.balanceStayMs))
+        settings.tolerance = Double(value(BrokerKeys.balanceTolerancePercent)) / 100
+        settings.excludedTopics = Set(value(BrokerKeys.balanceExcludedTopics))
         return settings
     }
 
-    var balanceEntries: [String: String] { configuration(.group, name: BalanceLedger.group) }
+    var balanceEntries: [String: String] { entries(ofShard: MetadataKeyValueStore.ledgerShard) }
 
     /// The broker to which the balancer is copying the partition, if any.
     package func balanceTarget(of id: TopicIdPartition) -> NodeId? {

@@ -45,15 +45,15 @@ extension Controller {
         let key = GuestPolicy.definitionKey
         guard records.contains(where: changesAmqpDefinitions), image.amqpDefinition(key) == nil else { return [] }
         return [
-            Controller.configRecord(
-                .group, name: DefinitionShard.name(for: key), key: key, value: image.guestPolicy.rawValue)
+            MetadataKeyValueStore.amqpDefinitions.record(key: key, value: image.guestPolicy.rawValue)
         ]
     }
 
     private func changesAmqpDefinitions(_ record: VersionedRecord) -> Bool {
         switch record.record {
         case .config(let change):
-            DefinitionShard.isShard(change.resourceName) || change.name == QueueConfiguration.declarationKey
+            MetadataKeyValueStore(owning: change.resourceName) == .amqpDefinitions
+                || change.name == QueueConfiguration.declarationKey
         case .removeTopic(let removal): image.topics[removal.topicId].map { queue($0.name).isDeclared } ?? false
         default: false
         }
@@ -63,7 +63,7 @@ extension Controller {
         var records: [VersionedRecord] = []
         var changed = [String: String?]()
         for change in changes {
-            guard change.key != DefinitionShard.topicKey else {
+            guard change.key != StoredDefinitions.topicKey else {
                 let tokens = (change.value ?? "").split(separator: " ").map(String.init)
                 if changed.updateValue(nil, forKey: tokens.first ?? "") == nil { records += try deleteQueue(tokens) }
                 continue
@@ -84,8 +84,7 @@ extension Controller {
             guard after != before else { continue }
             changed[change.key] = .some(after)
             records.append(
-                Controller.configRecord(
-                    .group, name: DefinitionShard.name(for: change.key), key: change.key, value: after))
+                MetadataKeyValueStore.amqpDefinitions.record(key: change.key, value: after))
         }
         return records
     }

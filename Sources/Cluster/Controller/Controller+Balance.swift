@@ -164,6 +164,6 @@ extension Controller {
     private func ledgerRecords(_ after: [String: String]) -> [VersionedRecord] {
         let before = image.balanceEntries
         return Set(before.keys).union(after.keys).filter { before[$0] != after[$0] }.sorted()
-            .map { Controller.configRecord(.group, name: BalanceLedger.group, key: $0, value: after[$0]) }
+            .map { MetadataKeyValueStore.balanceLedger.record(key: $0, value: after[$0]) }
     }
 }

@@ -141,7 +141,7 @@ extension Controller {
         }
     }
 
-    static let minimumInSync = "min.insync.replicas"
+    static let minimumInSync = TopicKeys.minInsyncReplicas.name
 
     /// All leaders and the controller must use the same `min.insync.replicas` (KIP-966).
     private func checkMinimum(_ kind: ConfigurationResource.Kind, name: String, value: String?) throws(ApiError) {
@@ -225,10 +225,10 @@ extension Controller {
             }
         case .group where resource.name.isEmpty:
             throw ApiError(.invalidRequest, message: "Default group resources are not allowed.")
-        case .group where DefinitionShard.isShard(resource.name):
+        case .group where MetadataKeyValueStore(owning: resource.name) == .amqpDefinitions:
             throw ApiError(
                 .invalidRequest, message: "\(resource.name) has definitions of AMQP. Change them with martlet amqp.")
-        case .group where resource.name == BalanceLedger.group:
+        case .group where MetadataKeyValueStore(owning: resource.name) == .balanceLedger:
             throw ApiError(
                 .invalidRequest,
                 message: "\(resource.name) has the moves of the balance. martlet.balance=off removes them.")
@@ -320,7 +320,7 @@ extension Controller {
                     message:
                         "Cannot update these configs at default cluster level, broker id must be specified: [\(key)]")
             }
-            if key == "cordoned.log.dirs" { try checkCordoned(name, value: value) }
+            if key == BrokerKeys.cordonedLogDirs.name { try checkCordoned(name, value: value) }
             try checkBalanceSetting(key, value: value, of: name)
         case .group:
             try check(key, value: value, in: .group, as: "group")
@@ -349,8 +349,8 @@ extension Controller {
     /// Checks values that exclude each other.
     func checkTopic(_ configuration: [String: String]) throws(ApiError) {
         let layers = layers(topic: configuration)
-        let shortest = "min.compaction.lag.ms"
-        let longest = "max.compaction.lag.ms"
+        let shortest = TopicKeys.minCompactionLagMs.name
+        let longest = TopicKeys.maxCompactionLagMs.name
         guard let least = layers[shortest].flatMap(parseInteger), let most = layers[longest].flatMap(parseInteger),
             least > most
         else { return }
@@ -416,5 +416,12 @@ extension Controller {
                 $0.configSource = found?.source.rawValue ?? TopicLayers.Source.defaultValue.rawValue
             }
         }
+    }
+}
+
+extension MetadataKeyValueStore {
+    /// The metadata record that sets `key`, or deletes it if `value` is nil.
+    func record(key: String, value: String?) -> VersionedRecord {
+        Controller.configRecord(.group, name: shard(for: key), key: key, value: value)
     }
 }

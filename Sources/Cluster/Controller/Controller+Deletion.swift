@@ -64,6 +64,7 @@ extension Controller {
         if isNamed, counts[TopicReference(id: topic.id)] != nil {
             return (.invalidRequest, "The provided topic name maps to an ID that was already supplied.")
         }
-        return node.bool("delete.topic.enable") ? (.none, nil) : (.topicDeletionDisabled, "Topic deletion is disabled.")
+        return node[BrokerKeys.deleteTopicEnable]
+            ? (.none, nil) : (.topicDeletionDisabled, "Topic deletion is disabled.")
     }
 }

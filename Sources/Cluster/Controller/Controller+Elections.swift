@@ -92,7 +92,7 @@ extension Controller {
             let affected = topic.partitions.filter { isAffected($0.value) }.sorted { $0.key < $1.key }
             guard !affected.isEmpty else { continue }
             let own = image.configuration(.topic, name: topic.name)
-            let values = [own["min.insync.replicas"], own["unclean.leader.election.enable"]]
+            let values = [own[TopicKeys.minInsyncReplicas.name], own[TopicKeys.uncleanLeaderElectionEnable.name]]
             let rules = known[values] ?? rules(for: topic)
             known[values] = rules
             for (index, partition) in affected {
@@ -118,12 +118,12 @@ extension Controller {
     func rules(for topic: TopicImage) -> ChangeRules {
         let layers = layers(topic: image.configuration(.topic, name: topic.name))
         let context = PartitionChangeContext(
-            acceptable: [], minimumInSync: layers["min.insync.replicas"].flatMap { parseInteger($0) } ?? 1,
+            acceptable: [], minimumInSync: layers[TopicKeys.minInsyncReplicas],
             hasEligibleLeaders: hasEligibleLeaders, hasDirectories: image.recordVersions.partition >= 1,
             epochRisesWithShrink: image.level(of: "metadata.version") < Controller.levelWithoutEpochOfShrink,
             defaultDirectories: defaultDirectories)
         return ChangeRules(
-            context: context, mayElectUnclean: layers["unclean.leader.election.enable"].map(isTrue) ?? false)
+            context: context, mayElectUnclean: layers[TopicKeys.uncleanLeaderElectionEnable])
     }
 
     func change(of partition: PartitionImage, topic: TopicImage) -> PartitionChange {

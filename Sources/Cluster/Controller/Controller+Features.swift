@@ -61,7 +61,7 @@ extension Controller {
     /// Records that give the whole cluster one `min.insync.replicas`: with eligible leader replicas, all leaders and
     /// the controller must use the same value (KIP-966).
     private var clusterWideMinIsrRecords: [VersionedRecord] {
-        let key = "min.insync.replicas"
+        let key = TopicKeys.minInsyncReplicas.name
         var records: [VersionedRecord] = []
         if image.configuration(.broker, name: "")[key] == nil {
             records.append(Controller.configRecord(.broker, name: "", key: key, value: node[key] ?? "1"))

@@ -10,7 +10,8 @@ extension Controller {
     /// Returns the topic configuration with queue defaults filled in. A new single-replica queue gets fsync, its only
     /// protection against data loss.
     func withQueueDefaults(_ configuration: [String: String], replicas: [[NodeId]], isNew: Bool) -> [String: String] {
-        guard case let queue = QueueConfiguration(configuration), queue.isQueue || queue.isDeclared else {
+        let queue = QueueConfiguration(configuration)
+        guard queue.isQueue || queue.isDeclared else {
             return configuration
         }
         var defaults = QueueConfiguration.topicDefaults
@@ -26,7 +27,7 @@ extension Controller {
         let queue = QueueConfiguration(configuration)
         guard queue.isQueue || queue.isDeclared || topic.name.hasPrefix(TopicName.queueDeadLettersPrefix),
             topic.replicationFactor == -1, topic.assignments.isEmpty,
-            node.origin(of: "default.replication.factor") == .defaultValue
+            node.origin(of: BrokerKeys.defaultReplicationFactor.name) == .defaultValue
         else { return }
         let count = image.brokers.values.count { $0.supportsQueues && !$0.isCordoned }
         topic.replicationFactor = Int16(clamping: min(max(count, 1), 3))
@@ -42,7 +43,7 @@ extension Controller {
             throw ApiError(.invalidConfig, message: "\(name) is internal, and cannot be a queue.")
         }
         if queue.isQueue || queue.isDeclared, replicas.count > 1 { throw Controller.tooManyPartitions(ofQueue: name) }
-        if queue.isQueue, splitList(configuration["cleanup.policy"] ?? "").contains("compact") {
+        if queue.isQueue, splitList(configuration[TopicKeys.cleanupPolicy.name] ?? "").contains("compact") {
             throw ApiError(
                 .invalidConfig, message: "A queue cannot be compacted: that would delete records which nobody has done."
             )

@@ -72,7 +72,7 @@ extension Controller {
         records += formatted
         records.append(
             Controller.configRecord(
-                .broker, name: "", key: "min.insync.replicas", value: node["min.insync.replicas"] ?? "1"))
+                .broker, name: "", key: "min.insync.replicas", value: node[BrokerKeys.minInsyncReplicas.name] ?? "1"))
         records.append(VersionedRecord(.endTransaction(EndTransactionRecord()), version: 0))
         return records
     }

@@ -24,7 +24,7 @@ extension Controller {
             )
         }
         if !Tiering.isEnabled(before) { try checkEnabling(name) }
-        guard !splitList(layers["cleanup.policy"] ?? "").contains("compact") else {
+        guard !layers[TopicKeys.cleanupPolicy].contains("compact") else {
             throw ApiError(
                 .invalidConfig,
                 message: "A compacted topic cannot have \(Tiering.enableKey)=true: objects are never changed.")
@@ -53,7 +53,7 @@ extension Controller {
     }
 
     private func checkEnabling(_ name: String) throws(ApiError) {
-        guard node.bool(NodeConfiguration.tieringKey) else {
+        guard node[BrokerKeys.remoteLogStorageSystemEnable] else {
             throw ApiError(
                 .invalidConfig,
                 message:

@@ -50,7 +50,7 @@ extension Controller {
             reply.errorCode = .invalidRequest
             return Decision(reply: reply)
         }
-        let maxLife = Int64(node.int("delegation.token.max.lifetime.ms"))
+        let maxLife = Int64(node[BrokerKeys.delegationTokenMaxLifetimeMs])
         let end = sum(now, duration: request.maxLifetimeMs > 0 ? min(request.maxLifetimeMs, maxLife) : maxLife)
         let record = DelegationTokenRecord {
             $0.tokenId = newId().description
@@ -59,7 +59,7 @@ extension Controller {
             $0.renewers = renewers.map(\.description)
             $0.issueTimestamp = now.milliseconds
             $0.maxTimestamp = end
-            $0.expirationTimestamp = min(end, sum(now, duration: Int64(node.int("delegation.token.expiry.time.ms"))))
+            $0.expirationTimestamp = min(end, sum(now, duration: Int64(node[BrokerKeys.delegationTokenExpiryTimeMs])))
         }
         reply.issueTimestampMs = record.issueTimestamp
         reply.expiryTimestampMs = record.expirationTimestamp
@@ -88,7 +88,7 @@ extension Controller {
                 reply: TokenExpiry(milliseconds: now.milliseconds))
         }
         if isExpired { return Decision(reply: TokenExpiry(errorCode: .delegationTokenExpired)) }
-        let defaultPeriod = Int64(node.int("delegation.token.expiry.time.ms"))
+        let defaultPeriod = Int64(node[BrokerKeys.delegationTokenExpiryTimeMs])
         let time = isExpiry ? period : period > 0 ? min(period, defaultPeriod) : defaultPeriod
         token.expirationTimestamp = min(token.maxTimestamp, sum(now, duration: time))
         return Decision(

@@ -62,7 +62,7 @@ extension Controller {
     private func exceedsPartitionLimit(_ request: CreateTopicsRequest) -> Bool {
         let counts = request.topics.map { topic in
             topic.assignments.isEmpty
-                ? max(0, topic.numPartitions == -1 ? node.int("num.partitions") : Int(topic.numPartitions))
+                ? max(0, topic.numPartitions == -1 ? node[BrokerKeys.numPartitions] : Int(topic.numPartitions))
                 : topic.assignments.count
         }
         return counts.reduce(0, +) > Controller.maxPartitionsPerRequest
@@ -166,11 +166,11 @@ extension Controller {
         capacity: ReplicaCapacity
     ) throws(ApiError) -> [[NodeId]] {
         if !topic.assignments.isEmpty { return try manual(topic) }
-        let defaultCount = queue.isQueue ? 1 : Int32(clamping: node.int("num.partitions"))
+        let defaultCount = queue.isQueue ? 1 : Int32(clamping: node[BrokerKeys.numPartitions])
         let count = topic.numPartitions == -1 ? defaultCount : topic.numPartitions
         let factor =
             topic.replicationFactor == -1
-            ? Int16(clamping: node.int("default.replication.factor")) : topic.replicationFactor
+            ? Int16(clamping: node[BrokerKeys.defaultReplicationFactor]) : topic.replicationFactor
         guard factor > 0 else {
             throw ApiError(
                 .invalidReplicationFactor,

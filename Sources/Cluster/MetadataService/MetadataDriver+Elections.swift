@@ -9,11 +9,11 @@ import Environment
 extension MetadataDriver {
     /// Begins the periodic elections. Inside the controller's loop, once the node serves.
     package func startElections(of context: NodeContext) {
-        context.every(.milliseconds(Int64(node.int("unclean.leader.election.interval.ms")))) {
+        context.every(.milliseconds(node[BrokerKeys.uncleanLeaderElectionIntervalMs])) {
             self.elect { $0.electUncleanLeaders() }
         }
-        guard node.bool("auto.leader.rebalance.enable") else { return }
-        context.every(.seconds(Int64(node.int("leader.imbalance.check.interval.seconds")))) {
+        guard node[BrokerKeys.autoLeaderRebalanceEnable] else { return }
+        context.every(.seconds(node[BrokerKeys.leaderImbalanceCheckIntervalSeconds])) {
             self.elect { $0.balanceLeaders() }
         }
     }

@@ -97,11 +97,13 @@ extension MetadataDriver {
     /// progress of followers shows (KIP-835). A lone node has no followers, and writes such records only if the key is
     /// set.
     private func scheduleNoOpRecord() {
-        let key = "metadata.max.idle.interval.ms"
-        guard node.int(key) > 0, quorum.voters.voters.count > 1 || node.origin(of: key) != .defaultValue else { return }
+        let key = BrokerKeys.metadataMaxIdleIntervalMs
+        guard node[key] > 0, quorum.voters.voters.count > 1 || node.origin(of: key.name) != .defaultValue else {
+            return
+        }
         let end = log.endOffset
         let leading = epoch
-        _ = loop.schedule(at: loop.now + .milliseconds(node.int(key))) {
+        _ = loop.schedule(at: loop.now + .milliseconds(node[key])) {
             guard !self.isClosed, self.isActive, self.epoch == leading else { return }
             if self.log.endOffset == end { self.append([VersionedRecord(.noOp(NoOpRecord()), version: 0)]) { _ in } }
             self.scheduleNoOpRecord()

@@ -86,7 +86,7 @@ extension MetadataDriver {
 
     private func send(_ request: some QuorumRequestMessage, to address: SocketAddress, lane: NodePeers.Lane, id: UInt64)
     {
-        let timeout = Duration.milliseconds(node.int("controller.quorum.request.timeout.ms"))
+        let timeout = Duration.milliseconds(node[BrokerKeys.controllerQuorumRequestTimeoutMs])
         peers.send(request, to: address, lane: lane, timeout: timeout, requiresAllFields: request is VoteRequest) {
             result in
             guard !self.isClosed, self.failure == nil else { return }

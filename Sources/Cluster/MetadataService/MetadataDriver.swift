@@ -185,12 +185,12 @@ package final class MetadataDriver {
         self.forwarded = forwarded + [DescribeConfigsRequest.self]
         self.callbacks = callbacks
         sessions = BrokerSessions(
-            timeout: .milliseconds(node.int("broker.session.timeout.ms")), local: quorum.local.id)
+            timeout: .milliseconds(node[BrokerKeys.brokerSessionTimeoutMs]), local: quorum.local.id)
         partitionQuota = ClientQuota(
             .mutation,
             window: QuotaWindow(
-                count: node.int("controller.quota.window.num"),
-                length: .seconds(Int64(node.int("controller.quota.window.size.seconds")))))
+                count: node[BrokerKeys.controllerQuotaWindowNum],
+                length: .seconds(node[BrokerKeys.controllerQuotaWindowSizeSeconds])))
     }
 
     package var epoch: LeaderEpoch { quorum.epoch }

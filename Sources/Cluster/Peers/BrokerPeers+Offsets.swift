@@ -43,15 +43,10 @@ extension BrokerPeers {
         for partition in partitions {
             if let leader = leader(of: partition) { byLeader[leader, default: []].append(partition) }
         }
-        guard !byLeader.isEmpty else { return completion([:]) }
-        var all: [TopicPartition: PeerOffset] = [:]
-        var remaining = byLeader.count
-        for (leader, asked) in byLeader.sorted(by: { $0.key < $1.key }) {
-            find(edge, of: asked, at: leader, timeout: timeout) { found in
-                all.merge(found) { first, _ in first }
-                remaining -= 1
-                if remaining == 0 { completion(all) }
-            }
+        gather(byLeader.sorted { $0.key < $1.key }) { entry, done in
+            find(edge, of: entry.value, at: entry.key, timeout: timeout, completion: done)
+        } completion: { offsets in
+            completion(offsets.reduce(into: [:]) { $0.merge($1) { first, _ in first } })
         }
     }
 

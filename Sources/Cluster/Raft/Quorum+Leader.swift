@@ -233,7 +233,9 @@ extension Quorum {
         var ends = otherVoters.map { progress($0.key)?.offset ?? .none }
         if isVoter { ends.append(log.durableEnd) }
         ends.sort(by: >)
-        guard !ends.isEmpty, case let end = min(ends[voters.voters.count / 2], log.end), end > epochStart,
+        guard !ends.isEmpty else { return }
+        let end = min(ends[voters.voters.count / 2], log.end)
+        guard end > epochStart,
             end > highWatermark
         else { return }
         commit(upTo: end)

@@ -103,7 +103,11 @@ extension GroupCoordinator {
                 core.consumer[request.groupId]?.heartbeat(request, context: context, result: &result)
                     ?? .unknownMemberId
             }
-            result.records.isEmpty ? updateDeadline(request.groupId) : handleGroupChange(request.groupId)
+            if result.records.isEmpty {
+                updateDeadline(request.groupId)
+            } else {
+                handleGroupChange(request.groupId)
+            }
         }
         result.respond(token, reply: HeartbeatResponse { $0.errorCode = code })
         return result

@@ -61,7 +61,11 @@ extension GroupCoordinator {
                 core.createConsumerGroup(request, client: client, token: token, context: context, result: &result)
             }
         }
-        result.records.isEmpty ? updateDeadline(groupId) : handleGroupChange(groupId)
+        if result.records.isEmpty {
+            updateDeadline(groupId)
+        } else {
+            handleGroupChange(groupId)
+        }
         return result
     }
 

@@ -50,7 +50,11 @@ extension GroupCoordinator {
         }
         let response = reply.response
         let affectsGroup = request.shutdownApplication || request.memberEpoch == ConsumerGroupMember.joining
-        affectsGroup || !result.records.isEmpty ? handleGroupChange(groupId) : updateDeadline(groupId)
+        if affectsGroup || !result.records.isEmpty {
+            handleGroupChange(groupId)
+        } else {
+            updateDeadline(groupId)
+        }
         result.respond(token, reply: reply)
         guard !response.errorCode.isError, response.memberEpoch > 0, response.memberEpoch == request.memberEpoch,
             response.status == [], response.activeTasks == nil, response.partitionsByUserEndpoint == nil

@@ -7,13 +7,14 @@
 import Basics
 import Bytes
 import ClusterImage
+import Configuration
 package import CoordinatorKit
 import KafkaProtocol
 
 extension GroupSettings {
     /// The configuration key of a group: the end of the pause in wall-clock milliseconds, or -1 for a pause without an
     /// end.
-    package static let pauseKey = "martlet.paused.until.ms"
+    package static let pauseKey = GroupKeys.pausedUntilMs.name
 
     package func isPaused(_ moment: Moment) -> Bool { pausedUntil < 0 || pausedUntil > moment.expiryClock.milliseconds }
 

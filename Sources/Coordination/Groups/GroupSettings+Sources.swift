@@ -7,29 +7,28 @@ import Records
 
 extension GroupSettings {
     /// The key of the assignment interval, which can change at run time.
-    package static let assignmentIntervalKey = "group.consumer.assignment.interval.ms"
+    package static let assignmentIntervalKey = BrokerKeys.groupConsumerAssignmentIntervalMs.name
 
     /// The settings in the node's configuration.
     package init(_ node: NodeConfiguration) {
         self.init()
-        func duration(_ key: String) -> Duration { .milliseconds(Int64(node.int(key))) }
-        minSessionTimeout = duration("group.min.session.timeout.ms")
-        maxSessionTimeout = duration("group.max.session.timeout.ms")
-        initialRebalanceDelay = duration("group.initial.rebalance.delay.ms")
-        maxSize = node.int("group.max.size")
-        maxRecordBytes = node.int("message.max.bytes")
-        compression = CompressionType(rawValue: node.int("offsets.topic.compression.codec")) ?? .none
-        maxOffsetMetadataBytes = node.int("offset.metadata.max.bytes")
-        offsetsRetention = .seconds(Int64(node.int("offsets.retention.minutes")) * 60)
-        offsetsRetentionCheckInterval = duration("offsets.retention.check.interval.ms")
-        consumer = MemberSettings("consumer", node: node)
-        share = MemberSettings("share", node: node)
-        shareInitializeRetryInterval = duration("group.share.initialize.retry.interval.ms")
+        minSessionTimeout = .milliseconds(node[BrokerKeys.groupMinSessionTimeoutMs])
+        maxSessionTimeout = .milliseconds(node[BrokerKeys.groupMaxSessionTimeoutMs])
+        initialRebalanceDelay = .milliseconds(node[BrokerKeys.groupInitialRebalanceDelayMs])
+        maxSize = node[BrokerKeys.groupMaxSize]
+        maxRecordBytes = node[BrokerKeys.messageMaxBytes]
+        compression = CompressionType(rawValue: node[BrokerKeys.offsetsTopicCompressionCodec]) ?? .none
+        maxOffsetMetadataBytes = node[BrokerKeys.offsetMetadataMaxBytes]
+        offsetsRetention = .seconds(node[BrokerKeys.offsetsRetentionMinutes] * 60)
+        offsetsRetentionCheckInterval = .milliseconds(node[BrokerKeys.offsetsRetentionCheckIntervalMs])
+        consumer = MemberSettings(.consumer, maxSize: node[BrokerKeys.groupConsumerMaxSize], node: node)
+        share = MemberSettings(.share, maxSize: node[BrokerKeys.groupShareMaxSize], node: node)
+        shareInitializeRetryInterval = .milliseconds(node[BrokerKeys.groupShareInitializeRetryIntervalMs])
         streams = StreamsGroupSettings(node)
-        regexRefreshInterval = duration("group.consumer.regex.refresh.interval.ms")
-        let assignors = node.list("group.consumer.assignors").compactMap { ServerAssignor(setting: $0)?.rawValue }
+        regexRefreshInterval = .milliseconds(node[BrokerKeys.groupConsumerRegexRefreshIntervalMs])
+        let assignors = node[BrokerKeys.groupConsumerAssignors].compactMap { ServerAssignor(setting: $0)?.rawValue }
         if !assignors.isEmpty { consumerAssignors = assignors }
-        let policy = node["group.consumer.migration.policy"]?.lowercased() ?? ""
+        let policy = node[BrokerKeys.groupConsumerMigrationPolicy].lowercased()
         migrationPolicy = MigrationPolicy(rawValue: policy) ?? migrationPolicy
     }
 
@@ -40,11 +39,13 @@ extension GroupSettings {
         var settings = self
         func duration(_ key: String) -> Duration? { overrides[key].flatMap { Int64($0) }.map { .milliseconds($0) } }
         settings.consumer.set(
-            session: duration("consumer.session.timeout.ms"), heartbeat: duration("consumer.heartbeat.interval.ms"),
-            assignment: duration("consumer.assignment.interval.ms"))
+            session: duration(GroupKeys.consumerSessionTimeoutMs.name),
+            heartbeat: duration(GroupKeys.consumerHeartbeatIntervalMs.name),
+            assignment: duration(GroupKeys.consumerAssignmentIntervalMs.name))
         settings.share.set(
-            session: duration("share.session.timeout.ms"), heartbeat: duration("share.heartbeat.interval.ms"),
-            assignment: duration("share.assignment.interval.ms"))
+            session: duration(GroupKeys.shareSessionTimeoutMs.name),
+            heartbeat: duration(GroupKeys.shareHeartbeatIntervalMs.name),
+            assignment: duration(GroupKeys.shareAssignmentIntervalMs.name))
         settings.streams = streams.with(overrides)
         settings.pausedUntil = overrides[GroupSettings.pauseKey].flatMap { Int64($0) } ?? 0
         return settings
@@ -52,19 +53,17 @@ extension GroupSettings {
 }
 
 extension MemberSettings {
-    /// Reads the keys that begin with `group.consumer.` or `group.share.`, as `kind` says.
-    fileprivate init(_ kind: String, node: NodeConfiguration) {
-        self.init(maxSize: node.int("group.\(kind).max.size"))
-        func duration(_ name: String) -> Duration { .milliseconds(Int64(node.int("group.\(kind).\(name)"))) }
-        sessionTimeout = duration("session.timeout.ms")
-        minSessionTimeout = duration("min.session.timeout.ms")
-        maxSessionTimeout = duration("max.session.timeout.ms")
-        heartbeatInterval = duration("heartbeat.interval.ms")
-        minHeartbeatInterval = duration("min.heartbeat.interval.ms")
-        maxHeartbeatInterval = duration("max.heartbeat.interval.ms")
-        assignmentInterval = duration("assignment.interval.ms")
-        minAssignmentInterval = duration("min.assignment.interval.ms")
-        maxAssignmentInterval = duration("max.assignment.interval.ms")
+    fileprivate init(_ keys: GroupTimingKeys, maxSize: Int, node: NodeConfiguration) {
+        self.init(maxSize: maxSize)
+        sessionTimeout = .milliseconds(node[keys.session.broker])
+        minSessionTimeout = .milliseconds(keys.session.bounds(on: node).lowerBound)
+        maxSessionTimeout = .milliseconds(keys.session.bounds(on: node).upperBound)
+        heartbeatInterval = .milliseconds(node[keys.heartbeat.broker])
+        minHeartbeatInterval = .milliseconds(keys.heartbeat.bounds(on: node).lowerBound)
+        maxHeartbeatInterval = .milliseconds(keys.heartbeat.bounds(on: node).upperBound)
+        assignmentInterval = .milliseconds(node[keys.assignment.broker])
+        minAssignmentInterval = .milliseconds(keys.assignment.bounds(on: node).lowerBound)
+        maxAssignmentInterval = .milliseconds(keys.assignment.bounds(on: node).upperBound)
     }
 
     /// Applies a group's overrides, clamped to the node's limits.

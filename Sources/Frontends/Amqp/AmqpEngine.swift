@@ -87,7 +87,7 @@ final class AmqpEngine {
         logger = context.logger
         producerIds = ProducerIds(node, on: loop)
         lastSerial = max(0, node.wallClock.milliseconds) << 16
-        let given = node.configuration.int(NodeConfiguration.amqpQueueBytesKey)
+        let given = node.configuration[BrokerKeys.amqpQueuesMaxBytes]
         let memory = node.environment.memoryBytes
         messageMemory = MemoryBudget(max: given > 0 ? given : memory / 8)
         definitionMemory = MemoryBudget(max: min(memory / 8, 256 << 20))

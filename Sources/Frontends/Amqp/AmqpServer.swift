@@ -3,7 +3,7 @@
 // socket.
 
 package import Basics
-import Bytes
+package import Bytes
 import ClusterImage
 import Configuration
 import DataPath
@@ -28,9 +28,10 @@ package final class AmqpServer: Sendable {
     var node: NodeContext { replicas.node }
 
     /// Installs AMQP support. Call on the queue loop. A broker without AMQP listeners still serves the queues that it
-    /// leads.
-    @Sendable package static func install(_ groups: LocalShareGroups, delays: LoopDelays) {
+    /// leads. Returns the receiver of peer messages.
+    @Sendable package static func install(_ groups: LocalShareGroups, delays: LoopDelays) -> (ByteSlice) -> ByteSlice {
         if groups.context.node.configuration.isBroker { groups.queueFrontend = LazyAmqpEngine(groups, delays: delays) }
+        return { (groups.queueFrontend as? LazyAmqpEngine)?.receive(peerMessages: $0) ?? .empty }
     }
 
     /// Opens the listeners of `martlet.amqp.listeners`.
@@ -154,12 +155,12 @@ private final class LazyAmqpEngine: QueueFrontend {
         if let created { return created.updateView() }
         let view = groups.context.view
         let hasQueues = view.changed.contains { view.topic($0)?.configuration.queue.isDeclared ?? false }
-        if hasQueues || view.changes.groups.contains(where: DefinitionShard.isShard) { _ = engine }
+        if hasQueues || !view.changes.shards(of: .amqpDefinitions).isEmpty { _ = engine }
     }
 
-    func receive(peerMessages mail: ByteSlice) -> ByteSlice {
+    func receive(peerMessages: ByteSlice) -> ByteSlice {
         // Peer generations derive from the broker epoch, so the broker must be registered first.
-        groups.context.node.brokerEpoch < 0 ? .empty : engine.peerTransport.receive(mail)
+        groups.context.node.brokerEpoch < 0 ? .empty : engine.peerTransport.receive(peerMessages)
     }
 
     var sample: AmqpSample? { created?.sample }

@@ -185,7 +185,7 @@ final class AmqpSession: Session {
     /// Fails authentication after a delay that slows down password guessing.
     private func refuse(_ reason: String) {
         let error = handshake.refuse(reason)
-        let delay = server.node.configuration.int("connection.failed.authentication.delay.ms")
+        let delay = server.node.configuration[BrokerKeys.connectionFailedAuthenticationDelayMs]
         state = .closed
         setTimer(.milliseconds(delay)) { session in
             session.state = .handshake

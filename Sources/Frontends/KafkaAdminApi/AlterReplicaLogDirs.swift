@@ -29,7 +29,7 @@ enum AlterReplicaLogDirsHandler {
                 Topic {
                     $0.topicName = topic.name
                     $0.partitions = topic.partitions.map { index in
-                        let code = replicas.beginMove(of: TopicPartition(topic.name, index), to: directory.path)
+                        let code = replicas.futures.beginMove(of: TopicPartition(topic.name, index), to: directory.path)
                         let isKnown = image.topic(named: topic.name)?.partitions[index] != nil
                         return Partition {
                             $0.partitionIndex = index

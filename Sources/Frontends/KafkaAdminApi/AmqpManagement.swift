@@ -19,30 +19,22 @@ enum AmqpManagement {
         // Serve only the first resource, since a request may name many.
         guard let name = names.first, name.hasPrefix("GET ") else { return completion([]) }
         serve(name, body: "", mayChange: call.access?.mayManageAmqp(isListing: true) ?? true, call: call) {
-            // Clients sort entries by their names.
-            let entries = $0.wireChunks.enumerated().map { (name: "\(1_000_000 + $0)", value: $1) }
-            completion([DiagnosticQueries.result(DescribeConfigsRequest.amqpType, name: name, entries: entries)])
+            let entries = DiagnosticRpc.entries(of: $0)
+            completion([DiagnosticRpc.amqp.result(name: name, entries: entries)])
         }
     }
 
     /// Returns false for unrelated requests. Clients may not write the stored form of definitions directly.
     static func change(_ request: IncrementalAlterConfigsRequest, call: Call) -> Bool {
-        guard call.context.origin.kind == .broker, request.resources.count == 1, !request.validateOnly,
-            case let resource = request.resources[0], resource.resourceType == DescribeConfigsRequest.amqpType
-        else { return false }
+        guard call.context.origin.kind == .broker, let command = DiagnosticRpc.amqp.command(in: request) else {
+            return false
+        }
         guard call.access?.mayManageAmqp(isListing: false) ?? true else {
             call.respond(request.errorResponse(.clusterAuthorizationFailed))
             return true
         }
-        serve(resource.resourceName, body: resource.configs.compactMap(\.value).joined(), mayChange: true, call: call) {
-            text in
-            let pieces = text.wireChunks.map { chunk in
-                IncrementalAlterConfigsResponse.AlterConfigsResourceResponse {
-                    $0.resourceType = resource.resourceType
-                    $0.errorMessage = chunk
-                }
-            }
-            call.respond(IncrementalAlterConfigsResponse { $0.responses = pieces })
+        serve(command.name, body: command.body, mayChange: true, call: call) {
+            call.respond(DiagnosticRpc.amqp.commandResponse(body: $0))
         }
         return true
     }

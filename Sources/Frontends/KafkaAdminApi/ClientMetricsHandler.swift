@@ -57,7 +57,7 @@ enum ClientMetricsHandler {
     }
 
     private static func maxBytes(_ call: Call) -> Int32 {
-        Int32(clamping: call.shard.node.configuration.int("telemetry.max.bytes"))
+        Int32(clamping: call.shard.node.configuration[BrokerKeys.telemetryMaxBytes])
     }
 }
 
@@ -70,7 +70,7 @@ enum ClientMetricsHandler {
 enum ClientMetricsExplanation {
     static func explain(_ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void) {
         let listed = call.shard.server.telemetry.withLock(\.clients)
-        let maxUnpacked = call.shard.node.configuration.int("telemetry.max.bytes")
+        let maxUnpacked = call.shard.node.configuration[BrokerKeys.telemetryMaxBytes]
         call.runOnPool(
             { names.map { explanation(of: $0, listed: listed, maxUnpacked: maxUnpacked) } }, completion: completion)
     }
@@ -86,16 +86,16 @@ enum ClientMetricsExplanation {
                 client.software.clientId, client.software.name, client.software.version, "\(client.address)",
                 "\(item.interval.wholeMilliseconds)", push.map { "\($0.time.milliseconds)" } ?? "",
             ]
-            return (name: "client.\(client.instance)", value: DiagnosticQueries.joined(parts))
+            return (name: "client.\(client.instance)", value: DiagnosticRpc.row(parts))
         }
         if !name.isEmpty, let metrics = try? chosen.first?.push?.metrics(maxDecompressedBytes: maxUnpacked) {
             entries += metrics.enumerated().map { number, metric in
                 (
                     name: "value.\(number)",
-                    value: DiagnosticQueries.joined([metric.name, metric.labels, "\(metric.value)"])
+                    value: DiagnosticRpc.row([metric.name, metric.labels, "\(metric.value)"])
                 )
             }
         }
-        return DiagnosticQueries.result(DescribeConfigsRequest.clientMetricsType, name: name, entries: entries)
+        return DiagnosticRpc.clientMetrics.result(name: name, entries: entries)
     }
 }

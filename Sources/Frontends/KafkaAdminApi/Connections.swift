@@ -24,7 +24,7 @@ enum ConnectionExplanation {
             }
             completion(
                 names.map {
-                    DiagnosticQueries.result(DescribeConfigsRequest.connectionsType, name: $0, entries: entries)
+                    DiagnosticRpc.connections.result(name: $0, entries: entries)
                 })
         }
     }
@@ -40,7 +40,7 @@ enum ConnectionExplanation {
 
 extension OpenConnection {
     fileprivate var text: String {
-        DiagnosticQueries.joined([
+        DiagnosticRpc.row([
             software?.clientId ?? "", software?.name ?? "", software?.version ?? "", "\(principal)", "\(address)",
             listener,
             "\(age.wholeMilliseconds)", "\(idleTime.wholeMilliseconds)",
@@ -54,7 +54,7 @@ extension OpenConnection {
 enum ConnectionChanges {
     /// Handles a request that is about connections; returns false for others.
     static func handle(_ request: IncrementalAlterConfigsRequest, call: Call) -> Bool {
-        guard let resource = request.resources.first, resource.resourceType == DescribeConfigsRequest.connectionsType
+        guard let resource = request.resources.first, resource.resourceType == DiagnosticRpc.connections.rawValue
         else {
             return false
         }

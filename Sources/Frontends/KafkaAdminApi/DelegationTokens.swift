@@ -32,7 +32,7 @@ enum DelegationTokensHandler {
     static func describe(_ request: DescribeDelegationTokenRequest, call: Call) {
         func refuse(_ code: ErrorCode) { call.respond(DescribeDelegationTokenResponse { $0.errorCode = code }) }
         guard allowsTokenRequests(call) else { return refuse(.delegationTokenRequestNotAllowed) }
-        guard let key = DelegationTokenKey(call.shard.node.configuration["delegation.token.secret.key"]) else {
+        guard let key = DelegationTokenKey(call.shard.node.configuration[BrokerKeys.delegationTokenSecretKey]) else {
             return refuse(.delegationTokenAuthDisabled)
         }
         let owners = request.owners.map { Set($0.map { Principal(type: $0.principalType, name: $0.principalName) }) }

@@ -13,7 +13,8 @@ import ReplicaManagement
 enum DescribeConfigsHandler {
     static func handle(_ request: DescribeConfigsRequest, call: Call) {
         // A repeated resource is described once. Else a small request could ask for a response without limit.
-        var (wanted, seen): (DescribeConfigsRequest, [Int8: Set<String>]) = (request, [:])
+        var wanted: DescribeConfigsRequest = request
+        var seen: [Int8: Set<String>] = [:]
         wanted.resources.removeAll { !seen[$0.resourceType, default: []].insert($0.resourceName).inserted }
         let unique = wanted
         DiagnosticQueries.collect(unique, call: call) { answer(unique, explanations: $0, call: call) }

@@ -47,8 +47,8 @@ enum DescribeLogDirsHandler {
             let lag = max(0, entry.partition.highWatermark - entry.partition.log.endOffset)
             return Entry(id: entry.id, log: entry.partition.log, directory: entry.folder, lag: lag, isFuture: false)
         }
-        let futures = replicas.moving.compactMap { id -> Entry? in
-            guard let future = replicas.future(of: id)?.future else { return nil }
+        let futures = replicas.futures.moving.compactMap { id -> Entry? in
+            guard let future = replicas.futures.future(of: id)?.future else { return nil }
             let lag = future.replica.log.endOffset - future.log.endOffset
             return Entry(id: id, log: future.log, directory: future.logDirectory, lag: lag, isFuture: true)
         }

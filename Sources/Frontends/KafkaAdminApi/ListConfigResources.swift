@@ -37,7 +37,7 @@ enum ListConfigResourcesHandler {
         case .broker, .brokerLogger: image.brokers.keys.sorted().map(\.description)
         case .group, .clientMetrics:
             image.configurations.keys.filter {
-                $0.kind == kind && !DefinitionShard.isShard($0.name) && $0.name != BalanceLedger.group
+                $0.kind == kind && !MetadataKeyValueStore.isReserved($0.name)
             }.map(\.name).sorted()
         }
     }

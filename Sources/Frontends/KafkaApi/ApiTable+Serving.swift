@@ -6,6 +6,7 @@ import CoordinatorRuntime
 import DelayedDelivery
 import KafkaProtocol
 import Monitoring
+import Peers
 import ShareGroups
 
 extension ApiTable {
@@ -117,17 +118,16 @@ extension ApiTable {
         Api(InitializeShareGroupStateRequest.self, kind: .node, handler: submitToShareCoordinators),
         Api(ReadShareGroupStateRequest.self, kind: .node, handler: submitToShareCoordinators),
         Api(WriteShareGroupStateRequest.self, kind: .node, length: .any) { request, call in
-            guard !request.mail.isEmpty || !request.delays.isEmpty else {
+            guard let rpc = PeerRpc(request, respond: { call.respond($0) }) else {
                 return submitToShareCoordinators(request, call: call)
             }
             call.markWaiting()
-            if let delayRequest = DelayRequest(request.delays) {
-                return call.shard.delays.receive(delayRequest, within: .seconds(4)) { reply in
-                    call.respond(WriteShareGroupStateResponse { $0.delays = reply.rawValue })
-                }
-            }
-            call.shard.shares.receive(peerMessages: request.mail) { receipt in
-                call.respond(WriteShareGroupStateResponse { $0.receipt = receipt })
+            switch rpc {
+            case .amqp(let payload, let reply):
+                call.shard.server.deliverAmqpMessages(payload, from: call.loop, reply: reply)
+            case .delay(let payload, let reply):
+                guard let delayRequest = DelayRequest(payload) else { return reply(nil) }
+                call.shard.delays.receive(delayRequest, within: .seconds(4)) { reply($0.rawValue) }
             }
         },
         Api(DeleteShareGroupStateRequest.self, kind: .node, handler: submitToShareCoordinators),

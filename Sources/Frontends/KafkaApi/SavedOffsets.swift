@@ -80,7 +80,7 @@ private struct SavedOffsets {
                     ),
                 ])
             }
-            return Json.array(offsets + ids).text
+            return Json.array(offsets + ids).encoded
         }
     }
 }

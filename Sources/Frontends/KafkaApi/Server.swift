@@ -1,6 +1,7 @@
 // A node's Kafka protocol server: its listeners, client quotas, and one `Shard` per event loop.
 
 package import Basics
+package import Bytes
 package import ClientTelemetry
 import ClusterImage
 import Configuration
@@ -58,13 +59,13 @@ package final class Server: Sendable {
         groupDrivers = PerLoop(count: count)
         transactionDrivers = PerLoop(count: count)
         quotas = SharedQuotas(node.configuration.quotaWindow)
-        maxRequestDelay = .seconds(Int64(node.configuration.int("quota.window.size.seconds")))
+        maxRequestDelay = .seconds(node.configuration[BrokerKeys.quotaWindowSizeSeconds])
     }
 
     /// Creates each loop's shard, then runs `completion` on the controller's loop. `configureQueueLoop` receives the
-    /// share group and delayed delivery services of the queue loop.
+    /// share group and delayed delivery services of the queue loop, and returns the receiver of AMQP peer messages.
     package func makeShards(
-        configureQueueLoop: @escaping @Sendable (LocalShareGroups, LoopDelays) -> Void,
+        configureQueueLoop: @escaping @Sendable (LocalShareGroups, LoopDelays) -> (ByteSlice) -> ByteSlice,
         completion: @escaping @Sendable () -> Void
     ) {
         let loops = node.environment.loops
@@ -74,7 +75,9 @@ package final class Server: Sendable {
             loop.post {
                 let shard = Shard(loop: loop, server: self, limits: limits)
                 self.shards.set(shard, in: loop)
-                if loop.index == loops.count - 1 { configureQueueLoop(shard.shares, shard.delays) }
+                if loop.index == loops.count - 1 {
+                    shard.receiveAmqpMessages = configureQueueLoop(shard.shares, shard.delays)
+                }
                 self.replicas.addViewer(Confined(shard.updateView, to: loop))
                 if remaining.decrement() == 0 { self.node.controllerLoop.post(completion) }
             }
@@ -83,6 +86,17 @@ package final class Server: Sendable {
 
     /// The share groups on the queue loop.
     package var queueGroups: Confined<LocalShareGroups> { shareLoops.onQueueLoop }
+
+    /// Passes another broker's AMQP peer messages to the queue loop, and reports the receipt on `loop`.
+    func deliverAmqpMessages(_ payload: ByteSlice, from loop: any EventLoop, reply: @escaping (ByteSlice) -> Void) {
+        let owner = shards[node.environment.loops.count - 1]
+        guard !owner.confinement.isInside else { return reply(owner.value.receiveAmqpMessages(payload)) }
+        let confinedReply = Confined(reply, to: loop)
+        owner.confinement.post {
+            let receipt = owner.value.receiveAmqpMessages(payload)
+            confinedReply.confinement.post { confinedReply.value(receipt) }
+        }
+    }
 
     // MARK: Listening
 

@@ -30,11 +30,11 @@ package struct Limits: Sendable {
 
     /// `memory` is the number of bytes that the process may use.
     init(_ node: NodeConfiguration, memory: Int) {
-        maxRequestBytes = min(node.int("socket.request.max.bytes"), memory / 2)
-        maxRequestsPerConnection = node.int("queued.max.requests")
-        maxFetchBytes = node.int("fetch.max.bytes")
-        maxFetchSessions = node.int("max.incremental.fetch.session.cache.slots")
-        maxDescribedPartitions = node.int("max.request.partition.size.limit")
+        maxRequestBytes = min(node[BrokerKeys.socketRequestMaxBytes], memory / 2)
+        maxRequestsPerConnection = node[BrokerKeys.queuedMaxRequests]
+        maxFetchBytes = node[BrokerKeys.fetchMaxBytes]
+        maxFetchSessions = node[BrokerKeys.maxIncrementalFetchSessionCacheSlots]
+        maxDescribedPartitions = node[BrokerKeys.maxRequestPartitionSizeLimit]
     }
 }
 
@@ -49,6 +49,8 @@ package final class Shard {
     let transactions: TransactionCoordinators
     package let shares: LocalShareGroups
     package let delays: LoopDelays
+    /// Handles AMQP peer messages and returns the receipt. Set only on the queue loop.
+    var receiveAmqpMessages: (ByteSlice) -> ByteSlice = { _ in .empty }
     /// Set only on a broker's first loop.
     private let tiering: BucketService?
     /// Fetchers for the replicas that follow leaders on other brokers.

@@ -39,7 +39,7 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
         var batchInFlight: UInt64?
         /// Loading begins when the writes of earlier coordinators of the partition have ended.
         var waitsForWrites = false
-        var timer: (token: TimerToken, at: Instant)?
+        var timer: EarliestTimer?
         /// The coordinator was dropped; events that still arrive for it are ignored.
         var isUnloaded = false
 
@@ -154,8 +154,7 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
     /// some of them do not try this one again.
     private func unload(_ context: CoordinatorContext, error: CoordinatorError = .notCoordinator) {
         context.isUnloaded = true
-        if let timer = context.timer { loop.cancel(timer.token) }
-        context.timer = nil
+        context.timer.take()?.cancel()
         contexts[context.partition] = nil
         for request in context.coordinator.abandon() {
             context.completions.removeValue(forKey: request)?(.failure(error))
@@ -174,6 +173,9 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
     private func begin(_ number: Int32, replica: Partition, epoch: LeaderEpoch, after delay: Duration = .zero) {
         let coordinator = PartitionCoordinator(kind.makeCore(view), maxBatchBytes: kind.maxBatchBytes(view))
         let context = CoordinatorContext(number, replica: replica, epoch: epoch, coordinator: coordinator)
+        context.timer = EarliestTimer(on: loop) { [weak self, weak context] in
+            if let context { self?.tick(context) }
+        }
         contexts[number] = context
         guard delay > .zero else { return loadWhenWritten(context) }
         _ = loop.schedule(at: loop.now + delay) { self.loadWhenWritten(context) }
@@ -436,17 +438,11 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
     private func setTimer(_ context: CoordinatorContext, work: PartitionCoordinator<Core>.PendingWork) {
         let overdue = work.waitsSince.map { $0 + kind.commitTimeout } ?? .distantFuture
         let next = min(work.nextDeadline ?? .distantFuture, overdue)
-        guard next < context.timer?.at ?? .distantFuture else { return }
-        if let timer = context.timer { loop.cancel(timer.token) }
-        let token = loop.schedule(at: next) { [weak context] in
-            if let context { self.tick(context) }
-        }
-        context.timer = (token, next)
+        context.timer?.set(next)
     }
 
     private func tick(_ context: CoordinatorContext) {
         guard !context.isUnloaded else { return }
-        context.timer = nil
         sendReplies(context.coordinator.tick(moment), of: context)
         let limit = Instant(nanoseconds: loop.now.nanoseconds - kind.commitTimeout.wholeNanoseconds)
         for request in context.coordinator.removeOverdue(waitingSince: limit) {

@@ -94,7 +94,7 @@ extension CoordinatorKind<GroupCoordinator> {
             topic: .groups,
             compression: settings.compression,
             maxBatchBytes: { settings.current(in: $0, nodeId: nodeId).maxRecordBytes },
-            commitTimeout: .milliseconds(Int64(node.int("offsets.commit.timeout.ms"))),
+            commitTimeout: .milliseconds(node[BrokerKeys.offsetsCommitTimeoutMs]),
             makeCore: { GroupCoordinator(image: $0.image, settings: settings.current(in: $0, nodeId: nodeId)) },
             updateView: { core, view, moment in
                 core.applyImage(

@@ -64,7 +64,7 @@ package struct MarkerWriter {
     /// response.
     package func write(_ request: WriteTxnMarkersRequest, completion: @escaping (WriteTxnMarkersResponse) -> Void) {
         let results = MarkerResults(request, completion: completion)
-        let timer = loop.schedule(at: loop.now + .milliseconds(Int64(node.configuration.int("request.timeout.ms")))) {
+        let timer = loop.schedule(at: loop.now + .milliseconds(node.configuration[BrokerKeys.requestTimeoutMs])) {
             results.timeOut()
         }
         results.onCompletion = { [loop] in loop.cancel(timer) }

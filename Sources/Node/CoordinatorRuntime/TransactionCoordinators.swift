@@ -107,10 +107,10 @@ package final class TransactionCoordinators {
     /// Whether partition leaders verify an old-protocol transaction with its coordinator before appending its first
     /// batch.
     package var verifiesPartitions: Bool {
-        let key = "transaction.partition.verification.enable"
+        let key = BrokerKeys.transactionPartitionVerificationEnable
         let configuration = context.node.configuration
-        return context.view.image.brokerSetting(key, of: configuration.nodeId).map { isTrue($0) }
-            ?? configuration.bool(key)
+        return context.view.image.brokerSetting(key.name, of: configuration.nodeId).map { isTrue($0) }
+            ?? configuration[key]
     }
 
     /// Asks the coordinator of a transaction whether partitions belong to it, or adds them. `completion` receives the
@@ -187,10 +187,10 @@ package final class TransactionCoordinators {
 extension TransactionSettings {
     fileprivate init(_ node: NodeConfiguration) {
         self.init()
-        timeoutMaxMs = Int32(clamping: node.int("transaction.max.timeout.ms"))
-        idExpiration = .milliseconds(Int64(node.int("transactional.id.expiration.ms")))
+        timeoutMaxMs = Int32(clamping: node[BrokerKeys.transactionMaxTimeoutMs])
+        idExpiration = .milliseconds(node[BrokerKeys.transactionalIdExpirationMs])
         idExpirationCheckInterval = .milliseconds(
-            Int64(node.int("transaction.remove.expired.transaction.cleanup.interval.ms")))
+            node[BrokerKeys.transactionRemoveExpiredTransactionCleanupIntervalMs])
     }
 
     /// Returns the settings with the values that can change while the node runs.
@@ -211,7 +211,7 @@ extension CoordinatorKind<TransactionCoordinator> {
             topic: .transactions,
             compression: .none,
             maxBatchBytes: { settings.current(in: $0).maxRecordBytes },
-            commitTimeout: .milliseconds(Int64(node.int("offsets.commit.timeout.ms"))),
+            commitTimeout: .milliseconds(node[BrokerKeys.offsetsCommitTimeoutMs]),
             makeCore: { TransactionCoordinator(settings.current(in: $0)) },
             updateView: { core, view, _ in
                 core.settings = settings.current(in: view)

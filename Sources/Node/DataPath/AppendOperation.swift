@@ -137,7 +137,7 @@ package final class AppendOperation {
     }
 
     private func append(_ batch: RecordBatch, replica: Partition, part: Int) {
-        guard !batch.hasDelay else { return split(batch, replica: replica, part: part) }
+        guard !batch.hasDelay else { return startDelayedAppend(batch, replica: replica, part: part) }
         guard batch.header.isTransactional else {
             return append(batch, from: .producer(), replica: replica, part: part)
         }
@@ -169,93 +169,27 @@ package final class AppendOperation {
 
     // MARK: Delayed records
 
-    /// Commits a batch's delayed records to their delay logs before appending the rest, so a retry that is reported as
-    /// a duplicate has lost nothing. The client's later batches wait meanwhile.
     @inline(never)
-    private func split(_ batch: RecordBatch, replica: Partition, part: Int) {
+    private func startDelayedAppend(_ batch: RecordBatch, replica: Partition, part: Int) {
         // The operation may have timed out while the pool validated.
         guard let topic = parts[part].topic, parts[part].result == nil else { return }
         parts[part].isDelaying = true
-        let split = DelaySplit(
-            batch: batch, configuration: topic.configuration, now: context.node.wallClock,
-            guardedNow: context.replicas.local.maintenance.time(),
-            maxDelay: Int64(context.node.configuration.int("martlet.delay.max.ms")), memory: context.delayedBatchMemory)
-        caller.runOnPoolInOrder(split.run) { [self] result in
-            switch result {
-            case .failure(let error): fail(part, error: error, replica: replica)
-            case .success(nil): failDelay(of: batch, part: part)
-            case .success(var found?) where found.delayed.isEmpty:
-                found.rest.hasDelay = false
-                append(rest: found.rest, replica: replica, part: part)
-            case .success(let found?): dryRun(found, replica: replica, part: part)
+        let delayed = DelayedAppend(
+            context: context, caller: caller, replica: replica, acks: acks, timeoutMs: timeoutMs
+        ) { [self] outcome in
+            switch outcome {
+            case .failed(let failure): fail(part, failure: failure)
+            case .append(let rest, let hasStoredRecords):
+                if hasStoredRecords { admitted = (admitted ?? [:]).merging([part: rest.header]) { $1 } }
+                parts[part].isDelaying = false
+                append(rest, replica: replica, part: part)
             }
         }
-    }
-
-    /// Dry-run the append, so a rejected or duplicate batch schedules no delayed records.
-    private func dryRun(_ found: DelaySplit.Parts, replica: Partition, part: Int) {
-        if let gap = context.node.featureGaps[.delaysAndIds] {
-            guard gap.isCertain else { return failDelay(of: found.rest, part: part) }
-            return fail(
-                part,
-                error: InvalidBatchError(
-                    kind: .invalid, message: "No record can be delayed until \(gap.enablingCondition)."),
-                replica: replica)
-        }
-        let resume = Confined(
-            { [self] (result: AppendResult?) in
-                switch result {
-                case nil: storeDelayedRecords(found, replica: replica, part: part)
-                case .rejected(let error):
-                    if error != .outOfOrderSequence { awaitRetry(of: found.rest.header, part: part) }
-                    fail(part, failure: .log(error))
-                case .appended, .duplicate: append(rest: found.rest, replica: replica, part: part)
-                }
-                caller.resumeConnection()
-            }, to: context.loop)
-        caller.pauseConnection()
-        replica.dryRunAppend(found.rest, acks: acks, on: context.loop) { result in
-            resume.confinement.post { resume.value(result) }
-        }
-    }
-
-    private func storeDelayedRecords(_ found: DelaySplit.Parts, replica: Partition, part: Int) {
-        let target = DelayTarget(replica.topicId, partition: replica.id.partition)
-        let timeout = min(max(timeoutMs, 1000), 30_000)
-        var remaining = found.delayed.count
-        var areStored = true
-        if found.rest.header.recordCount == 0 { replica.hasEmptyBatches.store(true, ordering: .relaxed) }
-        caller.pauseConnection()
-        caller.markWaiting()
-        for records in found.delayed {
-            let delayedBatch = DelayedBatch(
-                records, for: target, metadataOffset: context.view.endOffset, sentAt: found.sentAt)
-            context.storeDelayed(delayedBatch, .milliseconds(timeout)) { [self] in
-                remaining -= 1
-                areStored = areStored && $0
-                guard remaining == 0 else { return }
-                if areStored { admitted = (admitted ?? [:]).merging([part: found.rest.header]) { $1 } }
-                areStored
-                    ? append(rest: found.rest, replica: replica, part: part) : failDelay(of: found.rest, part: part)
-                caller.resumeConnection()
-            }
-        }
-    }
-
-    private func append(rest: RecordBatch, replica: Partition, part: Int) {
-        parts[part].isDelaying = false
-        append(rest, replica: replica, part: part)
+        delayed.start(batch, configuration: topic.configuration)
     }
 
     private func awaitRetry(of header: BatchHeader, part: Int) {
         parts[part].topic?.replicas[parts[part].partition]?.awaitRetry(of: header, at: context.loop.now)
-    }
-
-    private func failDelay(of batch: RecordBatch, part: Int) {
-        awaitRetry(of: batch.header, part: part)
-        let wasFirst = batch.header.hasProducerId && batch.header.baseSequence == 0
-        if wasFirst { caller.pauseConnection() }
-        fail(part, failure: .notDelayed(wasFirst: wasFirst))
     }
 
     // MARK: Results

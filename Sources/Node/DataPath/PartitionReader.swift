@@ -253,7 +253,8 @@ extension Partition {
 
     /// Returns an in-sync follower in `rack`; nil if the client should read from this leader.
     fileprivate func follower(in rack: String, holding offset: Offset, context: LoopContext) -> NodeId? {
-        guard context.node.configuration["replica.selector.class"]?.hasSuffix("RackAwareReplicaSelector") ?? false
+        guard
+            context.node.configuration[BrokerKeys.replicaSelectorClass]?.hasSuffix("RackAwareReplicaSelector") ?? false
         else {
             return nil
         }

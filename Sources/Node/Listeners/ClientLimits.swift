@@ -8,7 +8,7 @@ import Synchronization
 
 /// Thread-safe.
 package final class ClientLimits: Sendable {
-    static let settingName = "max.connections.per.ip.overrides"
+    static let settingName = BrokerKeys.maxConnectionsPerIpOverrides.name
     /// The time after which the addresses of the host names are looked up again.
     private static let refreshInterval: Duration = .seconds(60)
 

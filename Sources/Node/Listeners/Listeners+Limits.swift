@@ -14,19 +14,19 @@ extension Listeners {
     func admitConnection(from host: String, on listener: ListenerDescriptor, at now: Instant) -> ConnectionGate.Verdict
     {
         let limits = ConnectionLimits(
-            maxCount: replicas.dynamicInt("max.connections"),
-            maxListenerCount: limit("max.connections", of: listener.name),
-            maxHostCount: maxConnections(of: host), rate: rate(replicas.dynamicInt("max.connection.creation.rate")),
-            listenerRate: rate(limit("max.connection.creation.rate", of: listener.name)),
+            maxCount: replicas.setting(BrokerKeys.maxConnections),
+            maxListenerCount: limit(BrokerKeys.maxConnections, of: listener.name),
+            maxHostCount: maxConnections(of: host), rate: rate(replicas.setting(BrokerKeys.maxConnectionCreationRate)),
+            listenerRate: rate(limit(BrokerKeys.maxConnectionCreationRate, of: listener.name)),
             hostRate: replicas.image.quotas.connectionRate(of: host),
             isForNodes: listener.isForNodes)
         return connectionGate.withLock { $0.admit(from: host, on: listener.name, limits: limits, at: now) }
     }
 
     /// The value of `key` for one listener, or for the node.
-    private func limit(_ key: String, of listener: String) -> Int {
-        guard let specific = node.configuration.value(key, for: listener), specific.name != key else {
-            return replicas.dynamicInt(key)
+    private func limit(_ key: Setting<Int>, of listener: String) -> Int {
+        guard let specific = node.configuration.value(key.name, for: listener), specific.name != key.name else {
+            return replicas.setting(key)
         }
         return parseInteger(specific.value) ?? .max
     }
@@ -36,8 +36,8 @@ extension Listeners {
 
     /// Returns the connection limit of one address: its own, else the limit for every address.
     private func maxConnections(of host: String) -> Int {
-        let specific = replicas.setting(ClientLimits.settingName).flatMap { clientLimits.limit(of: host, setting: $0) }
-        return specific ?? replicas.dynamicInt("max.connections.per.ip")
+        let specific = clientLimits.limit(of: host, setting: replicas.setting(BrokerKeys.maxConnectionsPerIpOverrides))
+        return specific ?? replicas.setting(BrokerKeys.maxConnectionsPerIp)
     }
 
     /// Whether the process may open files for another client; if not, logs it.

@@ -84,7 +84,7 @@ package final class Listeners: Sendable {
         at address: SocketAddress,
         on network: any Network
     ) throws(StartFailure) -> SocketAddress {
-        clientLimits.update(replicas.setting(ClientLimits.settingName) ?? "")
+        clientLimits.update(replicas.setting(BrokerKeys.maxConnectionsPerIpOverrides))
         do throws(NetworkError) {
             let socket = try network.listen(address) { self.accept($0, listener: descriptor) }
             state.withLock { $0.sockets.append(socket) }
@@ -113,7 +113,8 @@ package final class Listeners: Sendable {
     /// Serves other controllers and, if `clients` is set, everybody.
     package func serve(clients: Bool) {
         let due = state.withLock { state in
-            (state.servesControllers, state.servesAll) = (true, state.servesAll || clients)
+            state.servesControllers = true
+            state.servesAll = state.servesAll || clients
             let early = state.early
             state.early = early.filter { !state.serves($0.listener) }
             return early.filter { state.serves($0.listener) }
@@ -148,7 +149,7 @@ package final class Listeners: Sendable {
 extension NodeConfiguration {
     /// The measurement window for quotas.
     package var quotaWindow: QuotaWindow {
-        QuotaWindow(count: int("quota.window.num"), length: .seconds(Int64(int("quota.window.size.seconds"))))
+        QuotaWindow(count: self[BrokerKeys.quotaWindowNum], length: .seconds(self[BrokerKeys.quotaWindowSizeSeconds]))
     }
 
     /// Returns the address that `listener` binds.

@@ -40,11 +40,11 @@ package final class LoopConnections {
         self.listeners = listeners
         logger = node.logger
         lastIdleCheck = loop.now
-        let queued = node.configuration.int("queued.max.request.bytes")
+        let queued = node.configuration[BrokerKeys.queuedMaxRequestBytes]
         let share = (queued > 0 ? queued : node.environment.memoryBytes / 4) / node.environment.loops.count
         clientMemory = RequestMemory(for: .clients, maxBytes: share, listeners: listeners)
         brokerMemory = RequestMemory(for: .brokers, maxBytes: share / 4, listeners: listeners)
-        let idle = node.configuration.int("connections.max.idle.ms")
+        let idle = node.configuration[BrokerKeys.connectionsMaxIdleMs]
         idleTimeout = idle < 0 ? .seconds(Int64.max / 2_000_000_000) : .milliseconds(idle)
         listeners.loops.set(self, in: loop)
     }

@@ -159,12 +159,12 @@ package enum MetricTable {
             "martlet_log_missing_records", by: "partition", "offsets",
             help: "Offsets whose records were here once and are gone."
         ) { sample in
-            sample.replicas.local.missingRecords.map {
+            sample.replicas.local.recovery.missingRecords.map {
                 LabeledValue("\($0.id)", "\($0.missing)", value: $0.missing.count)
             }
         },
         .gauge("martlet_log_missing_partitions", help: "Replicas on this node that have lost records.") {
-            $0.replicas.local.missingRecords.count
+            $0.replicas.local.recovery.missingRecords.count
         },
         .gauge("martlet_log_segments_open", help: "Sealed segments with open files.") {
             $0.replicas.local.handles.count

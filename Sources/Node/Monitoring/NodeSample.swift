@@ -65,7 +65,7 @@ package struct NodeSample: Sendable {
         let clock = node.environment.clock
         now = clock.now
         // A transaction can outlive this timeout only if its coordinator does not know about it.
-        let maxTimeout = Duration.milliseconds(Int64(node.configuration.int("transaction.max.timeout.ms")))
+        let maxTimeout = Duration.milliseconds(node.configuration[BrokerKeys.transactionMaxTimeoutMs])
         partitions = PartitionTotals(view, now: clock.wallClock, lateAfter: maxTimeout + .seconds(300))
         cluster = ClusterTotals(view.image)
         lags = history.lags.lags(

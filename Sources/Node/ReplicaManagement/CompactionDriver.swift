@@ -5,28 +5,13 @@
 // Owner: the controller's loop. Between two steps the node may stop, or the topic may be deleted or get another policy.
 // Then the compaction is aborted, and the log keeps the segments that are already replaced.
 
-package import Basics
+import Basics
 import Configuration
 import Environment
 import Log
 import MetadataService
 import Partitions
 import Synchronization
-
-/// Limits a rate of bytes, as a plain value.
-package struct ByteRateLimiter {
-    private var nextFree = Instant(nanoseconds: .min)
-
-    package init() {}
-
-    /// Counts `bytes` at `now`, and returns the delay before more may follow.
-    package mutating func spend(_ bytes: Int, perSecond rate: Double, now: Instant) -> Duration {
-        let nanoseconds = Double(bytes) / max(rate, 1) * 1e9
-        guard nanoseconds >= 1 else { return .zero }
-        nextFree = max(nextFree, now) + .nanoseconds(Int64(min(nanoseconds, 1e15)))
-        return nextFree - now
-    }
-}
 
 final class CompactionDriver {
     private let service: ReplicaService
@@ -41,17 +26,17 @@ final class CompactionDriver {
 
     private var replicas: LocalReplicas { service.local }
     private var isStopping: Bool { service.node.isStopping }
-    private var threads: Int { service.setting("log.cleaner.threads").flatMap(parseInteger) ?? 1 }
+    private var threads: Int { service.setting(BrokerKeys.logCleanerThreads) }
 
     /// Begins to search for logs to compact.
     func begin() {
-        guard service.node.configuration["log.cleaner.enable"] != "false" else { return }
+        guard service.node.configuration[BrokerKeys.logCleanerEnable] else { return }
         scheduleSearch()
     }
 
     /// Searches again after `log.cleaner.backoff.ms`.
     private func scheduleSearch() {
-        let backoff = service.setting("log.cleaner.backoff.ms").flatMap(parseInteger) ?? 15_000
+        let backoff = service.setting(BrokerKeys.logCleanerBackoffMs)
         _ = loop.schedule(at: loop.now + .milliseconds(max(backoff, 1))) {
             self.searchLog()
             if !self.isStopping { self.scheduleSearch() }
@@ -64,8 +49,8 @@ final class CompactionDriver {
         guard !isStopping, !isSearching, replicas.compactions.count < threads else { return }
         isSearching = true
         let table = CompactionRun.Table(
-            bytes: (service.setting("log.cleaner.dedupe.buffer.size").flatMap(parseInteger) ?? 1 << 27) / threads,
-            loadFactor: service.setting("log.cleaner.io.buffer.load.factor").flatMap(parseDouble) ?? 0.9,
+            bytes: service.setting(BrokerKeys.logCleanerDedupeBufferSize) / threads,
+            loadFactor: service.setting(BrokerKeys.logCleanerIoBufferLoadFactor),
             seed: (service.node.environment.random.next(), service.node.environment.random.next()))
         let here = Confined(self, to: loop)
         service.node.environment.pool.run { [replicas, loop] in
@@ -98,8 +83,9 @@ final class CompactionDriver {
             if case .done = progress { searchLog() }
             return
         }
-        let rate = service.setting("log.cleaner.io.max.bytes.per.second").flatMap(parseDouble) ?? .infinity
-        let delay = limiter.spend(bytes, perSecond: rate, now: loop.now)
+        let rate = service.setting(BrokerKeys.logCleanerIoMaxBytesPerSecond)
+        limiter.bytesPerSecond = rate
+        let delay = limiter.spend(bytes, at: loop.now)
         guard delay > .zero else { return advance(run) }
         _ = loop.schedule(at: loop.now + delay) { self.advance(run) }
     }

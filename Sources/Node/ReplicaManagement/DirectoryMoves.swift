@@ -7,7 +7,7 @@
 //     accepted     the controller has recorded it; the logs are swapped when the future replica has caught up again
 //
 // If a move ends without a swap after the controller was sent the new directory, the controller gets the present one
-// again. `LocalReplicas+Moves` does the work on directories and logs. Owner: the controller's loop. The pool copies the
+// again. `FutureReplicas` does the work on directories and logs. Owner: the controller's loop. The pool copies the
 // pieces, as many at the same time as there are log directories.
 
 import Basics
@@ -54,7 +54,7 @@ final class DirectoryMoves {
     init(service: ReplicaService, loop: any EventLoop) {
         self.service = service
         self.loop = loop
-        let configured = service.node.configuration["num.replica.alter.log.dirs.threads"].flatMap(parseInteger)
+        let configured = service.node.configuration[BrokerKeys.numReplicaAlterLogDirsThreads]
         maxSteps = max(1, configured ?? service.local.directories.count)
     }
 
@@ -64,8 +64,8 @@ final class DirectoryMoves {
     /// Begins all moves that are not in progress yet. Inside the loop.
     func startPendingMoves() {
         loop.assertInside()
-        for id in replicas.moving where moves[id] == nil {
-            guard let (future, _) = replicas.future(of: id) else { continue }
+        for id in replicas.futures.moving where moves[id] == nil {
+            guard let (future, _) = replicas.futures.future(of: id) else { continue }
             moves[id] = Move(copy: future.log)
             ready.append(id)
         }
@@ -85,7 +85,7 @@ final class DirectoryMoves {
         stepsInFlight += 1
         let here = Confined(self, to: loop)
         service.node.environment.pool.run { [replicas, loop] in
-            let step = replicas.copy(id)
+            let step = replicas.futures.copy(id)
             loop.post { here.value.handleStep(id, step: step) }
         }
     }
@@ -106,7 +106,7 @@ final class DirectoryMoves {
 
     /// Returns the future replica and its directory id; nil if the move has ended or another one has replaced it.
     private func future(of id: TopicPartition) -> (future: FutureReplica, directory: Uuid)? {
-        guard let found = replicas.future(of: id), found.future.log === moves[id]?.copy else { return nil }
+        guard let found = replicas.futures.future(of: id), found.future.log === moves[id]?.copy else { return nil }
         return found
     }
 
@@ -134,7 +134,7 @@ final class DirectoryMoves {
             fields: [("partition", "\(id)"), ("reason", "\(error)")])
         let here = Confined(self, to: loop)
         service.node.environment.pool.run { [replicas, loop] in
-            replicas.dropFuture(of: id)
+            replicas.futures.dropFuture(of: id)
             loop.post { here.value.finishMove(id) }
         }
     }
@@ -179,13 +179,13 @@ final class DirectoryMoves {
         }
         pool.run {
             do throws(StorageError) {
-                try replicas.prepareChange(of: id)
+                try replicas.futures.prepareChange(of: id)
             } catch {
                 return loop.post { finish(.failure(error)) }
             }
             future.replica.move(
                 pool: pool, on: loop,
-                body: { () throws(StorageError) in try replicas.swapLog(of: id, with: future.log) },
+                body: { () throws(StorageError) in try replicas.futures.swapLog(of: id, with: future.log) },
                 completion: finish)
         }
     }

@@ -1,4 +1,4 @@
-// Handles replicas of this node that were elected leader although their logs lack records (`LocalReplicas+Missing`). It
+// Handles replicas of this node that were elected leader although their logs lack records (`MissingRecordRecovery`). It
 // sends ListOffsets with replica id -2 to the other replicas, also to followers, to learn their log end offsets. A
 // replica that has the records joins the in-sync set and then becomes leader. If none has them, this node leads without
 // them.
@@ -36,7 +36,7 @@ final class IncompleteLeaders {
     /// Requests the log end offsets of the other replicas for all replicas that wait to lead. Called periodically.
     func checkWaiting() {
         loop.assertInside()
-        let waiting = service.local.waitingToLead
+        let waiting = service.local.recovery.waitingToLead
         since = since.filter { id, _ in waiting.contains { $0.partition.id == id } }
         guard !isChecking, !waiting.isEmpty else { return }
         isChecking = true
@@ -54,15 +54,10 @@ final class IncompleteLeaders {
                 requests[id, default: []].append(entry)
             }
         }
-        var reached: [NodeId: [TopicPartition: LogReach]] = [:]
-        var remaining = requests.count
-        guard remaining > 0 else { return finishCheck(waiting, reached: reached) }
-        for (id, entries) in requests.sorted(by: { $0.key < $1.key }) {
-            requestEndOffsets(id, entries: entries) { found in
-                reached[id] = found
-                remaining -= 1
-                if remaining == 0 { self.finishCheck(waiting, reached: reached) }
-            }
+        gather(requests.sorted { $0.key < $1.key }) { request, done in
+            requestEndOffsets(request.key, entries: request.value) { done((request.key, $0)) }
+        } completion: { (responses: [(NodeId, [TopicPartition: LogReach])]) in
+            self.finishCheck(waiting, reached: Dictionary(uniqueKeysWithValues: responses))
         }
     }
 
@@ -97,7 +92,7 @@ final class IncompleteLeaders {
                 isLate: loop.now - began >= IncompleteLeaders.waitTimeout)
             switch decision {
             case .wait: break
-            case .lead: service.local.leadWithout(partition)
+            case .lead: service.local.recovery.leadWithout(partition)
             case .transferLeadership(let other): transferLeadership(partition, state: state, to: other, image: image)
             }
         }

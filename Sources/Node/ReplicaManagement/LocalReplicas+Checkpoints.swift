@@ -114,7 +114,7 @@ extension LocalReplicas {
     }
 
     private func checkpoints(of directory: LogDirectory) -> LogDirectory.Checkpoints {
-        let (replicas, failed, futures) = state.withLock { ($0.replicas, $0.failed, $0.futures) }
+        let (replicas, failed, futures) = state.withLock { ($0.replicas, $0.failed, $0.futures.byPartition) }
         var checkpoints = LogDirectory.Checkpoints()
         if metadata.directory == directory.directory(of: metadata.partition) {
             checkpoints.recoveryPoints[metadata.partition] = metadata.recoveryPoint

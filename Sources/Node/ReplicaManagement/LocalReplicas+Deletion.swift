@@ -41,11 +41,11 @@ extension LocalReplicas {
             let id = TopicPartition(topic.name, index)
             replica.resign()
             let removed = state.withLock { state in
-                if state.incomplete[id]?.topicId == topic.id { state.incomplete[id] = nil }
+                state.recovery.forget(id, topicId: topic.id)
                 return state.replicas[id]?.partition.topicId == topic.id ? state.replicas.removeValue(forKey: id) : nil
             }
             guard let removed else { return nil }
-            dropFuture(of: id)
+            futures.dropFuture(of: id)
             removed.partition.log.retire()
             return (removed.partition.log, removed.folder)
         }
@@ -57,7 +57,7 @@ extension LocalReplicas {
     func retireQuarantined(_ image: ClusterImage) {
         let deleted = state.withLock { state -> [(id: TopicPartition, failed: Failed)] in
             guard state.isRegistered else { return [] }
-            for (id, entry) in state.incomplete where image.topics[entry.topicId] == nil { state.incomplete[id] = nil }
+            state.recovery.forgetTopics(deletedIn: image)
             let deleted = state.failed.filter { image.topics[$0.value.topicId] == nil }
             for id in deleted.keys {
                 state.failed[id] = nil

@@ -39,7 +39,9 @@ extension LocalReplicas {
             return offline.map(\.value.partition)
         }
         for partition in offline { partition.resign() }
-        for id in moving where future(of: id).map({ isLost($0.future) }) ?? false { dropFuture(of: id) }
+        for id in futures.moving where futures.future(of: id).map({ isLost($0.future) }) ?? false {
+            futures.dropFuture(of: id)
+        }
         return Set(offline.map(\.topicId))
     }
 
@@ -65,11 +67,12 @@ extension LocalReplicas {
     func recordDirectory(of id: TopicPartition, topicId: Uuid, partition: PartitionImage) {
         state.withLock { state in
             guard let directory = state.replicas[id]?.folder,
-                let index = directories.firstIndex(where: { $0 === directory }),
-                case let named = partition.directory(of: localId), named != directoryIds[index]
+                let index = directories.firstIndex(where: { $0 === directory })
             else { return }
+            let named = partition.directory(of: localId)
+            guard named != directoryIds[index] else { return }
             // During a folder move the controller knows the new directory before the replica is there.
-            if let future = state.futures[id]?.logDirectory,
+            if let future = state.futures.byPartition[id]?.logDirectory,
                 let target = directories.firstIndex(where: { $0 === future }),
                 named == directoryIds[target]
             {

@@ -34,9 +34,7 @@ extension LocalReplicas {
         state.withLock { state in
             state.failed[id] = nil
             state.preferred[id] = failed.logDirectory
-            state.incomplete[id] = MissingRecords([.zero..<end]).map {
-                Incomplete(topicId: failed.topicId, missing: $0)
-            }
+            state.recovery.recordReplacement(of: id, topicId: failed.topicId, end: end)
         }
         logger.warning(
             "log", message: "a damaged log is filled anew from its leader; check the kept copy and delete it yourself",
@@ -51,6 +49,6 @@ extension LocalReplicas {
     /// Whether the log of `id` was damaged and replaced, and still lacks records. The offsets of such a replica say
     /// nothing about the partition.
     package func isRefilled(_ id: TopicPartition) -> Bool {
-        state.withLock { $0.replaced.contains(id) && $0.incomplete[id] != nil }
+        state.withLock { $0.replaced.contains(id) && $0.recovery.isIncomplete(id) }
     }
 }

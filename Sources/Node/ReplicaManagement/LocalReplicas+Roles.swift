@@ -58,7 +58,9 @@ extension LocalReplicas {
         guard state.withLock({ $0.isRegistered }) else { return }
         leaveBucketIfDisabled(replica, configuration: configuration)
         do throws(StorageError) {
-            guard try prepare(replica, partition: partition, allowsUnclean: configuration.allowsUncleanElection) else {
+            guard
+                try recovery.prepare(replica, partition: partition, allowsUnclean: configuration.allowsUncleanElection)
+            else {
                 return replica.resign()
             }
         } catch {

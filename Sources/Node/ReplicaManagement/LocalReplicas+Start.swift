@@ -36,9 +36,9 @@ extension LocalReplicas {
                 loaded.append((directory, checkpoints))
             }
         }
-        findMissingDirectories(loaded, image: image)
-        suspectOldDirectories()
-        if hasFutures { try resumeMoves(image) }
+        recovery.findMissingDirectories(loaded, image: image)
+        recovery.suspectOldDirectories()
+        if hasFutures { try futures.resumeMoves(image) }
     }
 
     private func loadAll(
@@ -114,7 +114,7 @@ extension LocalReplicas {
                 id, topicId: topic.id, logDirectory: directory,
                 configuration: LogConfiguration(configuration, of: id, topicId: topic.id),
                 isClean: directory.isClean, checkpoints: checkpoints)
-            try compare(
+            try recovery.compare(
                 replica.log, topicId: topic.id, checkpoints: checkpoints,
                 configuration: LogConfiguration(configuration, of: id, topicId: topic.id))
             state.withLock { $0.replicas[id] = (replica, directory) }
@@ -195,7 +195,7 @@ extension LocalReplicas {
         // The closed log must not touch the directory, which may get a new one. `retire` waits for the log's
         // maintenance, so the pool calls it.
         environment.pool.run {
-            self.dropFuture(of: id)
+            self.futures.dropFuture(of: id)
             partition.log.retire()
         }
         return true
@@ -227,7 +227,7 @@ extension LocalReplicas {
         else {
             return false
         }
-        remove(path, of: id, logDirectory: directory)
+        futures.remove(path, of: id, logDirectory: directory)
         return true
     }
 
@@ -237,7 +237,7 @@ extension LocalReplicas {
         var failures: [StorageError] = []
         for run in compactions { abortCompaction(run) }
         // The next start continues the folder moves.
-        for id in moving { future(of: id)?.future.log.endMaintenance() }
+        for id in futures.moving { futures.future(of: id)?.future.log.endMaintenance() }
         for entry in all() { entry.partition.log.endMaintenance() }
         for directory in directories where !directory.health.isOffline {
             let logs = all().filter { $0.folder === directory }.map(\.partition.log)

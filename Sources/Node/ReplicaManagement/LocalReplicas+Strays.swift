@@ -29,7 +29,7 @@ extension LocalReplicas {
                 }
                 // The copy of a stray was dropped with it.
                 let futures = listing.futures.isEmpty ? [] : try logDirectory.listing().futures
-                for (id, copy) in futures where future(of: id)?.future.log.directory != copy {
+                for (id, copy) in futures where self.futures.future(of: id)?.future.log.directory != copy {
                     _ = renameStray(id, directory: copy, logDirectory: logDirectory, unlessIn: image)
                 }
             } catch {
@@ -73,7 +73,7 @@ extension LocalReplicas {
 
     /// Closes the log in `logDirectory` and takes its replica out of service.
     private func close(_ id: TopicPartition, logDirectory: LogDirectory) {
-        if state.withLock({ $0.replicas[id]?.folder === logDirectory }) { dropFuture(of: id) }
+        if state.withLock({ $0.replicas[id]?.folder === logDirectory }) { futures.dropFuture(of: id) }
         let closed = state.withLock { state in
             if state.failed[id]?.logDirectory === logDirectory { state.failed[id] = nil }
             return state.replicas[id]?.folder === logDirectory ? state.replicas.removeValue(forKey: id)?.partition : nil

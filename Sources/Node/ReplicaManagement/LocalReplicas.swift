@@ -29,19 +29,12 @@ package final class LocalReplicas: Sendable {
         var ignored: [Uuid: [(id: TopicPartition, folder: LogDirectory)]] = [:]
         /// Topics with a replica that could not be opened for now, such as for lack of space.
         var topicsToRetry: Set<Uuid> = []
-        /// Replicas whose logs lack records that they had. An entry stays while its log is quarantined.
-        var incomplete: [TopicPartition: Incomplete] = [:]
         /// Empty replicas that are to lead, and look into the bucket first.
         var unseenLeaders: Set<TopicPartition> = []
         /// The unclean election after which each replica was last compared with the bucket.
         var comparedElections: [TopicIdPartition: LeaderEpoch] = [:]
         /// Log directories with an unreadable checkpoint that has not been written again.
         var lacksCheckpoints: Set<ObjectIdentifier> = []
-        /// The node has registered with the epoch of a clean shutdown.
-        var claimsAll = false
-        /// Replicas that need no check for missing records, as when the controller knows a later shutdown, or have had
-        /// it.
-        var examined: Set<TopicPartition> = []
         /// Partitions whose directories have the log of another partition.
         var misplaced: Set<TopicPartition> = []
         /// Partitions whose damaged log was replaced by this process.
@@ -51,9 +44,6 @@ package final class LocalReplicas: Sendable {
         /// What has left `unassigned` and is being sent to the controller. If it is there again meanwhile, it is not
         /// sent twice.
         var reported: Set<ReplicaDirectory> = []
-        /// Future replicas of folder moves. `futures[id].folder !== replicas[id].folder` while both are of the same
-        /// replica. An entry begins only for a replica in service, and can outlast its service for a moment.
-        var futures: [TopicPartition: FutureReplica] = [:]
         /// Log directories for replicas that this node does not have yet.
         var preferred: [TopicPartition: LogDirectory] = [:]
         /// Log directories that get no new replicas while others are online (KIP-1066).
@@ -66,6 +56,8 @@ package final class LocalReplicas: Sendable {
                     "a log has one compaction at a time")
             }
         }
+        var futures = FutureReplicas.State()
+        var recovery = MissingRecordRecovery.State()
         var isClosed = false
         /// The metadata have the registration of this process.
         var isRegistered = false
@@ -132,7 +124,7 @@ package final class LocalReplicas: Sendable {
         self.logger = logger
         var random = RandomSourceGenerator(environment.random)
         incarnation = Uuid.random(using: &random)
-        handles = SegmentHandles(limit: node.int("martlet.open.segments.max"))
+        handles = SegmentHandles(limit: node[BrokerKeys.openSegmentsMax])
         maintenance = LogMaintenance(
             environment: environment, logger: logger, directories: directories.map(\.health),
             lastAlive: directories.compactMap(\.lastAlive).max())

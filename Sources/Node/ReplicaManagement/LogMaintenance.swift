@@ -236,10 +236,10 @@ extension ReplicaService {
     func startMaintenance() {
         let configuration = node.configuration
         CompactionDriver(service: self, loop: node.controllerLoop).begin()
-        let interval = Duration.milliseconds(Int64(configuration.int("log.retention.check.interval.ms")))
+        let interval = Duration.milliseconds(configuration[BrokerKeys.logRetentionCheckIntervalMs])
         // The first check comes early, for nodes that restart more often than the interval.
         scheduleRetention(
-            after: min(interval, .milliseconds(Int64(configuration.int("log.initial.task.delay.ms")))), every: interval)
+            after: min(interval, .milliseconds(configuration[BrokerKeys.logInitialTaskDelayMs])), every: interval)
         node.every(.seconds(1)) {
             let replicas = self.local
             let loop = self.node.controllerLoop

@@ -14,8 +14,8 @@ import Synchronization
 extension ReplicaService {
     /// Measures the free space every second, and opens replicas again that failed for lack of space.
     func startDiskSpaceChecks() {
-        let reserve = byteLimit("martlet.disk.reserve.bytes")
-        let throttle = byteLimit("martlet.disk.throttle.bytes")
+        let reserve = byteLimit(BrokerKeys.diskReserveBytes)
+        let throttle = byteLimit(BrokerKeys.diskThrottleBytes)
         node.environment.pool.run { self.local.measureSpace(reserve: reserve, throttle: throttle) }
         node.every(.seconds(1)) {
             self.node.environment.pool.run { self.local.measureSpace(reserve: reserve, throttle: throttle) }
@@ -24,8 +24,8 @@ extension ReplicaService {
     }
 
     /// Returns a number of bytes; nil for -1, which stands for the default.
-    private func byteLimit(_ key: String) -> Int? {
-        let value = node.configuration.int(key)
+    private func byteLimit(_ key: Setting<Int>) -> Int? {
+        let value = node.configuration[key]
         return value < 0 ? nil : value
     }
 

@@ -6,7 +6,7 @@
 
 package import Basics
 package import ClusterImage
-import Configuration
+package import Configuration
 import Environment
 import Log
 package import MetadataService
@@ -53,7 +53,7 @@ package final class ReplicaService: Sendable {
         self.node = node
         self.local = local
         quotas = ReplicationQuotas(node.configuration)
-        maxReplicaLag = .milliseconds(Int64(node.configuration.int("replica.lag.time.max.ms")))
+        maxReplicaLag = .milliseconds(node.configuration[BrokerKeys.replicaLagTimeMaxMs])
         state = Mutex(State(view: ClusterView(image: image)))
     }
 
@@ -86,10 +86,10 @@ package final class ReplicaService: Sendable {
     package func start() {
         sendDirectoryAssignments()
         let configuration = node.configuration
-        node.every(.milliseconds(Int64(configuration.int("replica.high.watermark.checkpoint.interval.ms")))) {
+        node.every(.milliseconds(configuration[BrokerKeys.replicaHighWatermarkCheckpointIntervalMs])) {
             self.node.environment.pool.run { self.local.tryWritingCheckpoints() }
         }
-        node.every(.milliseconds(Int64(configuration.int("producer.id.expiration.check.interval.ms")))) {
+        node.every(.milliseconds(configuration[BrokerKeys.producerIdExpirationCheckIntervalMs])) {
             self.expireProducers()
         }
         node.every(maxReplicaLag / 2) { self.proposeInSyncChanges() }
@@ -100,7 +100,7 @@ package final class ReplicaService: Sendable {
     }
 
     private func expireProducers() {
-        let limit = Duration.milliseconds(Int64(dynamicInt("producer.id.expiration.ms")))
+        let limit = Duration.milliseconds(setting(BrokerKeys.producerIdExpirationMs))
         let now = local.maintenance.time()
         for replica in local.all() { replica.partition.log.expireProducers(at: now, after: limit) }
     }
@@ -116,16 +116,10 @@ package final class ReplicaService: Sendable {
 
     // MARK: Configuration
 
-    /// The value of a dynamic broker key: of this broker, of the cluster, or of the configuration file.
-    package func setting(_ key: String) -> String? { dynamic(key) ?? node.configuration[key] }
-
-    package func dynamicInt(_ key: String) -> Int { dynamic(key).flatMap(parseInteger) ?? node.configuration.int(key) }
-
-    package func dynamicList(_ key: String) -> [String] {
-        dynamic(key).map { splitList($0) } ?? node.configuration.list(key)
+    /// The current value of a broker setting: this broker's dynamic value, else the cluster's, else the static one.
+    package func setting<Value>(_ setting: Setting<Value>) -> Value {
+        setting.parse(image.brokerSetting(setting.name, of: node.configuration.nodeId)) ?? node.configuration[setting]
     }
-
-    private func dynamic(_ key: String) -> String? { image.brokerSetting(key, of: node.configuration.nodeId) }
 
     // MARK: Metadata
 

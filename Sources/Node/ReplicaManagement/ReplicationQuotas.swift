@@ -12,20 +12,19 @@ import Synchronization
 
 /// One quota with the present rate.
 package final class ReplicationQuota: Sendable {
-    private let key: String
+    private let key: Setting<Int>
     private let rate: Mutex<ByteRate>
 
-    /// `key` is the configuration key of the quota in bytes per second, `prefix` that of its sampling keys.
-    init(_ key: String, prefix: String, node: NodeConfiguration) {
+    init(_ key: Setting<Int>, windowCount: Int, windowSeconds: Int) {
         self.key = key
         rate = Mutex(
             ByteRate(
-                count: node.int(prefix + ".quota.window.num"),
-                length: .seconds(Int64(node.int(prefix + ".quota.window.size.seconds")))))
+                count: windowCount,
+                length: .seconds(windowSeconds)))
     }
 
     package func isExceeded(_ service: ReplicaService, at now: Instant) -> Bool {
-        let quota = service.dynamicInt(key)
+        let quota = service.setting(key)
         guard quota < .max else { return false }
         return rate.withLock { $0.rate(at: now) } > Double(quota)
     }
@@ -43,10 +42,16 @@ package struct ReplicationQuotas: Sendable {
     package let balance = CopyThrottle()
 
     init(_ node: NodeConfiguration) {
-        leader = ReplicationQuota("leader.replication.throttled.rate", prefix: "replication", node: node)
-        follower = ReplicationQuota("follower.replication.throttled.rate", prefix: "replication", node: node)
+        leader = ReplicationQuota(
+            BrokerKeys.leaderReplicationThrottledRate, windowCount: node[BrokerKeys.replicationQuotaWindowNum],
+            windowSeconds: node[BrokerKeys.replicationQuotaWindowSizeSeconds])
+        follower = ReplicationQuota(
+            BrokerKeys.followerReplicationThrottledRate, windowCount: node[BrokerKeys.replicationQuotaWindowNum],
+            windowSeconds: node[BrokerKeys.replicationQuotaWindowSizeSeconds])
         moves = ReplicationQuota(
-            "replica.alter.log.dirs.io.max.bytes.per.second", prefix: "alter.log.dirs.replication", node: node)
+            BrokerKeys.replicaAlterLogDirsIoMaxBytesPerSecond,
+            windowCount: node[BrokerKeys.alterLogDirsReplicationQuotaWindowNum],
+            windowSeconds: node[BrokerKeys.alterLogDirsReplicationQuotaWindowSizeSeconds])
     }
 }
 

@@ -44,10 +44,11 @@ final class BucketClient {
         self.context = context
         self.store = store
         prefix = context.node.identity.clusterId + "/"
-        let limits = ["ms", "max.ms"].map {
-            Duration.milliseconds(
-                Int64(min(context.node.configuration.int("remote.log.manager.task.retry.backoff." + $0), 300_000)))
-        }
+        let limits = [BrokerKeys.remoteLogManagerTaskRetryBackoffMs, BrokerKeys.remoteLogManagerTaskRetryBackoffMaxMs]
+            .map {
+                Duration.milliseconds(
+                    Int64(min(context.node.configuration[$0], 300_000)))
+            }
         delays = min(limits[0], limits[1])...limits[1]
     }
 
@@ -116,8 +117,9 @@ final class BucketClient {
     /// Sends the requests in order until one fails, and reports whether all succeeded.
     func send(all requests: ArraySlice<BucketRequest>, for topic: String = "", completion: @escaping (Bool) -> Void) {
         guard let first = requests.first else { return completion(true) }
-        send(first, for: topic) {
-            $0 ? self.send(all: requests.dropFirst(), for: topic, completion: completion) : completion(false)
+        send(first, for: topic) { succeeded in
+            guard succeeded else { return completion(false) }
+            self.send(all: requests.dropFirst(), for: topic, completion: completion)
         }
     }
 
@@ -184,21 +186,5 @@ extension BucketRequest {
             .list(prefix: directory + prefix, after: after.isEmpty ? "" : directory + after, byFolders: byDirectories)
         case .delete(let name): .delete(directory + name)
         }
-    }
-}
-
-/// Spaces out transfers to respect a byte rate quota (KIP-956).
-struct TransferQuota {
-    private var next = Instant(nanoseconds: .min)
-    private var rate = Int.max
-
-    /// When the next transfer may start. A changed rate discards the accumulated delay.
-    mutating func next(at rate: Int) -> Instant {
-        if exchange(&self.rate, with: rate) != rate { next = Instant(nanoseconds: .min) }
-        return next
-    }
-
-    mutating func record(_ bytes: Int, at now: Instant) {
-        if rate < .max { next = max(next, now) + .seconds(Double(bytes) / Double(max(1, rate))) }
     }
 }

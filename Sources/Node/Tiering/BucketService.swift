@@ -62,11 +62,11 @@ package final class BucketService {
     var now: Instant { context.loop.now }
     var local: LocalReplicas { context.replicas.local }
 
-    func duration(_ key: String) -> Duration { .milliseconds(Int64(context.replicas.dynamicInt(key))) }
+    func duration(_ key: Setting<Int>) -> Duration { .milliseconds(context.replicas.setting(key)) }
 
     /// A bounded fraction of `martlet.remote.roll.ms`, which paces all periodic backup work.
     func interval(part: Int, atMost limit: Duration) -> Duration {
-        min(max(duration(TieringConfiguration.rollKey) / part, .milliseconds(500)), limit)
+        min(max(duration(BrokerKeys.remoteRollMs) / part, .milliseconds(500)), limit)
     }
 
     /// Applies new cluster metadata.

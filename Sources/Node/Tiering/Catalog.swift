@@ -198,12 +198,13 @@ final class Catalog {
     /// Takes the next purge step for objects that no topic uses.
     private func advancePurge(_ id: Uuid, completion: @escaping (Bool) -> Void) {
         guard removal(of: id) != .purging else {
-            return service.ownership.isConfirmed ? purge(id, completion: completion) : completion(true)
+            guard service.ownership.isConfirmed else { return completion(true) }
+            return purge(id, completion: completion)
         }
         guard let existing = deletionTimes[id], existing != nil || removal(of: id) == nil else {
             return mark(id, completion: completion)
         }
-        let delay = service.duration("martlet.remote.purge.delay.ms").wholeMilliseconds
+        let delay = service.duration(BrokerKeys.remotePurgeDelayMs).wholeMilliseconds
         guard let time = existing, service.local.maintenance.time().milliseconds - delay >= time.milliseconds else {
             return completion(true)
         }
@@ -224,8 +225,8 @@ final class Catalog {
                 return completion(time == nil)
             }
             var fields: [(String, Json)] = [("deleted", .int(service.local.maintenance.time().milliseconds))]
-            if case .object(let others)? = description { fields += others.map { ($0.name, Json($0.value)) } }
-            bucket.send(.put("topics/\(id)", ByteSlice(Array(Json.object(fields).text.utf8)))) { [self] _ in
+            if case .members(let others)? = description { fields += others.map { ($0.name, $0.value) } }
+            bucket.send(.put("topics/\(id)", ByteSlice(Array(Json.object(fields).encoded.utf8)))) { [self] _ in
                 deletionTimes[id] = nil
                 completion(false)
             }

@@ -36,7 +36,7 @@ final class ChunkCache {
 
     init(_ service: BucketService) {
         self.service = service
-        maxCount = max(4, service.context.node.configuration.int("martlet.open.segments.max") / 4)
+        maxCount = max(4, service.context.node.configuration[BrokerKeys.openSegmentsMax] / 4)
     }
 
     /// The log directory with the most free space.
@@ -50,7 +50,7 @@ final class ChunkCache {
     func reserve(_ size: Int) -> String? {
         guard let directory else { return nil }
         let free = directory.health.freeBytes.load(ordering: .relaxed) - directory.health.limits.throttle
-        let limit = min(service.context.replicas.dynamicInt("martlet.remote.cache.bytes"), free / 2 + byteCount / 2)
+        let limit = min(service.context.replicas.setting(BrokerKeys.remoteCacheBytes), free / 2 + byteCount / 2)
         while count > 0, byteCount + size > limit || count >= maxCount {
             let spare = chunks.indices.first {
                 chunks[$0].cached.chunk.isConsumed.load(ordering: .relaxed) || age($0) >= ChunkCache.protectionTime
@@ -90,7 +90,7 @@ final class ChunkCache {
         var consumed = owner.state.withLock { $0.chunks.filter { $0.chunk.isConsumed.load(ordering: .relaxed) } }
         consumed.sort { $0.lastUse.load(ordering: .relaxed) > $1.lastUse.load(ordering: .relaxed) }
         var allowance =
-            service.context.replicas.dynamicInt("martlet.remote.cache.bytes") / ChunkCache.consumedShareDivisor
+            service.context.replicas.setting(BrokerKeys.remoteCacheBytes) / ChunkCache.consumedShareDivisor
         // Always keep the latest chunk, which identifies a sequential reader.
         for old in consumed.dropFirst() {
             allowance -= old.chunk.byteCount

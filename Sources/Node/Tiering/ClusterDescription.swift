@@ -28,12 +28,12 @@ struct ClusterDescription {
         var others: [Json] = []
         for topic in image.topics.values.sorted(by: { $0.name < $1.name }) where !TopicName.isInternal(topic.name) {
             if let id = TieringConfiguration.id(image.configuration(.topic, name: topic.name), topicId: topic.id) {
-                texts["topics/\(id)"] = describe(topic).text
+                texts["topics/\(id)"] = describe(topic).encoded
             } else {
                 others.append(describe(topic))
             }
         }
-        texts["cluster"] = cluster(others).text
+        texts["cluster"] = cluster(others).encoded
         return texts
     }
 
@@ -83,7 +83,7 @@ struct ClusterDescription {
 
     private func cluster(_ topics: [Json]) -> Json {
         let groups = image.configurations.keys.filter { $0.kind == .group }.map(\.name)
-            .filter { !DefinitionShard.isShard($0) && $0 != BalanceLedger.group }.sorted()
+            .filter { !MetadataKeyValueStore.isReserved($0) }.sorted()
         let rules = image.securityRecords.sorted { $0.key < $1.key }.compactMap { _, record -> Json? in
             guard case .accessControlEntry(let rule) = record else { return nil }
             return .object([

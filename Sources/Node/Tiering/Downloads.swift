@@ -8,6 +8,7 @@
 
 import Basics
 import Bytes
+import Configuration
 import DataPath
 import Environment
 import Log
@@ -43,7 +44,7 @@ final class Downloads {
     private var resumed = Deque<Request>()
     private var readAheads = Deque<Request>()
     private var running: [Part: [Request]] = [:]
-    private var quota = TransferQuota()
+    private var quota = ByteRateLimiter()
     private var hasTimer = false
 
     init(_ service: BucketService) { self.service = service }
@@ -108,7 +109,9 @@ final class Downloads {
     }
 
     private var isWithinQuota: Bool {
-        let next = quota.next(at: service.context.replicas.dynamicInt("remote.log.manager.fetch.max.bytes.per.second"))
+        quota.bytesPerSecond = Double(
+            service.context.replicas.setting(BrokerKeys.remoteLogManagerFetchMaxBytesPerSecond))
+        let next = quota.nextStart
         guard next > service.now else { return true }
         if !exchange(&hasTimer, with: true) {
             _ = service.context.loop.schedule(at: min(next, service.now + .seconds(1))) { [weak self] in
@@ -220,7 +223,7 @@ final class Downloads {
             at: index + 1 < metadata.chunks.count
                 ? min(metadata.chunks[index + 1].base, object.usableEnd) : object.usableEnd)
         guard !join(request, part: part) else { return true }
-        quota.record(range.count, at: service.now)
+        quota.spend(range.count, at: service.now)
         download(index, of: object, metadata: metadata, entry: request.entry, to: directory) { [self] result in
             let triggersReadAhead = running[part]?.contains { $0.isReadAhead || $0.ahead > 0 } ?? false
             let chunk = (try? result.get()).flatMap { try? $0.get() }.map {

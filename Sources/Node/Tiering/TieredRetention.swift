@@ -10,6 +10,7 @@
 // Owner: loop 0.
 
 import Basics
+import Configuration
 import DataPath
 import Environment
 import Log
@@ -35,7 +36,7 @@ final class TieredRetention {
 
     init(_ service: BucketService) {
         self.service = service
-        checkInterval = service.duration("log.retention.check.interval.ms")
+        checkInterval = service.duration(BrokerKeys.logRetentionCheckIntervalMs)
     }
 
     func visit(_ entry: TieredReplica) {
@@ -121,17 +122,16 @@ final class TieredRetention {
             return completion(verified)
         }
         let batch = expired.prefix(TieredRetention.checksAtOnce)
-        var verified = verified
-        var remaining = batch.count
-        for (entry, records) in batch {
+        gather(batch) { candidate, done in
+            let (entry, records) = candidate
             findListedEnd(of: entry, expecting: records.end) { [self] end in
                 var listed = records
                 listed.end = min(end, records.end)
-                verified.append(listed)
                 if end < records.end { entry.trimming.next = min(entry.trimming.next, service.now + .seconds(10)) }
-                remaining -= 1
-                if remaining == 0 { verify(expired.dropFirst(batch.count), verified: verified, completion: completion) }
+                done(listed)
             }
+        } completion: { [self] listed in
+            verify(expired.dropFirst(batch.count), verified: verified + listed, completion: completion)
         }
     }
 

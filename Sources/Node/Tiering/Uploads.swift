@@ -46,14 +46,14 @@ final class Uploads {
     private var runningCount = 0
     /// The pool checks one object at a time.
     private var isChecking = false
-    private var quota = TransferQuota()
+    private var quota = ByteRateLimiter()
     /// Set while the store accepts uploads that its listings do not show.
     private var unconfirmed: (since: Instant, last: Instant, backoff: Backoff, retryAt: Instant)?
 
     init(_ service: BucketService) { self.service = service }
 
     private var bucket: BucketClient { service.bucket }
-    private var rate: Int { service.context.replicas.dynamicInt("remote.log.manager.copy.max.bytes.per.second") }
+    private var rate: Int { service.context.replicas.setting(BrokerKeys.remoteLogManagerCopyMaxBytesPerSecond) }
 
     func visit(_ entry: TieredReplica) {
         if dueOffsets(of: entry) != nil, service.writers.isReady(for: entry), entry.uploading.take(at: service.now) {
@@ -106,9 +106,10 @@ final class Uploads {
 
     func begin() {
         // With a quota, a single upload at a time keeps the rate even.
+        quota.bytesPerSecond = Double(rate)
         while runningCount < (rate < .max ? 1 : min(Uploads.maxRunning, bucket.concurrency)), bucket.isReady(.write),
             bucket.isReady(.list),
-            quota.next(at: rate) <= service.now, unconfirmed?.retryAt ?? service.now <= service.now,
+            quota.nextStart <= service.now, unconfirmed?.retryAt ?? service.now <= service.now,
             service.ownership.state == .own
         {
             if let upload = failed.popFirst() {
@@ -129,7 +130,7 @@ final class Uploads {
         let log = entry.log
         let node = service.context.node
         let chosenAt = service.now
-        let chunkBytes = node.configuration.int("martlet.remote.piece.bytes")
+        let chunkBytes = node.configuration[BrokerKeys.remotePieceBytes]
         let random = node.environment.random.next()
         let writer = service.writers.id
         isChecking = true
@@ -176,7 +177,7 @@ final class Uploads {
         {
             log.view.truncationCount == count
         }
-        quota.record(object.range.count, at: service.now)
+        quota.spend(object.range.count, at: service.now)
         var requests: [BucketRequest] = [
             .put(directory.metadata(object.name), object.metadata.encoded),
             .upload(directory.log(object.name), batches),
@@ -185,7 +186,7 @@ final class Uploads {
         if entry.remote.state.withLock({ $0.flush?.end ?? .none > object.name.base }),
             let topic = service.context.view.image.topics[entry.replica.topicId]
         {
-            let description = ClusterDescription(service).describe(topic).text
+            let description = ClusterDescription(service).describe(topic).encoded
             requests.insert(.put("topics/\(entry.role.id)", ByteSlice(Array(description.utf8))), at: 0)
         }
         bucket.send(all: requests[...], for: entry.topic) { [self] isWritten in

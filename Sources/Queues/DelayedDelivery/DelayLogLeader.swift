@@ -38,7 +38,7 @@ final class DelayLogLeader {
     private var isSearching = false
     private var isStepScheduled = false
     private var isClosed = false
-    private var timer: (token: TimerToken, deadline: Instant)?
+    private lazy var timer = EarliestTimer(on: context.loop) { [weak self] in self?.wake() }
     private var intake: [(parcel: DelayedBatch, then: (DelayReply) -> Void)] = []
     /// Callbacks waiting for fully committed state. They get false if it is dropped first.
     private var pendingQueries: [(Bool) -> Void] = []
@@ -78,13 +78,9 @@ final class DelayLogLeader {
     /// Calls back once the state is fully committed, or with false after 20 seconds.
     func whenReady(_ query: @escaping (Bool) -> Void) {
         guard !isClosed, pendingQueries.count < 100 else { return query(false) }
-        var waiter: ((Bool) -> Void)? = query
-        let timer = context.loop.schedule(at: context.loop.now + .seconds(20)) { waiter.take()?(false) }
-        pendingQueries.append { [loop = context.loop] isReady in
-            guard let query = waiter.take() else { return }
-            loop.cancel(timer)
-            query(isReady)
-        }
+        let timed = TimedCompletion(
+            on: context.loop, by: context.loop.now + .seconds(20), timeoutValue: false, completion: query)
+        pendingQueries.append(timed.finish)
         wake()
     }
 
@@ -106,14 +102,7 @@ final class DelayLogLeader {
     }
 
     func wake(after delay: Duration) {
-        let deadline = context.loop.now + delay
-        guard !isClosed, deadline < timer?.deadline ?? .distantFuture else { return }
-        if let timer { context.loop.cancel(timer.token) }
-        let token = context.loop.schedule(at: deadline) { [self] in
-            timer = nil
-            wake()
-        }
-        timer = (token, deadline)
+        if !isClosed { timer.set(context.loop.now + delay) }
     }
 
     /// Runs `action` after `delay`, unless the state is dropped by then.
@@ -150,11 +139,13 @@ final class DelayLogLeader {
     }
 
     private func dropState() {
-        (state, releases, generation) = (DelayLogState(), ReleaseScheduler(self), generation + 1)
+        state = DelayLogState()
+        releases = ReleaseScheduler(self)
+        generation += 1
         isLoaded = false
         isLoading = false
         isSearching = false
-        if let timer = timer.take() { context.loop.cancel(timer.token) }
+        timer.cancel()
         refuseWrites()
         for query in exchange(&pendingQueries, with: []) { query(false) }
     }
@@ -187,7 +178,8 @@ final class DelayLogLeader {
             isLoading = false
             wake()
         }
-        if case let committed = replica.highWatermark, committed < end {
+        let committed = replica.highWatermark
+        if committed < end {
             let woken = Confined(retry, to: context.loop)
             if replica.watch(above: committed, notify: { woken.confinement.post { woken.value() } }) == nil { retry() }
             return
@@ -206,7 +198,8 @@ final class DelayLogLeader {
     private func search() {
         guard !isSearching else { return }
         state.limitWindows()
-        guard case let wanted = state.beginSearch(), !wanted.isEmpty else { return }
+        let wanted = state.beginSearch()
+        guard !wanted.isEmpty else { return }
         isSearching = true
         read(DueRecordSearch(wanted, in: state)) { [self, generation] search in
             guard generation == self.generation else { return }

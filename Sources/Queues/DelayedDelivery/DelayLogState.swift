@@ -84,9 +84,8 @@ package struct DelayLogState: Sendable {
         if let last = chunks.last, last.byteCount + header.byteCount <= Chunk.maxBytes {
             chunks.removeLast()
             chunk.lowest = DueKey(due: min(chunk.lowest.due, last.lowest.due), offset: last.lowest.offset)
-            (chunk.highest.due, chunk.byteCount) = (
-                max(chunk.highest.due, last.highest.due), chunk.byteCount + last.byteCount
-            )
+            chunk.highest.due = max(chunk.highest.due, last.highest.due)
+            chunk.byteCount += last.byteCount
         }
         chunks.append(chunk)
     }

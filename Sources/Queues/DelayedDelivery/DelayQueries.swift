@@ -87,9 +87,8 @@ extension LoopDelays {
         queryEachLog(completion: completion) { log, report, next in
             log.cancel(in: topic, filter: filter) { result in
                 var report = report
-                (report.cancelledCount, report.problem) = (
-                    report.cancelledCount + (result?.count ?? 0), result?.problem ?? report.problem
-                )
+                report.cancelledCount += result?.count ?? 0
+                report.problem = result?.problem ?? report.problem
                 next(result == nil ? nil : report)
             }
         }
@@ -123,7 +122,9 @@ extension LoopDelays {
             result?.logCount += 1
             loop.runNext { queryLogs(logs.dropFirst(), query: query, report: result ?? report, completion: completion) }
         }
-        log.whenReady { $0 ? query(log, report, next) : next(nil) }
+        log.whenReady { isReady in
+            if isReady { query(log, report, next) } else { next(nil) }
+        }
     }
 }
 
@@ -149,8 +150,8 @@ extension DelayLogLeader {
         }
         let wanted = state.targets.filter { $0.key.id == topic && $0.value.pendingCount > 0 }
             .mapValues { DueRecordQuery($0, after: $0.cursor, count: $0.pendingCount, capacity: count) }
-        wanted.isEmpty
-            ? completion([:]) : read(DueRecordSearch(wanted, in: state, filter: filter)) { completion($0?.queries) }
+        guard !wanted.isEmpty else { return completion([:]) }
+        read(DueRecordSearch(wanted, in: state, filter: filter)) { completion($0?.queries) }
     }
 
     fileprivate func rows(

@@ -1,5 +1,4 @@
-// Inter-broker requests about delayed records. They travel in a tagged field of WriteShareGroupState, which brokers are
-// already authorized to send each other.
+// Inter-broker requests about delayed records. `PeerRpc` carries them.
 //
 //     kind (1) | target (20) | metadata offset (8) | time (8) | record batch
 

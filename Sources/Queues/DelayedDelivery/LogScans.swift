@@ -76,7 +76,9 @@ struct DueRecordSearch: LogScan {
                 return true
             }
             var rest = chunk.offsets
-            while case let batches = try log.nextBatches(of: rest), let last = batches.last {
+            while true {
+                let batches = try log.nextBatches(of: rest)
+                guard let last = batches.last else { break }
                 for batch in batches { try search(batch) }
                 rest = min(last.header.nextOffset, rest.upperBound)..<rest.upperBound
             }

@@ -96,13 +96,12 @@ package final class LoopDelays {
 
     /// The delay log partition for a batch, or nil if its day has no topic yet.
     private func location(of delayedBatch: DelayedBatch) -> DelayTarget? {
-        guard let topic = context.view.topic(delayedBatch.day.topic), case let count = topic.image.partitions.count,
-            count > 0
+        guard let topic = context.view.topic(delayedBatch.day.topic), !topic.image.partitions.isEmpty
         else {
             return nil
         }
         let number = Int(delayedBatch.target.id.low % 1_000_003) + Int(max(0, delayedBatch.target.partition))
-        return DelayTarget(topic.id, partition: Int32(clamping: number % count))
+        return DelayTarget(topic.id, partition: Int32(clamping: number % topic.image.partitions.count))
     }
 
     private func createTopic(_ day: DueDay) {
@@ -144,11 +143,10 @@ package final class LoopDelays {
         }
         // Handle a local request directly, because encoding it would copy the records.
         guard leader != context.node.nodeId else { return receive(request, within: timeout, completion: completion) }
-        let message = WriteShareGroupStateRequest { $0.delays = request.encoded }
-        context.peers.send(
-            leader, request: message, lane: request.kind == .release ? .released : .delayed, timeout: timeout
+        context.peers.sendDelayRequest(
+            request.encoded, to: leader, lane: request.kind == .release ? .released : .delayed, timeout: timeout
         ) { response in
-            completion(response.map { DelayReply(rawValue: $0.delays) ?? .retry } ?? .unknown)
+            completion(response.map { DelayReply(rawValue: $0) ?? .retry } ?? .unknown)
         }
     }
 
@@ -194,14 +192,8 @@ package final class LoopDelays {
         body: @escaping @Sendable (DelayLogLeaders, @escaping (Value) -> Void) -> Void
     ) {
         let loop = context.loop
-        var waiter: ((Value) -> Void)? = completion
-        let timer = loop.schedule(at: loop.now + timeout) { waiter.take()?(fallback) }
-        let finish = Confined(
-            { (value: Value) in
-                guard let completion = waiter.take() else { return }
-                loop.cancel(timer)
-                completion(value)
-            }, to: loop)
+        let timed = TimedCompletion(on: loop, by: loop.now + timeout, timeoutValue: fallback, completion: completion)
+        let finish = Confined(timed.finish, to: loop)
         let owner = loops[context.node.environment.loops.count - 1]
         owner.confinement.post {
             guard let logs = owner.value.logs else { preconditionFailure("the last loop has the waiting logs") }

@@ -143,8 +143,11 @@ final class ReleaseScheduler {
             let finish = { [self, log, generation = log.generation] (reply: DelayReply) in
                 guard generation == log.generation else { return }
                 inFlightBytes -= byteCount
-                reply == .done
-                    ? completeRelease(id, count: Int(release.count)) : retry(id, backoff: backoff, reply: reply)
+                if reply == .done {
+                    completeRelease(id, count: Int(release.count))
+                } else {
+                    retry(id, backoff: backoff, reply: reply)
+                }
                 sendReady()
             }
             log.read(

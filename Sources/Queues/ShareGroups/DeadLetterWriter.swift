@@ -20,7 +20,7 @@ final class DeadLetterWriter {
     /// Records per request.
     private static let maxCount = 500
     /// The group setting that names the dead-letter topic.
-    static let topicSetting = "errors.deadletterqueue.topic.name"
+    static let topicSetting = GroupKeys.errorsDeadletterqueueTopicName.name
 
     /// Owns this writer. Pending callbacks capture it strongly, to keep it alive.
     private unowned let partition: SharePartitionLeader
@@ -109,7 +109,8 @@ final class DeadLetterWriter {
         }
         guard
             isTrue(
-                context.view.image.configuration(.topic, name: name)["errors.deadletterqueue.group.enable"] ?? "false")
+                context.view.image.configuration(.topic, name: name)[TopicKeys.errorsDeadletterqueueGroupEnable.name]
+                    ?? "false")
         else {
             retry("the topic \(name) takes no dead letters: set its errors.deadletterqueue.group.enable to true")
             return nil
@@ -123,7 +124,7 @@ final class DeadLetterWriter {
     }
 
     private func create(_ name: String) {
-        guard isTrue(context.replicas.setting("errors.deadletterqueue.auto.create.topics.enable") ?? "false") else {
+        guard context.replicas.setting(BrokerKeys.errorsDeadletterqueueAutoCreateTopicsEnable) else {
             return retry(
                 "there is no topic \(name): create it, or set errors.deadletterqueue.auto.create.topics.enable to true")
         }

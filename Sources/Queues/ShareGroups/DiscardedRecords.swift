@@ -4,6 +4,7 @@
 import Basics
 import DataPath
 import Environment
+import KafkaProtocol
 import Monitoring
 import Partitions
 
@@ -66,7 +67,7 @@ struct DiscardedRecords {
                 entry.cause.name, "\(entry.count)", "\(entry.deliveryCount)",
                 entry.offsets.map(String.init).joined(separator: ","),
             ]
-            return ("lost.\(entry.partition)", parts.joined(separator: "\t"))
+            return ("lost.\(entry.partition)", DiagnosticRpc.row(parts))
         }
     }
 

@@ -16,6 +16,7 @@
 
 import Basics
 import Environment
+import KafkaProtocol
 import Partitions
 
 extension LocalShareGroup {
@@ -30,14 +31,14 @@ extension LocalShareGroup {
                 Int64(counts.acquired),
                 Int64(counts.available), Int64(counts.delayed), Int64(counts.archiving), Int64(counts.complete),
             ]
-            entries.append(("partition.\(name)", numbers.map(String.init).joined(separator: "\t")))
+            entries.append(("partition.\(name)", DiagnosticRpc.row(numbers.map(String.init))))
             if let oldest = window.oldest(at: loop.now), oldest.deliveryCount > 0 || oldest.state != .available {
                 let member = oldest.holder.flatMap { sessions.member(of: $0) } ?? ""
                 let parts = [
                     "\(oldest.offset)", "\(oldest.state)", "\(oldest.deliveryCount)", member.replacing("\t", with: " "),
                     "\(oldest.remaining.wholeMilliseconds)",
                 ]
-                entries.append(("oldest.\(name)", parts.joined(separator: "\t")))
+                entries.append(("oldest.\(name)", DiagnosticRpc.row(parts)))
             }
             if settings.hasSingleActive, let member = partition.members.active.flatMap(sessions.member) {
                 entries.append(("active.\(name)", member))

@@ -6,18 +6,18 @@
 
 package import Acl
 package import Basics
-package import Bytes
+import Bytes
 import ClusterImage
 import Configuration
 package import CoordinatorRuntime
+package import DataPath
 import Environment
+import KafkaProtocol
 import MetadataService
 import Monitoring
-package import DataPath
 import Peers
 import ReplicaManagement
 import Synchronization
-import KafkaProtocol
 
 /// A member on one connection.
 package struct ShareClient: Sendable {
@@ -71,7 +71,7 @@ package final class LocalShareGroups {
     /// A state write that took longer than this does not prove leadership: this broker may have stalled before reading
     /// the response.
     private(set) lazy var maxConfirmationAge = Duration.milliseconds(
-        min(5000, context.node.configuration.int("broker.session.timeout.ms") * 2 / 3))
+        min(5000, context.node.configuration[BrokerKeys.brokerSessionTimeoutMs] * 2 / 3))
     var counters = ShareCounters()
     var losses = DiscardedRecords()
     /// The size limit of a stored state; nil until the share state topic exists.
@@ -161,19 +161,8 @@ package final class LocalShareGroups {
             context.view.image.brokers[leader]?.supports(.queueRecovery) == true
         else { return completion() }
         guard leader != context.node.nodeId else { return explain(groupId) { _ in completion() } }
-        var resource = DescribeConfigsRequest.DescribeConfigsResource()
-        resource.resourceType = DescribeConfigsRequest.shareRecordsType
-        resource.resourceName = groupId
-        let request = DescribeConfigsRequest { $0.resources = [resource] }
+        let request = DiagnosticRpc.shareRecords.request(name: groupId)
         context.peers.send(leader, request: request, lane: .forwarding, timeout: .seconds(2)) { _ in completion() }
-    }
-
-    /// Passes another broker's AMQP peer messages to the queue loop, and returns the receipt.
-    package func receive(peerMessages: ByteSlice, completion: @escaping (ByteSlice) -> Void) {
-        runOnOwner(
-            "queue.",
-            work: { owner, finish in finish(owner.queueFrontend?.receive(peerMessages: peerMessages) ?? .empty) },
-            completion: completion)
     }
 
     /// Waits until `deadline` for share partitions that are still loading.
@@ -233,7 +222,7 @@ package final class LocalShareGroups {
 
     /// Whether another session may open. The limit is node-wide, because one group can put all its members on one loop.
     var hasCapacity: Bool {
-        loops.sessionCount.load(ordering: .relaxed) < context.replicas.dynamicInt("group.share.max.share.sessions")
+        loops.sessionCount.load(ordering: .relaxed) < context.replicas.setting(BrokerKeys.groupShareMaxShareSessions)
     }
 
     /// Calls `send` after `delay`, or at once if the connection ends or the node stops.

@@ -24,32 +24,33 @@ struct ShareDeliverySettings: Sendable {
     init(_ groupId: String, replicas: ReplicaService, maxStateBytes: Int?) {
         let overrides = replicas.image.configuration(.group, name: groupId)
         /// Reads a setting that has a broker minimum and maximum.
-        func bounded(_ name: String) -> Int {
-            let value = overrides["share." + name].flatMap(parseInteger) ?? replicas.dynamicInt("group.share." + name)
-            return min(
-                max(value, replicas.dynamicInt("group.share.min." + name)),
-                replicas.dynamicInt("group.share.max." + name))
+        func bounded(_ setting: BoundedSetting) -> Int {
+            let value = overrides[setting.group.name].flatMap(parseInteger) ?? replicas.setting(setting.broker)
+            let bounds = setting.bounds(on: replicas.node.configuration)
+            return min(max(value, bounds.lowerBound), bounds.upperBound)
         }
-        func text(_ key: String) -> String { overrides[key] ?? KeyTable.group[key]?.defaultValue ?? "" }
-        window.lockDuration = .milliseconds(bounded("record.lock.duration.ms"))
-        window.deliveryCountLimit = Int16(clamping: bounded("delivery.count.limit"))
-        window.maxInFlight = bounded("partition.max.record.locks")
+        window.lockDuration = .milliseconds(bounded(.shareRecordLockDuration))
+        window.deliveryCountLimit = Int16(clamping: bounded(.shareDeliveryCountLimit))
+        window.maxInFlight = bounded(.sharePartitionMaxRecordLocks)
         var states = ShareStateSettings()
         states.maxRecordBytes = maxStateBytes ?? states.maxRecordBytes
         window.maxUnfinished = states.maxUnfinished
-        window.allowsRenewal = isTrue(text("share.renew.acknowledge.enable"))
-        isCommittedOnly = text("share.isolation.level") == "read_committed"
+        window.allowsRenewal = GroupKeys.shareRenewAcknowledgeEnable.value(in: overrides)
+        isCommittedOnly = GroupKeys.shareIsolationLevel.value(in: overrides) == "read_committed"
         // An earlier release accepted any text, and treated unknown values as `latest`.
-        start = ShareStart(text("share.auto.offset.reset")) ?? .latest
+        start = ShareStart(GroupKeys.shareAutoOffsetReset.value(in: overrides)) ?? .latest
         // Brokers at share.version 1 do not know the archiving state.
-        if replicas.image.level(of: "share.version") >= 2 { deadLetterTopic = text(DeadLetterWriter.topicSetting) }
+        if replicas.image.level(of: "share.version") >= 2 {
+            deadLetterTopic = GroupKeys.errorsDeadletterqueueTopicName.value(in: overrides)
+        }
         window.hasDeadLetters = !deadLetterTopic.isEmpty
-        window.retry = ShareRetryPolicy(text, longest: replicas.dynamicInt("group.share.max.release.backoff.ms"))
-        window.isOrderedByKey = isTrue(text("martlet.share.key.order.enable"))
-        window.hasPriorities = isTrue(text("martlet.share.priority.enable"))
-        maxRecordsPerMember = parseInteger(text("martlet.share.member.max.records")).flatMap { $0 > 0 ? $0 : nil }
-        hasSingleActive = isTrue(text(QueueConfiguration.singleActiveKey))
-        copiesRecords = isTrue(text("errors.deadletterqueue.copy.record.enable"))
+        window.retry = ShareRetryPolicy(overrides, longest: replicas.setting(BrokerKeys.groupShareMaxReleaseBackoffMs))
+        window.isOrderedByKey = GroupKeys.shareKeyOrderEnable.value(in: overrides)
+        window.hasPriorities = GroupKeys.sharePriorityEnable.value(in: overrides)
+        let memberLimit = GroupKeys.shareMemberMaxRecords.value(in: overrides)
+        maxRecordsPerMember = memberLimit > 0 ? memberLimit : nil
+        hasSingleActive = GroupKeys.shareSingleActive.value(in: overrides)
+        copiesRecords = GroupKeys.errorsDeadletterqueueCopyRecordEnable.value(in: overrides)
     }
 
     var lockMilliseconds: Int32 { Int32(clamping: window.lockDuration.wholeMilliseconds) }
@@ -57,17 +58,17 @@ struct ShareDeliverySettings: Sendable {
 
 extension ShareRetryPolicy {
     /// `text` looks up a setting. Martlet's delay list takes precedence over Kafka's backoff settings.
-    fileprivate init(_ text: (String) -> String, longest: Int) {
-        func delay(_ key: String) -> Duration { .milliseconds(min(parseInteger(text(key)) ?? 0, longest)) }
-        let levels = parseDelayList(text("martlet.share.retry.delays")) ?? []
+    fileprivate init(_ overrides: [String: String], longest: Int) {
+        func delay(_ setting: Setting<Int>) -> Duration { .milliseconds(min(setting.value(in: overrides), longest)) }
+        let levels = parseDelayList(overrides[GroupKeys.shareRetryDelays.name] ?? "") ?? []
         guard levels.isEmpty else {
             self = .levels(levels)
             return
         }
-        let maximum = delay("share.release.backoff.max.ms")
-        switch text("share.release.backoff.mode") {
-        case "fixed": self = .fixed(min(delay("share.release.backoff.ms"), maximum))
-        case "exponential": self = .exponential(delay("share.release.backoff.ms"), max: maximum)
+        let maximum = delay(GroupKeys.shareReleaseBackoffMaxMs)
+        switch GroupKeys.shareReleaseBackoffMode.value(in: overrides) {
+        case "fixed": self = .fixed(min(delay(GroupKeys.shareReleaseBackoffMs), maximum))
+        case "exponential": self = .exponential(delay(GroupKeys.shareReleaseBackoffMs), max: maximum)
         default: self = .atOnce
         }
     }

@@ -60,7 +60,7 @@ final class SharePartitionLeader {
     private var waiting: [(ShareResult) -> Void] = []
     /// Completions of the acknowledgements in the write in flight; empty unless `window.isWriting`.
     private var inFlight: [(ShareResult) -> Void] = []
-    private var timer: (token: TimerToken, deadline: Instant)?
+    private lazy var timer = EarliestTimer(on: loop) { [weak self] in self?.expire() }
     private var writeBackoff = Backoff(from: .milliseconds(100), to: .seconds(10))
     /// Blocks writes during the backoff.
     private var isWaitingToRetry = false
@@ -174,7 +174,8 @@ final class SharePartitionLeader {
             if stored.startOffset == nil { $0.deliveries = DeliveryBounds(end: 0) }
         }
         guard let start = stored.startOffset else {
-            return retention == nil && !wasFetched ? fail(.invalidRequest) : findStart(stored.stateEpoch)
+            guard retention != nil || wasFetched else { return fail(.invalidRequest) }
+            return findStart(stored.stateEpoch)
         }
         guard stored.endOffset <= validEnd else { return truncate(stored, to: validEnd) }
         var window = SharePartition(stored, startOffset: start, settings: group.settings.window, moment: moment)
@@ -404,17 +405,10 @@ final class SharePartitionLeader {
 
     /// Does nothing if the timer is already early enough.
     private func scheduleTimer() {
-        guard let deadline = window.nextDeadline else { return }
-        if let timer {
-            guard deadline < timer.deadline else { return }
-            loop.cancel(timer.token)
-        }
-        let token = loop.schedule(at: deadline) { [weak self] in self?.expire() }
-        timer = (token, deadline)
+        if let deadline = window.nextDeadline { timer.set(deadline) }
     }
 
     private func expire() {
-        timer = nil
         guard case .active = state else { return }
         handle(handleDeadlines())
         group.removeIfUnused(self)
@@ -508,8 +502,7 @@ final class SharePartitionLeader {
         cursor?.onChange()
         retention?.close()
         group.localGroups.preloader.finishLoading(stateKey)
-        if let timer { loop.cancel(timer.token) }
-        timer = nil
+        timer.cancel()
         if let appendWatch { replica.unwatch(appendWatch) }
         appendWatch = nil
         let open = inFlight + waiting

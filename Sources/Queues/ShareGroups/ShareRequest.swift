@@ -53,7 +53,7 @@ package struct ShareFetchParameters: Sendable {
 }
 
 /// The result of one partition's acknowledgements.
-package struct ShareResult: Sendable {
+package struct ShareResult: Error {
     package let code: ErrorCode
     package let message: String?
 

@@ -130,8 +130,11 @@ extension Partition {
         case .none: break
         case .other(let body): body()
         case .append(let requests, let epoch, let isChecked):
-            isChecked
-                ? check(requests, epoch: epoch, on: loop) : append(requests, epoch: epoch, hasCapacity: nil, on: loop)
+            if isChecked {
+                check(requests, epoch: epoch, on: loop)
+            } else {
+                append(requests, epoch: epoch, hasCapacity: nil, on: loop)
+            }
         }
     }
 

@@ -81,7 +81,8 @@ extension Partition {
                 return
             }
             var backlog = state.backlog ?? Backlog(rules: rules)
-            (backlog.rules, backlog.progress) = (rules, backlog.progress.filter { rules.groups.contains($0.key) })
+            backlog.rules = rules
+            backlog.progress = backlog.progress.filter { rules.groups.contains($0.key) }
             state.backlog = backlog
         }
     }

@@ -43,7 +43,8 @@ package struct RawRecords: Sequence, IteratorProtocol {
             try reader.skip(1, field: "attributes")
             let timestampDelta = try reader.readVarlong("timestampDelta")
             let offsetDelta = try reader.readVarint("offsetDelta")
-            guard case let body = reader.position, body <= end else { return nil }
+            let body = reader.position
+            guard body <= end else { return nil }
             reader.skip(to: end)
             return RawRecord(
                 timestampDelta: timestampDelta, offsetDelta: offsetDelta, range: start..<end, body: body..<end)

@@ -10,7 +10,8 @@ extension RecordReader {
         guard let length = try nextLength() else { return nil }
         guard !isDrained, length > RecordReader.blockCapacity / 2 else {
             let shape = try readShape(length)
-            if shape.headerCount > 0, case let record = Record(shape, bytes: content, in: header) {
+            if shape.headerCount > 0 {
+                let record = Record(shape, bytes: content, in: header)
                 seen.hasTtl = seen.hasTtl || record.header(RecordTraits.ttlHeader) != nil
                 seen.hasDelay =
                     seen.hasDelay

@@ -92,14 +92,14 @@ final class Credentials: Sendable {
     }
 
     private func find() throws(BucketError) -> Found {
-        switch node["martlet.remote.credentials"] {
+        switch node[BrokerKeys.remoteCredentials] {
         case "container": return try ofContainer()
         case "instance": return try ofInstance()
         default: break
         }
-        if let id = node["rsm.config.storage.aws.access.key.id"], !id.isEmpty {
+        if let id = node[BrokerKeys.rsmConfigStorageAwsAccessKeyId], !id.isEmpty {
             return Found(
-                key: AccessKey(id: id, secret: node["rsm.config.storage.aws.secret.access.key"] ?? ""),
+                key: AccessKey(id: id, secret: node[BrokerKeys.rsmConfigStorageAwsSecretAccessKey] ?? ""),
                 source: "the configuration")
         }
         if let id = settings["AWS_ACCESS_KEY_ID"] {

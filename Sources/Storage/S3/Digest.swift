@@ -32,7 +32,9 @@ enum Digest {
         guard let state = unsafe martlet_md5_begin() else { throw failure }
         var digest = [UInt8](repeating: 0, count: 16)
         do throws(BucketError) {
-            while case let part = try next(), !part.isEmpty {
+            while true {
+                let part = try next()
+                guard !part.isEmpty else { break }
                 unsafe part.withUnsafeBytes { unsafe martlet_md5_add(state, $0.baseAddress, $0.count) }
             }
         } catch {

@@ -35,7 +35,8 @@ struct S3Settings: Sendable {
         func setting(_ key: String) -> String? { node[key].flatMap { $0.isEmpty ? nil : $0 } }
         self.variables = variables
         region =
-            setting("rsm.config.storage.s3.region") ?? variables["AWS_REGION"] ?? variables["AWS_DEFAULT_REGION"]
+            setting(BrokerKeys.rsmConfigStorageS3Region.name) ?? variables["AWS_REGION"] ?? variables[
+                "AWS_DEFAULT_REGION"]
             ?? "us-east-1"
         let given =
             setting(NodeConfiguration.bucketEndpointKey) ?? variables["AWS_ENDPOINT_URL_S3"]
@@ -49,13 +50,14 @@ struct S3Settings: Sendable {
         let isOwn = !server.contains(".amazonaws.com")
         // No certificate is valid for a name with more points.
         let isInPath =
-            setting("rsm.config.storage.s3.path.style.access.enabled").map(isTrue) ?? (isOwn || name.contains("."))
+            setting(BrokerKeys.rsmConfigStorageS3PathStyleAccessEnabled.name).map(isTrue)
+            ?? (isOwn || name.contains("."))
         ownEndpoint = isOwn ? given : nil
         scheme = parts.first?.lowercased() ?? ""
         host = isInPath ? server : name + "." + server
         path = (parts.dropFirst(2) + (isInPath ? [name] : [])).map { "/" + $0 }.joined()
-        keyPrefix = setting("rsm.config.key.prefix") ?? ""
-        trustedFile = setting("martlet.remote.ca.file") ?? variables["AWS_CA_BUNDLE"]
+        keyPrefix = setting(BrokerKeys.rsmConfigKeyPrefix.name) ?? ""
+        trustedFile = setting(BrokerKeys.remoteCaFile.name) ?? variables["AWS_CA_BUNDLE"]
     }
 
     /// A variable of the environment; nil if it is empty.
@@ -233,9 +235,9 @@ package final class S3Bucket: Bucket {
 
     /// Returns whether the time of the response is far from the one that the request was signed with.
     private func learnSkew(from response: WebTransfer.Response, used: Int64) -> Bool {
-        guard let time = response.headers["date"].flatMap({ Timestamp(httpDate: $0) }),
-            case let found = time.milliseconds - clock.wallClock.milliseconds, abs(found - used) > S3Bucket.maxSkew
-        else { return false }
+        guard let time = response.headers["date"].flatMap({ Timestamp(httpDate: $0) }) else { return false }
+        let found = time.milliseconds - clock.wallClock.milliseconds
+        guard abs(found - used) > S3Bucket.maxSkew else { return false }
         skew.store(found, ordering: .relaxed)
         logger.warning(
             "bucket",

@@ -35,8 +35,13 @@ extension RequestHeader {
         // API key, version and correlation id have 8 bytes, the length of the client id 2.
         let start = reader.position + 10
         guard let lastClientId, reader.remaining >= 10,
-            let key = ApiKey(rawValue: reader.bytes.load(Int16.self, at: start - 10)),
-            case let length = Int(reader.bytes.load(Int16.self, at: start - 2)), length >= 0,
+            let key = ApiKey(rawValue: reader.bytes.load(Int16.self, at: start - 10))
+        else {
+            try self.init(from: &reader)
+            return
+        }
+        let length = Int(reader.bytes.load(Int16.self, at: start - 2))
+        guard length >= 0,
             length <= reader.remaining - 10,
             reader.bytes[start..<start + length].isText(lastClientId)
         else {

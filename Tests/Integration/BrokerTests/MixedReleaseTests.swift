@@ -120,9 +120,7 @@ import Testing
             try broker.registerOthers([9], port: node.port, martletVersion: isKafka ? nil : 2)
             let peer = try Peer(port: broker.clientPort)
             let end = isKafka ? "until node 9 of Apache Kafka is replaced" : "until node 9 is upgraded"
-            let report = DescribeConfigsRequest {
-                $0.resources = [.init { $0.resourceType = DescribeConfigsRequest.balanceType }]
-            }
+            let report = DiagnosticRpc.balance.request()
             _ = try eventually("the report names node 9") {
                 try peer.call(report, version: 4).results.first?.configs.first { $0.value?.hasSuffix(end) ?? false }
             }
@@ -179,7 +177,7 @@ extension Peer {
         let request = DescribeConfigsRequest {
             $0.resources = [
                 DescribeConfigsRequest.DescribeConfigsResource {
-                    $0.resourceType = DescribeConfigsRequest.metricsType
+                    $0.resourceType = DiagnosticRpc.metrics.rawValue
                     $0.resourceName = "\(broker)"
                 }
             ]

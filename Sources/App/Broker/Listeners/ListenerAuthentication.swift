@@ -39,7 +39,7 @@ extension SaslListenerSettings {
                     iterations: Int($0.iterations))
             }
         }
-        if let key = DelegationTokenKey(configuration["delegation.token.secret.key"]) {
+        if let key = DelegationTokenKey(configuration[BrokerKeys.delegationTokenSecretKey]) {
             users.delegationToken = { mechanism, id in
                 guard let token = replicas.image.delegationToken(id), let owner = Principal(token.owner),
                     !token.isExpired(at: clock.wallClock), let credential = try? key.credential(mechanism, of: id)
@@ -52,13 +52,14 @@ extension SaslListenerSettings {
         if mechanisms.contains(.bearer) { users.tokens = try TokenValidator(node, listener: listener) }
         self.init(
             mechanisms: mechanisms, users: users,
-            maxMessageBytes: configuration.value("sasl.server.max.receive.size", for: listener).flatMap {
+            maxMessageBytes: configuration.value(BrokerKeys.saslServerMaxReceiveSize.name, for: listener).flatMap {
                 parseInteger($0.value)
             } ?? 1
                 << 19,
-            rejectionDelay: .milliseconds(Int64(configuration.int("connection.failed.authentication.delay.ms"))))
+            rejectionDelay: .milliseconds(configuration[BrokerKeys.connectionFailedAuthenticationDelayMs]))
         for mechanism in mechanisms {
-            let time = configuration.value("connections.max.reauth.ms", for: listener, mechanism: mechanism.name)
+            let time = configuration.value(
+                BrokerKeys.connectionsMaxReauthMs.name, for: listener, mechanism: mechanism.name)
             if let time = time.flatMap({ parseInteger($0.value) }), time > 0 {
                 maxSessionLifetime[mechanism] = .milliseconds(time)
             }
@@ -80,9 +81,9 @@ extension TokenValidator {
             .milliseconds(value("sasl.oauthbearer.jwks.endpoint.\(key)").flatMap(parseInteger) ?? 0)
         }
         let keys: JwksCache
-        if let address = value("sasl.oauthbearer.jwks.endpoint.url") {
+        if let address = value(BrokerKeys.saslOauthbearerJwksEndpointUrl.name) {
             var request = try WebRequest(address)
-            let option = "ssl.truststore.location"
+            let option = BrokerKeys.sslTruststoreLocation.name
             let options = node.configuration.jaasEntry(listener, mechanism: SaslMechanism.bearer.name)?.options ?? [:]
             try request.trust(options[option], key: option, files: node.environment.fileSystem)
             request.setTimeouts(value)
@@ -94,12 +95,12 @@ extension TokenValidator {
             keys = JwksCache(fixed: [])
         }
         self.init(
-            keys: keys, audiences: splitList(value("sasl.oauthbearer.expected.audience") ?? ""),
-            issuer: value("sasl.oauthbearer.expected.issuer"))
-        clockSkew = .seconds(value("sasl.oauthbearer.clock.skew.seconds").flatMap(parseInteger) ?? 30)
-        userClaim = value("sasl.oauthbearer.sub.claim.name") ?? userClaim
-        scopeClaim = value("sasl.oauthbearer.scope.claim.name") ?? scopeClaim
-        guard node.configuration.bool("martlet.oauthbearer.accept.unsigned") else { return }
+            keys: keys, audiences: splitList(value(BrokerKeys.saslOauthbearerExpectedAudience.name) ?? ""),
+            issuer: value(BrokerKeys.saslOauthbearerExpectedIssuer.name))
+        clockSkew = .seconds(value(BrokerKeys.saslOauthbearerClockSkewSeconds.name).flatMap(parseInteger) ?? 30)
+        userClaim = value(BrokerKeys.saslOauthbearerSubClaimName.name) ?? userClaim
+        scopeClaim = value(BrokerKeys.saslOauthbearerScopeClaimName.name) ?? scopeClaim
+        guard node.configuration[BrokerKeys.oauthbearerAcceptUnsigned] else { return }
         acceptsUnsigned = true
         node.logger.warning(
             "configuration",

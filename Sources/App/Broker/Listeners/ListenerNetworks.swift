@@ -88,7 +88,7 @@ final class ListenerNetworks: ListenerSecurity {
         -> CertificatePrincipalMapper
     {
         if node.saslListeners.contains(listener) { return { _ in .anonymous } }
-        let given = node.value("ssl.principal.mapping.rules", for: listener)
+        let given = node.value(BrokerKeys.sslPrincipalMappingRules.name, for: listener)
         let rules: PrincipalRules
         do throws(SecurityError) {
             rules = try PrincipalRules(given?.value ?? "DEFAULT")
@@ -197,8 +197,8 @@ final class ListenerNetworks: ListenerSecurity {
         func isAllowed(_ key: String) -> Bool { node.value(key, for: listener).map { isTrue($0.value) } ?? false }
         if let old = before.server?.certificate, let new = next.server?.certificate,
             let rejection = old.rejection(
-                of: new, allowsOtherName: isAllowed("ssl.allow.dn.changes"),
-                allowsFewerHostNames: isAllowed("ssl.allow.san.changes"))
+                of: new, allowsOtherName: isAllowed(BrokerKeys.sslAllowDnChanges.name),
+                allowsFewerHostNames: isAllowed(BrokerKeys.sslAllowSanChanges.name))
         {
             throw SecurityError(rejection)
         }
@@ -242,14 +242,16 @@ extension TlsSettings {
             return try TlsStore(key: name(location), path: path, files: files)
         }
         identity = try store("ssl.keystore.location", "ssl.keystore.certificate.chain")
-        if value("ssl.keystore.location") == nil { identity?.key = value("ssl.keystore.key").map(pemLines) }
-        identity?.password = value("ssl.keystore.password")
-        identity?.keyPassword = value("ssl.key.password")
+        if value(BrokerKeys.sslKeystoreLocation.name) == nil {
+            identity?.key = value(BrokerKeys.sslKeystoreKey.name).map(pemLines)
+        }
+        identity?.password = value(BrokerKeys.sslKeystorePassword.name)
+        identity?.keyPassword = value(BrokerKeys.sslKeyPassword.name)
         trusted = try store("ssl.truststore.location", "ssl.truststore.certificates")
-        trusted?.password = value("ssl.truststore.password")
+        trusted?.password = value(BrokerKeys.sslTruststorePassword.name)
         clientCertificate = node.sslClientAuth(for: listener).flatMap { ClientCertificate(rawValue: $0) } ?? .none
-        checksHostName = value("ssl.endpoint.identification.algorithm") != nil
-        protocols = splitList(value("ssl.enabled.protocols") ?? "TLSv1.2,TLSv1.3")
-        ciphers = splitList(value("ssl.cipher.suites") ?? "")
+        checksHostName = value(BrokerKeys.sslEndpointIdentificationAlgorithm.name) != nil
+        protocols = splitList(value(BrokerKeys.sslEnabledProtocols.name) ?? "TLSv1.2,TLSv1.3")
+        ciphers = splitList(value(BrokerKeys.sslCipherSuites.name) ?? "")
     }
 }

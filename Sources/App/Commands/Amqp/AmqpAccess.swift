@@ -60,7 +60,7 @@ enum AmqpAccess {
         let needsPassword =
             arguments.has("--new-password") || known == nil && given == nil && !arguments.has("--no-password")
         let generated = needsPassword ? PasswordFile.newPassword() : nil
-        var fields = [("tags", arguments.value("--tags").map(Json.string) ?? Json(known?["tags"] ?? .array([])))]
+        var fields = [("tags", arguments.value("--tags").map(Json.string) ?? known?["tags"] ?? .array([]))]
         if let password = given ?? generated {
             // Only the hash is sent to the broker.
             guard let salted = SaltedPassword(.sha256, password: Array(password.utf8)) else {

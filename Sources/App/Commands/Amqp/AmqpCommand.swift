@@ -42,7 +42,7 @@ package enum AmqpCommand {
             ("description", "--description"), ("tags", "--tags"), ("default_queue_type", "--default-queue-type"),
         ]
         let body = fields.map { key, option in
-            (key, arguments.value(option).map(Json.string) ?? Json(known?[key] ?? .null))
+            (key, arguments.value(option).map(Json.string) ?? known?[key] ?? .null)
         }
         try session.send(.put, path: ["vhosts", name], fields: body)
     }
@@ -102,13 +102,13 @@ package enum AmqpCommand {
         let name = try arguments.required(0, name: "NAME")
         let pattern = try arguments.required(1, name: "PATTERN")
         let text = try arguments.required(2, name: "DEFINITION")
-        guard let definition = try? JsonReader.read(ByteSlice(text.utf8)), case .object = definition else {
+        guard let definition = try? JsonReader.read(ByteSlice(text.utf8)), case .members = definition else {
             throw UsageError(
                 description: #"DEFINITION is no JSON; expected an object in quotes, such as '{"max-length": 1000}'"#)
         }
         let target = arguments.value("--apply-to") ?? (arguments.has("--operator") ? "queues" : "all")
         let fields: [(String, Json)] = [
-            ("pattern", .string(pattern)), ("apply-to", .string(target)), ("definition", Json(definition)),
+            ("pattern", .string(pattern)), ("apply-to", .string(target)), ("definition", definition),
             ("priority", .int(try arguments.int("--priority", in: -1_000_000...1_000_000) ?? 0)),
         ]
         try Session(arguments).send(.put, path: [policies(arguments), arguments.virtualHost, name], fields: fields)
@@ -154,10 +154,10 @@ package enum AmqpCommand {
     ) { arguments in
         let session = try Session(arguments)
         let document = try session.fetch(["definitions"] + arguments.hostFilter)
-        let origin = arguments.hostFilter.map { " \"\(DefinitionFile.originKey)\": \(Json.string($0).text)" }
+        let origin = arguments.hostFilter.map { " \"\(DefinitionFile.originKey)\": \(Json.string($0).encoded)" }
         let fields = document.namedValues.map { name, value in
-            let lines = value.items.map { "\n  " + Json($0).text }.joined(separator: ",")
-            return " \(Json.string(name).text): " + (lines.isEmpty ? Json(value).text : "[\(lines)\n ]")
+            let lines = value.items.map { "\n  " + $0.encoded }.joined(separator: ",")
+            return " \(Json.string(name).encoded): " + (lines.isEmpty ? value.encoded : "[\(lines)\n ]")
         }
         try TextTable.printText("{\n" + (origin + fields).joined(separator: ",\n") + "\n}\n")
         if let users = document["users"]?.items, !users.isEmpty,

@@ -41,9 +41,9 @@ enum BindingDestinationKind: String {
             let session = try Session(arguments)
             let all = try session.fetch(path).items
             let keyed = all.filter { $0.text(of: "routing_key") == key }
-            let wanted = Set(table.map { [$0.0, $0.1.text] })
+            let wanted = Set(table.map { [$0.0, $0.1.encoded] })
             let equal = keyed.first {
-                Set(($0["arguments"]?.namedValues ?? []).map { [$0.name, Json($0.value).text] }) == wanted
+                Set(($0["arguments"]?.namedValues ?? []).map { [$0.name, $0.value.encoded] }) == wanted
             }
             guard let found = equal ?? (keyed.count == 1 && table.isEmpty ? keyed[0] : nil) else {
                 let others = all.isEmpty ? "" : "; there are these:" + BindingDestinationKind.table(of: all).dropLast()
@@ -66,12 +66,12 @@ enum BindingDestinationKind: String {
     }
 
     /// Returns an empty line and a table of `bindings`; nothing if there are none.
-    static func table(of bindings: [JsonValue]) -> String {
+    static func table(of bindings: [Json]) -> String {
         var table = TextTable("FROM", "TO", "KIND", "KEY", "ARGUMENTS")
         table.rows = bindings.map { binding in
             [ExchangeCommand.pathName(binding.text(of: "source"))]
                 + ["destination", "destination_type", "routing_key", "arguments"].map {
-                    Json(binding[$0] ?? .null).nonEmptyCell
+                    (binding[$0] ?? .null).nonEmptyCell
                 }
         }
         return bindings.isEmpty ? "" : "\n" + table.text(withHeadings: true)

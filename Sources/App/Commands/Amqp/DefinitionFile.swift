@@ -16,8 +16,8 @@ struct DefinitionFile {
     static let listNames = ["vhosts", "users", "global_parameters"] + hostLists
 
     private let text: LenientJson
-    private let document: JsonValue
-    private(set) var lists: [String: [JsonValue]] = [:]
+    private let document: Json
+    private(set) var lists: [String: [Json]] = [:]
     /// The virtual host of all objects; nil if each names its own.
     private(set) var target: String?
     /// Notices that tell the user how the file was interpreted.
@@ -28,7 +28,7 @@ struct DefinitionFile {
     init(path: String, host: String?) throws {
         text = LenientJson(try TextFile.read(path), name: path == "-" ? "the input" : path.printable)
         document = try text.read()
-        guard case .object(let fields) = document else {
+        guard case .members(let fields) = document else {
             throw text.failure(
                 "expected an object with lists such as queues and exchanges, as rabbitmqctl export_definitions writes",
                 at: 0)
@@ -74,9 +74,11 @@ struct DefinitionFile {
         }
         for list in DefinitionFile.hostLists { lists[list]?.removeAll { $0["vhost"]?.text ?? origin != origin } }
         lists["vhosts"] = (lists["vhosts"] ?? []).filter { $0["name"]?.text == origin }.map { host in
-            guard case .object(let fields) = host else { return host }
-            return .object(
-                fields.map { ($0.name, $0.name == "name" ? .string(Array(wanted.utf8)) : $0.value, $0.source) })
+            guard case .members(let fields) = host else { return host }
+            return .members(
+                fields.map {
+                    $0.name == "name" ? Json.Member(name: $0.name, value: .string(wanted), source: $0.source) : $0
+                })
         }
         if origin != wanted {
             notes.append("the virtual host '\(origin.printable)' of the file goes into '\(wanted.printable)'")
@@ -89,12 +91,12 @@ struct DefinitionFile {
     }
 
     /// Returns the source and destination exchanges and queues of `bindings`.
-    func endpoints(of bindings: [JsonValue]) -> [String: [JsonValue]] {
+    func endpoints(of bindings: [Json]) -> [String: [Json]] {
         let named = Set(
             bindings.flatMap { binding in
                 ["source", "destination"].map { [binding.text(of: "vhost"), binding.text(of: $0)] }
             })
-        let hosts = { (object: JsonValue) in
+        let hosts = { (object: Json) in
             object.text(of: "vhost") == "/" || object["vhost"] == nil ? ["/", ""] : [object.text(of: "vhost")]
         }
         return lists.filter { ["exchanges", "queues"].contains($0.key) }.mapValues { objects in
@@ -103,13 +105,13 @@ struct DefinitionFile {
     }
 
     /// Returns the body of a request that has `part` of the lists.
-    func body(_ part: [String: [JsonValue]]) -> [(String, Json)] {
-        part.map { ($0.key, .array($0.value.map(Json.init))) } + [("metadata", Json(document["metadata"] ?? .null))]
+    func body(_ part: [String: [Json]]) -> [(String, Json)] {
+        part.map { ($0.key, .array($0.value)) } + [("metadata", document["metadata"] ?? .null)]
     }
 
     /// Returns the line number of an object's first field.
     func line(of list: String, index: Int) -> Int? {
-        guard let items = lists[list], items.indices.contains(index), case .object(let fields) = items[index] else {
+        guard let items = lists[list], items.indices.contains(index), case .members(let fields) = items[index] else {
             return nil
         }
         return fields.first.map { text.line(at: $0.source.lowerBound) }

@@ -115,7 +115,8 @@ struct DefinitionImport {
                 {
                     if step.index < 0, !usedHosts.contains(where: { $0.name == step.name }) { usedHosts.append(step) }
                     guard step.list == list, step.index >= 0 else { continue }
-                    (step.line, step.index) = (file.line(of: list, index: start + step.index), start + step.index)
+                    step.line = file.line(of: list, index: start + step.index)
+                    step.index = start + step.index
                     found.append(step)
                 }
             }
@@ -124,7 +125,7 @@ struct DefinitionImport {
         return usedHosts.filter { !named.contains($0.name) } + found
     }
 
-    private func send(_ lists: [String: [JsonValue]], mode: String) throws -> [Step] {
+    private func send(_ lists: [String: [Json]], mode: String) throws -> [Step] {
         let path = ["definitions"] + (file.target.map { [$0] } ?? [])
         return try session.send(.post, path: path, fields: file.body(lists), query: [(mode, "true")]).items.map { row in
             let list = row.text(of: "list")

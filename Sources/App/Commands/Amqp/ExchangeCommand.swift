@@ -41,12 +41,12 @@ package enum ExchangeCommand {
         let path = ["exchanges", arguments.virtualHost, pathName(try arguments.only("EXCHANGE"))]
         let isJson = try arguments.wantsJson()
         let session = try Session(arguments)
-        let attributes = try session.fetch(path).namedValues.map { ($0.name, Json($0.value)) }
+        let attributes = try session.fetch(path).namedValues.map { ($0.name, $0.value) }
         let outgoing = try session.fetch(path + ["bindings", "source"]).items
         let incoming = try session.fetch(path + ["bindings", "destination"]).items
         let bindings = outgoing + incoming.filter { $0.text(of: "source") != path[2] }
         guard !isJson else {
-            return try Json.object(attributes + [("bindings", .array(bindings.map(Json.init)))]).print()
+            return try Json.object(attributes + [("bindings", .array(bindings))]).print()
         }
         var table = TextTable("FACT", "VALUE")
         table.rows = attributes.map { [$0.0.replacing("_", with: " "), $0.1.nonEmptyCell] }

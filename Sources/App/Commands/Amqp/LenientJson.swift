@@ -20,7 +20,7 @@ struct LenientJson {
         lineStarts = [0] + ends.map { $0 + 1 }
     }
 
-    func read() throws -> JsonValue {
+    func read() throws -> Json {
         let plain = try strictJsonBytes()
         do throws(JsonError) {
             return try JsonReader.read(ByteSlice(plain))

@@ -86,15 +86,15 @@ enum QueueTransfer {
     }
 
     /// Formats a message as JSON with the key and value fields of a record, so `publish --input json` can read it.
-    private static func line(_ message: JsonValue) -> String {
+    private static func line(_ message: Json) -> String {
         let value = message.text(of: "payload_encoding") == "base64" ? "value_base64" : "value"
         let names =
             [("key", "routing_key"), (value, "payload")] + ["exchange", "redelivered", "properties"].map { ($0, $0) }
-        return Json.object(names.map { ($0.0, Json(message[$0.1] ?? .null)) }).text
+        return Json.object(names.map { ($0.0, message[$0.1] ?? .null) }).encoded
     }
 
     private static func bytes(
-        of part: RecordFormat.Part, message: JsonValue, queue: ResolvedQueue, format: RecordFormat
+        of part: RecordFormat.Part, message: Json, queue: ResolvedQueue, format: RecordFormat
     ) throws
         -> [UInt8]
     {
@@ -115,7 +115,7 @@ enum QueueTransfer {
                 message.text(of: "payload_encoding") == "base64" ? Base64.decode(payload) ?? [] : payload, encoding)
         case .headers:
             let pairs = (message["properties"]?["headers"]?.namedValues ?? []).map {
-                "\($0.name)=\(Json($0.value).cell)"
+                "\($0.name)=\($0.value.cell)"
             }
             return shown(Array(pairs.joined(separator: ",").utf8))
         case .keyCount: return Array("\(message.text(of: "routing_key").utf8.count)".utf8)

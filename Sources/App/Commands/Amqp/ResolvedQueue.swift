@@ -13,7 +13,7 @@ struct ResolvedQueue {
     /// Nil for a temporary queue, and for a stream.
     let log: TopicInfo?
     /// The management API's queue object; nil if it was not requested or is unavailable.
-    var definition: JsonValue?
+    var definition: Json?
     var report: QueueReport?
 
     var topic: String? { log?.name ?? definition?["topic"]?.text }

@@ -9,10 +9,10 @@ import KafkaProtocol
 
 extension Session {
     /// Returns the object or the list at `path`.
-    func fetch(_ path: [String]) throws -> JsonValue { try send(.get, path: path) }
+    func fetch(_ path: [String]) throws -> Json { try send(.get, path: path) }
 
     /// Returns nil if there is no such object.
-    func find(_ path: [String]) throws -> JsonValue? {
+    func find(_ path: [String]) throws -> Json? {
         do {
             return try fetch(path)
         } catch let failure as Failure where failure.code == .notFound {
@@ -24,7 +24,7 @@ extension Session {
     func send(
         _ method: ManagementCall.Method, path: [String], fields: [(String, Json)]? = nil,
         query: [(name: String, value: String)] = []
-    ) throws -> JsonValue {
+    ) throws -> Json {
         // With an empty name, the path would address the whole collection.
         guard !path.contains("") else { throw UsageError(description: "a name is empty") }
         let call = ManagementCall(method, path: path, query: query, body: fields.map(Json.object))
@@ -70,22 +70,22 @@ extension Arguments {
             let isName = parts[0].hasSuffix("-exchange") || parts[0].hasSuffix("-routing-key")
             let value = isName ? nil : try? JsonReader.read(ByteSlice(parts[1].utf8))
             fields.removeAll { $0.0 == parts[0] }
-            fields.append((parts[0], value.map(Json.init) ?? .string(parts[1])))
+            fields.append((parts[0], value ?? .string(parts[1])))
         }
         return fields
     }
 
     /// Fetches and prints the list at `path`.
-    func printList(_ path: [String], _ columns: Listing<JsonValue>.Column...) throws {
+    func printList(_ path: [String], _ columns: Listing<Json>.Column...) throws {
         _ = try wantsJson()
         try Listing(Session(self).fetch(path).items, columns: columns).print(self)
     }
 }
 
-extension Listing.Column where Row == JsonValue {
+extension Listing.Column where Row == Json {
     /// A column for a JSON field. Dots in `path` select nested fields. The heading defaults to the uppercased path.
     static func field(_ path: String, heading: String? = nil, key: String? = nil) -> Self {
-        let value = { (row: JsonValue) in Json(path.split(separator: ".").reduce(row) { $0[String($1)] ?? .null }) }
+        let value = { (row: Json) in path.split(separator: ".").reduce(row) { $0[String($1)] ?? .null } }
         return .both(heading ?? path.uppercased().replacing("_", with: "-"), key: key ?? path, value: value) {
             value($0).nonEmptyCell
         }
@@ -95,12 +95,10 @@ extension Listing.Column where Row == JsonValue {
 extension Json {
     /// Shows an empty string as `""`, so every table row has the same number of fields.
     var nonEmptyCell: String { cell.isEmpty ? #""""# : cell }
-}
 
-extension JsonValue {
     /// The fields of an object; none for other values.
-    var namedValues: [(name: String, value: JsonValue)] {
-        if case .object(let fields) = self { fields.map { ($0.name, $0.value) } } else { [] }
+    var namedValues: [(name: String, value: Json)] {
+        if case .members(let fields) = self { fields.map { ($0.name, $0.value) } } else { [] }
     }
 
     /// The text of a field; empty if there is none.

@@ -55,7 +55,11 @@ enum ClusterDrain {
         try state.requireBroker(broker)
         guard !arguments.has("--cancel") else { return try cancelDrain(broker, session: session, arguments: arguments) }
         var plan = try state.plan(session)
-        arguments.has("--replicas") ? plan.moveReplicas(from: broker) : plan.moveLeaders(from: broker)
+        if arguments.has("--replicas") {
+            plan.moveReplicas(from: broker)
+        } else {
+            plan.moveLeaders(from: broker)
+        }
         let moves = PlannedMoves(plan: plan)
         guard try moves.show(session, arguments: arguments) else { return }
         try keepDrained(broker, of: arguments.has("--replicas") ? .replicas : .leaders, session: session)

@@ -159,7 +159,7 @@ enum ClusterReassign {
     /// Reads the file format of Kafka's tool: `{"partitions": [{"topic": …, "partition": …, "replicas": […],
     /// "log_dirs": […]}]}`. `log_dirs` contains a directory or "any" for each replica. The default is "any".
     private static func file(_ path: String) throws -> [Entry] {
-        let whole = try JsonValue(path: path)
+        let whole = try Json(path: path)
         guard case .array(let items)? = whole["partitions"] else {
             throw Failure("\(path): 'partitions' is missing", code: .usage)
         }

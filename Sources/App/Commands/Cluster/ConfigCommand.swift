@@ -38,7 +38,7 @@ package enum ConfigCommand {
             options.refusesUnknown = arguments.has("--strict")
             node = try options.configuration()
         } catch let invalid as InvalidConfiguration {
-            if json { try TextTable.printText(errorDocument(invalid.problems).text + "\n") }
+            if json { try TextTable.printText(errorDocument(invalid.problems).encoded + "\n") }
             throw Failure("\(invalid)")
         }
         for warning in node.warnings { Diagnostics.print("warning: \(warning)") }

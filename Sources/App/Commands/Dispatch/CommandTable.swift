@@ -101,7 +101,7 @@ package struct CommandTable: Sendable {
         let isJson = tokens.contains("json") || tokens.contains("-o=json") || tokens.contains("--output=json")
         guard !isJson else {
             return show(
-                Json.object([("version", .string(programVersion)), ("revision", .string(revision))]).text + "\n")
+                Json.object([("version", .string(programVersion)), ("revision", .string(revision))]).encoded + "\n")
         }
         return show("martlet \(programVersion)\(revision.isEmpty ? "" : " (\(revision))")\n")
     }

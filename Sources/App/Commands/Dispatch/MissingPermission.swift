@@ -73,11 +73,12 @@ struct MissingPermission {
     ]
 
     private var operation: AccessOperation {
-        if type == .cluster, case let words = path.split(separator: " "),
-            ["amqp", "exchange", "queue"].contains(words.first)
-        {
-            let reads = ["list", "describe", "export", "connections", "channels", "consumers"].contains(words.last)
-            return reads ? .describeConfigs : .alterConfigs
+        if type == .cluster {
+            let words = path.split(separator: " ")
+            if ["amqp", "exchange", "queue"].contains(words.first) {
+                let reads = ["list", "describe", "export", "connections", "channels", "consumers"].contains(words.last)
+                return reads ? .describeConfigs : .alterConfigs
+            }
         }
         let found = (Self.operations[type] ?? [:]).first { $0.value.contains(path) }
         return found?.key ?? .describe

@@ -36,7 +36,7 @@ enum GroupExplain {
             let history = try session.history(session.coordinator(of: name))
             let headings = !arguments.has("--no-headers")
             try TextTable.printText(
-                json ? document(name, history: history).text + "\n" : table(history).text(withHeadings: headings))
+                json ? document(name, history: history).encoded + "\n" : table(history).text(withHeadings: headings))
             guard !json else { continue }
             session.printDiagnostic(
                 "group \(name) is \(history.type), \(history.state)\(history.isPaused ? ", paused" : "")")

@@ -46,8 +46,11 @@ extension Session {
         if let type = try type(of: coordinator) { return type == "share" }
         // The group of a queue that only AMQP clients consume has an offset, but no member has created it.
         let offsets: [ShareOffset]? = try? admin { admin, done in
-            coordinator.value.key.hasPrefix("queue")
-                ? admin.shareOffsets(coordinator.value, completion: done) : done(.success([]))
+            if coordinator.value.key.hasPrefix("queue") {
+                admin.shareOffsets(coordinator.value, completion: done)
+            } else {
+                done(.success([]))
+            }
         }
         return offsets?.isEmpty == false
     }

@@ -40,7 +40,7 @@ enum GroupLagOptions {
             if byLag { for index in reports.indices { reports[index].lag.partitions.sort { $0.lag > $1.lag } } }
             let text =
                 json
-                ? Json.array(reports.map(GroupListing.lagDocument)).text + "\n"
+                ? Json.array(reports.map(GroupListing.lagDocument)).encoded + "\n"
                 : reports.map { GroupListing.lag($0.lag).table.text(withHeadings: !arguments.has("--no-headers")) }
                     .joined(
                         separator: "\n")

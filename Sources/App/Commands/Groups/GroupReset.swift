@@ -108,7 +108,7 @@ enum GroupReset {
             }
         } else if json {
             let documents = moved.map { document($0.group, moves: $0.moves, shouldExecute: shouldExecute) }
-            text = (selection.isSingleGroup ? documents.first ?? .null : .array(documents)).text + "\n"
+            text = (selection.isSingleGroup ? documents.first ?? .null : .array(documents)).encoded + "\n"
         } else {
             text = listing(moved).table.text(withHeadings: !arguments.has("--no-headers"))
         }

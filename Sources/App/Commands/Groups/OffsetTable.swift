@@ -118,7 +118,7 @@ struct OffsetTable {
     // MARK: JSON
 
     private mutating func read(json text: String, path: String) throws {
-        let whole = try JsonValue(text: text, path: path)
+        let whole = try Json(text: text, path: path)
         guard case .array(let items)? = whole["partitions"] else {
             throw Failure("\(path): 'partitions' is missing", code: .usage)
         }

@@ -150,7 +150,7 @@ struct LogVerify {
     private mutating func show(_ findings: [LogFinding]) throws {
         for finding in findings {
             problems += 1
-            try output.write((json ? finding.json.text : finding.line) + "\n")
+            try output.write((json ? finding.json.encoded : finding.line) + "\n")
         }
     }
 

@@ -44,7 +44,7 @@ struct ClusterRestore {
     private let saved: SavedCluster
     private let arguments: Arguments
     private let history: (writers: Set<WriterId>, omitted: [String])
-    private let description: JsonValue
+    private let description: Json
     private var topics: [TopicRestore] = []
     /// Topics in the bucket that were deleted, or that share their name with a current one.
     private let omitted: [String]
@@ -143,7 +143,7 @@ struct ClusterRestore {
 
     /// The topics that the lost cluster still had, by name. A copy of the cluster may have created others with the same
     /// names.
-    private static func current(among topics: [SavedTopic], description: JsonValue) -> [String: SavedTopic] {
+    private static func current(among topics: [SavedTopic], description: Json) -> [String: SavedTopic] {
         func ids(_ field: String) -> Set<Uuid?> { Set((description[field]?.items ?? []).map { Uuid($0.text ?? "") }) }
         let known = ids("tiered")
         let deleted = ids("deleted")
@@ -245,7 +245,8 @@ struct ClusterRestore {
             try step(session)
             return true
         } catch {
-            if case let line = "\(what.printable): \(error)", !failures.contains(line) { failures.append(line) }
+            let line = "\(what.printable): \(error)"
+            if !failures.contains(line) { failures.append(line) }
             return false
         }
     }
@@ -322,7 +323,9 @@ struct ClusterRestore {
         // Older brokers can only adopt the token.
         let prefix = try saved.trustedWriters() == nil ? "" : TieringConfiguration.takeoverPrefix
         do {
-            while case let owner = try saved.text("owner") ?? "", try !saved.ownerTokens().contains(owner) {
+            while true {
+                let owner = try saved.text("owner") ?? ""
+                guard try !saved.ownerTokens().contains(owner) else { break }
                 guard SystemClock().now < deadline else {
                     throw Failure("the brokers cannot write to it; see martlet cluster health")
                 }
@@ -360,7 +363,7 @@ struct ClusterRestore {
 }
 
 extension AccessRule {
-    fileprivate init?(saved rule: JsonValue) {
+    fileprivate init?(saved rule: Json) {
         func number(_ name: String) -> Int8 { Int8(clamping: rule[name]?.integer ?? 0) }
         self.init(
             AccessControlEntryRecord {

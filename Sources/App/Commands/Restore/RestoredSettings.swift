@@ -25,7 +25,9 @@ struct RestoredSettings {
             warning = "its former retention was not saved, so it gets retention.ms=-1"
             return
         }
-        guard retention >= 0, let oldest, case let age = now.milliseconds - oldest.milliseconds, age > retention else {
+        guard retention >= 0, let oldest else { return }
+        let age = now.milliseconds - oldest.milliseconds
+        guard age > retention else {
             return
         }
         guard overrides["retention.ms"] == nil else {

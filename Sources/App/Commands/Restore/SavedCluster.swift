@@ -20,7 +20,7 @@ struct SavedTopic {
     let inherited: [(name: String, value: String)]
     let deleted: Timestamp?
 
-    init?(_ value: JsonValue, id: Uuid? = nil) {
+    init?(_ value: Json, id: Uuid? = nil) {
         guard let name = value["name"]?.text, let count = value["partitions"]?.integer, count > 0 else { return nil }
         self.id = id
         self.name = name
@@ -66,7 +66,7 @@ struct SavedCluster {
         return chunks.isEmpty ? nil : chunks.joined()
     }
 
-    func json(_ name: String) throws -> JsonValue? {
+    func json(_ name: String) throws -> Json? {
         guard let text = try text(name) else { return nil }
         do throws(JsonError) {
             return try JsonReader.read(ByteSlice(Array(text.utf8)))
@@ -126,7 +126,7 @@ struct SavedCluster {
     }
 
     /// The most recently saved cluster metadata.
-    func description() throws -> JsonValue {
+    func description() throws -> Json {
         try list("cluster/").last.flatMap { try json("cluster/\($0.name)") } ?? .null
     }
 
@@ -154,7 +154,7 @@ struct SavedCluster {
     }
 }
 
-extension JsonValue {
+extension Json {
     var texts: [(name: String, value: String)] {
         namedValues.compactMap { field in field.value.text.map { (field.name, $0) } }
     }

@@ -232,6 +232,6 @@ enum DeadLetterListing {
         ])
         let record = String(decoding: RecordJson.line(letter.record, of: letter.partition).dropLast(), as: UTF8.self)
         let content = original.map { RecordJson.content($0.key, value: $0.value, headers: $0.headers) } ?? "null"
-        return "{\"source\":\(cause.text),\"record\":\(record),\"original\":\(content)}\n"
+        return "{\"source\":\(cause.encoded),\"record\":\(record),\"original\":\(content)}\n"
     }
 }

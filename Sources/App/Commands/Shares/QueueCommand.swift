@@ -108,7 +108,7 @@ package enum QueueCommand {
             .both(name.uppercased(), key: name) { .optional($0.counts.first { $0.name == name }?.value) }
         }
         columns += ["consumers", "type"].map { name in
-            .both(name.uppercased(), key: name) { Json($0.definition?[name] ?? .null) }
+            .both(name.uppercased(), key: name) { $0.definition?[name] ?? .null }
         }
         try Listing(rows, columns: columns + [.both("VHOST", key: "vhost") { .optional($0.host) }]).print(arguments)
         if rows.isEmpty { session.printDiagnostic("there is no queue; martlet queue create NAME makes one") }
@@ -133,7 +133,7 @@ package enum QueueCommand {
                 ("active_worker", .optional(queue.report?.records?.active)),
             ]
         }
-        attributes += definitionFields.compactMap { name in queue.definition?[name].map { (name, Json($0)) } }
+        attributes += definitionFields.compactMap { name in queue.definition?[name].map { (name, $0) } }
         let bindings =
             queue.definition == nil
             ? [] : try session.fetch(queue.path + ["bindings"]).items.filter { $0["source"]?.text != "" }
@@ -148,7 +148,7 @@ package enum QueueCommand {
             let values = Json.object(settings.map { ($0.key, .string($0.value)) })
             attributes += [("dead_letter_topic", .optional(queue.report?.deadLetterTopic)), ("settings", values)]
             try Json.object(
-                attributes + [("bindings", .array(bindings.map(Json.init))), ("notes", .array(notes.map(Json.string)))]
+                attributes + [("bindings", .array(bindings)), ("notes", .array(notes.map(Json.string)))]
             )
             .print()
             return

@@ -62,7 +62,8 @@ package enum ScheduledCommand {
                 .both("KEY", key: "key") { .optional($0.key) },
                 .both("VALUE", key: "value") { .optional($0.value) }
             ).print(arguments)
-            if case let total = found.counts[topic] ?? 0, total > found.rows.count, !session.isQuiet {
+            let total = found.counts[topic] ?? 0
+            if total > found.rows.count, !session.isQuiet {
                 session.printDiagnostic("\(total) records wait for \(topic) in all")
             }
         } else {

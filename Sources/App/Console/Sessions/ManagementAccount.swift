@@ -27,7 +27,7 @@ package struct ManagementAccount: Sendable {
     let loop: any EventLoop
 
     /// Blocks until the response arrives.
-    func perform(_ call: ManagementCall) throws(ClientError) -> JsonValue {
+    func perform(_ call: ManagementCall) throws(ClientError) -> Json {
         let response: Response? = loop.wait { finish in
             let timer = loop.schedule(at: loop.now + ManagementAccount.timeout) { finish(nil) }
             send(call.method.rawValue, call.target, call.body) { response in

@@ -69,7 +69,7 @@ package struct InputRecordParser: Sendable {
         if line.array.first(where: { $0 > 0x20 }) == UInt8(ascii: "[") {
             throw Failure("expected a JSON object, not an array; `jq -c '.[]'` prints each object on its own line")
         }
-        guard case .object(let fields) = try JsonReader.read(line) else {
+        guard case .members(let fields) = try JsonReader.read(line) else {
             throw Failure("expected a JSON object, not \(line.prefix(60).string.printable)")
         }
         // Without this check, a misspelled field would make a tombstone, and compaction would delete the key.
@@ -112,38 +112,38 @@ package struct InputRecordParser: Sendable {
         return time
     }
 
-    private func bytes(_ value: JsonValue, source: ByteSlice) -> ByteSlice? {
+    private func bytes(_ value: Json, source: ByteSlice) -> ByteSlice? {
         switch value {
         case .null: nil
-        case .string(let bytes): ByteSlice(bytes)
+        case .string(let text): ByteSlice(text.utf8)
         default: source
         }
     }
 
-    private func number(_ value: JsonValue, name: String) throws -> Int64? {
+    private func number(_ value: Json, name: String) throws -> Int64? {
         if case .null = value { return nil }
         guard let number = value.integer else { throw Failure("'\(name)' must be a whole number") }
         return number
     }
 
-    private func base64(_ value: JsonValue) throws -> ByteSlice? {
+    private func base64(_ value: Json) throws -> ByteSlice? {
         if case .null = value { return nil }
         guard case .string(let text) = value else { throw Failure("base64 must be a string") }
-        guard let bytes = Base64.decode(text) else {
-            throw Failure("'\(String(decoding: text, as: UTF8.self).printable)' is not valid base64")
+        guard let bytes = Base64.decode(Array(text.utf8)) else {
+            throw Failure("'\(text.printable)' is not valid base64")
         }
         return ByteSlice(bytes)
     }
 
     /// Parses `[{"key":…,"value":…}]` or `{"name":"value"}`.
-    private func jsonHeaders(_ value: JsonValue, line: ByteSlice) throws -> [RecordHeader] {
+    private func jsonHeaders(_ value: Json, line: ByteSlice) throws -> [RecordHeader] {
         switch value {
         case .null: return []
-        case .object(let fields):
+        case .members(let fields):
             return fields.map { RecordHeader(key: $0.name, value: bytes($0.value, source: line[$0.source])) }
         case .array(let items):
             return try items.map { item in
-                guard case .object(let fields) = item,
+                guard case .members(let fields) = item,
                     let name = fields.first(where: { $0.name == "key" })?.value.text
                 else { throw Failure("each header must be an object with the field 'key'") }
                 if let encoded = fields.first(where: { $0.name == "value_base64" }) {

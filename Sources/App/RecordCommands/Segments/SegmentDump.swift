@@ -70,11 +70,11 @@ package struct SegmentDump {
 
     /// Writes a line: pairs of name and value like kafka-dump-log, or a JSON object.
     func write(_ fields: [(String, Json)], indent: String = "") throws {
-        if json { return try output.write(Json.object(fields).text + "\n") }
+        if json { return try output.write(Json.object(fields).encoded + "\n") }
         let words = fields.map { name, value in
             let colon = RecordDecoder.namesWithoutColon.contains(name) ? "" : ":"
             if case .string(let text) = value { return "\(name)\(colon) \(text)" }
-            return "\(name)\(colon) \(value.text)"
+            return "\(name)\(colon) \(value.encoded)"
         }
         try output.write(indent + words.joined(separator: " ") + "\n")
     }

@@ -79,7 +79,7 @@ struct ExportedTopic {
     init?(_ line: ByteSlice) {
         guard let value = try? JsonReader.read(line), value["exported"] != nil,
             let count = value["partitions"]?.integer,
-            case .object(let fields)? = value["settings"]
+            case .members(let fields)? = value["settings"]
         else { return nil }
         partitions = Int32(clamping: max(1, count))
         settings = fields.compactMap { field in field.value.text.map { (field.name, $0) } }

@@ -7,18 +7,18 @@ extension NodeConfiguration {
     private static let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
     /// Whether ACLs are enforced.
-    package var hasAuthorizer: Bool { !trimmed(self["authorizer.class.name"] ?? "").isEmpty }
+    package var hasAuthorizer: Bool { !trimmed(self[BrokerKeys.authorizerClassName]).isEmpty }
 
     /// Principals that bypass ACLs. Semicolon-separated because certificate names contain commas.
     package var superUsers: [Principal] { superUserTexts.compactMap { Principal($0) } }
 
     private var superUserTexts: [String] {
-        (self["super.users"] ?? "").split(separator: ";").map { trimmed($0) }.filter { !$0.isEmpty }
+        self[BrokerKeys.superUsers].split(separator: ";").map { trimmed($0) }.filter { !$0.isEmpty }
     }
 
     func accessProblems() -> [ConfigurationProblem] {
         var problems: [ConfigurationProblem] = []
-        let name = trimmed(self["authorizer.class.name"] ?? "")
+        let name = trimmed(self[BrokerKeys.authorizerClassName])
         if !name.isEmpty, name != NodeConfiguration.authorizer {
             problems.append(
                 ConfigurationProblem(

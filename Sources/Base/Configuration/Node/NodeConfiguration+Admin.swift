@@ -1,7 +1,7 @@
 // Settings for the HTTP admin listener, which serves metrics, health checks and the web console.
 
 extension NodeConfiguration {
-    package static let adminListenerKey = "martlet.admin.listener"
+    package static let adminListenerKey = BrokerKeys.adminListener.name
 
     /// Where the node serves metrics and health; nil if it does not.
     package var adminListener: Listener? { self[NodeConfiguration.adminListenerKey].flatMap(Listener.init) }
@@ -10,7 +10,7 @@ extension NodeConfiguration {
     /// port is in use.
     package var isAdminListenerConfigured: Bool { configured[NodeConfiguration.adminListenerKey] != nil }
 
-    package static let consoleKey = "martlet.console"
+    package static let consoleKey = BrokerKeys.console.name
 
     /// Why the console must not be served at `listener`; nil if it may. The caller checks for `off`.
     package func consoleRejection(at listener: Listener) -> String? {
@@ -25,7 +25,7 @@ extension NodeConfiguration {
         isBroker && self[NodeConfiguration.consoleKey] != "off" && consoleRejection(at: listener) == nil
     }
 
-    package static let consoleListenerKey = "martlet.console.listener"
+    package static let consoleListenerKey = BrokerKeys.consoleListener.name
 
     /// The Kafka listener through which the console reaches its broker: one that takes passwords, or else one without
     /// authentication. Nil if there is none, or if `martlet.console.listener` names an unsuitable one.

@@ -1,8 +1,7 @@
 // AMQP 0-9-1 listener settings. They are separate from `listeners`, whose entries are advertised to Kafka clients.
 
 extension NodeConfiguration {
-    static let amqpListenersKey = "martlet.amqp.listeners"
-    package static let amqpQueueBytesKey = "martlet.amqp.queues.max.bytes"
+    static let amqpListenersKey = BrokerKeys.amqpListeners.name
     /// The name of the listeners with TLS.
     static let secureAmqpName = "AMQPS"
 
@@ -14,7 +13,7 @@ extension NodeConfiguration {
     /// Whether AMQP listeners were configured explicitly. Otherwise the node skips a listener whose port is in use.
     package var needsAmqpListeners: Bool { isExplicitlySet(NodeConfiguration.amqpListenersKey) }
 
-    package static let managementListenerKey = "martlet.management.listener"
+    package static let managementListenerKey = BrokerKeys.managementListener.name
 
     /// Where the node serves the management API; nil if it does not.
     package var managementListener: Listener? {

@@ -3,9 +3,9 @@
 extension NodeConfiguration {
     /// The log directories: `log.dirs`, or `log.dir` if that is not set.
     package var logDirectories: [String] {
-        let several = list("log.dirs")
+        let several = list(BrokerKeys.logDirs.name)
         if !several.isEmpty { return several }
-        let fallback = list("log.dir")
+        let fallback = list(BrokerKeys.logDir.name)
         return fallback.isEmpty ? [""] : fallback
     }
 
@@ -17,7 +17,8 @@ extension NodeConfiguration {
 
     /// Returns the problems of the log directories.
     mutating func checkDirectories(_ isFormatted: (String) -> Bool) -> [ConfigurationProblem] {
-        let key = list("log.dirs").isEmpty && configured["log.dirs"] == nil ? "log.dir" : "log.dirs"
+        let key =
+            list(BrokerKeys.logDirs.name).isEmpty && configured[BrokerKeys.logDirs.name] == nil ? "log.dir" : "log.dirs"
         guard !list(key).isEmpty else {
             return [ConfigurationProblem(key: key, reason: "needs at least one log directory")]
         }
@@ -28,7 +29,7 @@ extension NodeConfiguration {
             problems.append(ConfigurationProblem(key: key, reason: "contains the directory '\(directory)' twice"))
         }
         for (key, directory) in directories.map({ (key, $0) })
-            + list("metadata.log.dir").map({ ("metadata.log.dir", $0) })
+            + list(BrokerKeys.metadataLogDir.name).map({ ("metadata.log.dir", $0) })
         {
             guard let mistake = TypingMistake.error(forDirectory: directory) else { continue }
             let reason = "'\(directory)' would be the exact name of the directory; \(mistake)"
@@ -38,7 +39,7 @@ extension NodeConfiguration {
                 problems.append(ConfigurationProblem(key: key, reason: reason))
             }
         }
-        if let error = cordonedDirectoriesError(list("cordoned.log.dirs")) {
+        if let error = cordonedDirectoriesError(self[BrokerKeys.cordonedLogDirs]) {
             problems.append(ConfigurationProblem(key: "cordoned.log.dirs", reason: error))
         }
         return problems

@@ -15,8 +15,8 @@ extension NodeConfiguration {
     /// The listener for connections between brokers: `inter.broker.listener.name`, or the first with
     /// `security.inter.broker.protocol`.
     package var interBrokerListener: String {
-        if let name = self["inter.broker.listener.name"] { return name.uppercased() }
-        let securityProtocol = self["security.inter.broker.protocol"]
+        if let name = self[BrokerKeys.interBrokerListenerName] { return name.uppercased() }
+        let securityProtocol = self[BrokerKeys.securityInterBrokerProtocol]
         return (brokerListeners.first { $0.protocolName == securityProtocol } ?? brokerListeners.first)?.name ?? ""
     }
 
@@ -37,12 +37,12 @@ extension NodeConfiguration {
     /// Parses all listeners and returns their problems.
     mutating func readListeners() -> [ConfigurationProblem] {
         var problems: [ConfigurationProblem] = []
-        controllerListenerNames = list("controller.listener.names").map { $0.uppercased() }
+        controllerListenerNames = self[BrokerKeys.controllerListenerNames].map { $0.uppercased() }
         let protocols = protocolMap(&problems)
         if problems.isEmpty { problems += controllerProtocolProblems(protocols) }
         listeners = parse("listeners", protocols: protocols, problems: &problems)
         advertised =
-            configured["advertised.listeners"] == nil
+            configured[BrokerKeys.advertisedListeners.name] == nil
             ? [] : parse("advertised.listeners", protocols: protocols, problems: &problems)
         guard problems.isEmpty else { return problems }
         for listener in advertised where listener.isWildcard {
@@ -58,7 +58,7 @@ extension NodeConfiguration {
             )
         }
         let known = brokerListeners.map(\.name)
-        if isBroker, let name = self["inter.broker.listener.name"], !known.contains(interBrokerListener) {
+        if isBroker, let name = self[BrokerKeys.interBrokerListenerName], !known.contains(interBrokerListener) {
             problems.append(
                 ConfigurationProblem(
                     key: "inter.broker.listener.name",
@@ -72,7 +72,7 @@ extension NodeConfiguration {
         let secureAmqp = NodeConfiguration.secureAmqpName
         if amqpListeners.contains(where: { $0.name == secureAmqp }) { encryptedListeners.append(secureAmqp) }
         saslListeners = used.filter { protocols[$0]?.hasPrefix("SASL") ?? false }
-        if let wanted = configured["ssl.client.auth"], wanted.value != "none",
+        if let wanted = configured[BrokerKeys.sslClientAuth.name], wanted.value != "none",
             let listener = saslListeners.first(where: {
                 encryptedListeners.contains($0) && sslClientAuth(for: $0) == nil
             })
@@ -82,7 +82,7 @@ extension NodeConfiguration {
                     + " \(ListenerKey.name("ssl.client.auth", of: listener)) if they must have certificates, too")
         }
         if let warning = openListenersWarning { warnings.append(warning) }
-        if configured["sasl.jaas.config"] != nil {
+        if configured[BrokerKeys.saslJaasConfig.name] != nil {
             warnings.append("sasl.jaas.config has no effect without the prefix listener.name.<name>.<mechanism>.")
         }
         return problems
@@ -90,7 +90,7 @@ extension NodeConfiguration {
 
     /// Whether unauthenticated clients have full access.
     private var allowsAnonymousAccess: Bool {
-        !hasAuthorizer || bool("allow.everyone.if.no.acl.found") || superUsers.contains(.anonymous)
+        !hasAuthorizer || self[BrokerKeys.allowEveryoneIfNoAclFound] || superUsers.contains(.anonymous)
     }
 
     /// A warning if remote clients have full access without authentication.

@@ -3,7 +3,7 @@
 
 extension NodeConfiguration {
     private static let protocolNames = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]
-    private static let mapKey = "listener.security.protocol.map"
+    private static let mapKey = BrokerKeys.listenerSecurityProtocolMap.name
 
     /// Returns the protocols by the names of listeners.
     func protocolMap(_ problems: inout [ConfigurationProblem]) -> [String: String] {
@@ -21,7 +21,8 @@ extension NodeConfiguration {
             map[parts[0]] = parts[1]
         }
         // As in Kafka, controller listeners default to PLAINTEXT only if no listener is named after a secure protocol.
-        let names = controllerListenerNames + list("listeners").map { trimmed($0.prefix { $0 != ":" }).uppercased() }
+        let names =
+            controllerListenerNames + self[BrokerKeys.listeners].map { trimmed($0.prefix { $0 != ":" }).uppercased() }
         let isPlain = names.allSatisfy { $0 == "PLAINTEXT" || !NodeConfiguration.protocolNames.contains($0) }
         if configured[NodeConfiguration.mapKey] == nil, isPlain {
             for name in controllerListenerNames where map[name] == nil { map[name] = "PLAINTEXT" }
@@ -42,7 +43,7 @@ extension NodeConfiguration {
 
     /// Reports a `security.inter.broker.protocol` that the inter-broker listener does not use.
     func interBrokerProtocolProblem() -> ConfigurationProblem? {
-        let key = "security.inter.broker.protocol"
+        let key = BrokerKeys.securityInterBrokerProtocol.name
         guard isBroker, let wanted = configured[key]?.value, wanted != "PLAINTEXT",
             let used = brokerListeners.first(where: { $0.name == interBrokerListener }), used.protocolName != wanted
         else { return nil }

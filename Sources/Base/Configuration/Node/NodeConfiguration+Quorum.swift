@@ -43,7 +43,7 @@ extension NodeConfiguration {
                 let port = UInt16(rest[rest.index(after: colon)...]), TypingMistake(in: text) == nil,
                 !rest.contains("/")
             else {
-                let form = key == "controller.quorum.voters" ? "ID@HOST:PORT" : "HOST:PORT"
+                let form = key == BrokerKeys.controllerQuorumVoters.name ? "ID@HOST:PORT" : "HOST:PORT"
                 let cause = TypingMistake(in: text).map { " (\($0.cause))" } ?? ""
                 throw ConfigurationProblem(
                     key: key, reason: "'\(text)' must be the address of a controller, \(form)\(cause)")
@@ -71,8 +71,8 @@ extension NodeConfiguration {
                 if: true)
         }
         report("listeners", "has no listener for clients", if: isBroker && brokerListeners.isEmpty)
-        let votersKey = "controller.quorum.voters"
-        let serversKey = "controller.quorum.bootstrap.servers"
+        let votersKey = BrokerKeys.controllerQuorumVoters.name
+        let serversKey = BrokerKeys.controllerQuorumBootstrapServers.name
         let voters: [QuorumAddress]
         let servers: [QuorumAddress]
         do throws(ConfigurationProblem) {

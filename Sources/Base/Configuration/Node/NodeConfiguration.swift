@@ -41,8 +41,9 @@ package struct NodeConfiguration: Sendable {
     ) throws(InvalidConfiguration) {
         var problems: [ConfigurationProblem] = []
         let values = values.map(NodeConfiguration.cleaned)
-        if let old = values.last(where: { $0.key == "broker.id" }),
-            let new = values.last(where: { $0.key == "node.id" && $0.origin == old.origin }), new.value != old.value
+        if let old = values.last(where: { $0.key == BrokerKeys.brokerId.name }),
+            let new = values.last(where: { $0.key == BrokerKeys.nodeId.name && $0.origin == old.origin }),
+            new.value != old.value
         {
             problems.append(
                 ConfigurationProblem(
@@ -58,8 +59,10 @@ package struct NodeConfiguration: Sendable {
         deriveListeners()
         problems += checkDirectories(isFormatted)
         // Formatted directories keep their cluster id.
-        if configured["cluster.id"]?.source == clusterIdVariable, logDirectories.contains(where: isFormatted) {
-            configured["cluster.id"] = nil
+        if configured[BrokerKeys.clusterId.name]?.source == clusterIdVariable,
+            logDirectories.contains(where: isFormatted)
+        {
+            configured[BrokerKeys.clusterId.name] = nil
         }
         // An invalid value could cause misleading problems with other values.
         let areValid = { (keys: [String]) in !problems.contains { keys.contains($0.key) } }
@@ -90,7 +93,9 @@ package struct NodeConfiguration: Sendable {
     ]
     private static let directoryKeys = ["log.dirs", "log.dir", "metadata.log.dir", "cordoned.log.dirs"]
 
-    private static func name(of value: ConfiguredValue) -> String { value.key == "broker.id" ? "node.id" : value.key }
+    private static func name(of value: ConfiguredValue) -> String {
+        value.key == BrokerKeys.brokerId.name ? "node.id" : value.key
+    }
 
     /// Removes white space at both ends, and slashes at the end of paths.
     private static func cleaned(_ given: ConfiguredValue) -> ConfiguredValue {
@@ -124,7 +129,7 @@ package struct NodeConfiguration: Sendable {
 
     /// Whether `value` opens a listener that `former` does not have, or lets `guest` log in from other machines.
     private static func widensAccess(_ value: ConfiguredValue, over former: ConfiguredValue) -> Bool {
-        if value.key == "martlet.amqp.guest.remote" { return isTrue(value.value) && !isTrue(former.value) }
+        if value.key == BrokerKeys.amqpGuestRemote.name { return isTrue(value.value) && !isTrue(former.value) }
         let addressKeys = ["listeners", adminListenerKey, amqpListenersKey, managementListenerKey]
         return addressKeys.contains(value.key) && !Set(splitList(value.value)).isSubset(of: splitList(former.value))
     }
@@ -171,7 +176,7 @@ package struct NodeConfiguration: Sendable {
         }
         if let advice = key.advice(on: value.value) { return problem(advice) }
         switch key.support {
-        case .later where value.value != key.defaultValue:
+        case .ignored where value.value != key.defaultValue:
             warnings.append("\(value.key) has no effect: Martlet does not support it")
         case .refused where value.value != key.defaultValue:
             return unsupportedError(for: value, acceptsUnsupported: acceptsUnsupported).map(problem)
@@ -219,12 +224,14 @@ package struct NodeConfiguration: Sendable {
 
     package func origin(of key: String) -> ConfigurationOrigin { configured[key]?.origin ?? .defaultValue }
 
-    package func int(_ key: String) -> Int { self[key].flatMap(parseInteger) ?? 0 }
-    package func bool(_ key: String) -> Bool { self[key].map(isTrue) ?? false }
-    package func list(_ key: String) -> [String] { splitList(self[key] ?? "") }
+    /// The statically configured value of a broker setting, or its default.
+    package subscript<Value>(setting: Setting<Value>) -> Value { setting.value(of: self[setting.name]) }
 
-    package var nodeId: Int32 { Int32(clamping: int("node.id")) }
-    package var roles: [String] { list("process.roles") }
+    /// The items of a list setting as text, for validation that reports problems by setting name.
+    func list(_ key: String) -> [String] { splitList(self[key] ?? "") }
+
+    package var nodeId: Int32 { Int32(clamping: self[BrokerKeys.nodeId]) }
+    package var roles: [String] { self[BrokerKeys.processRoles] }
 
     /// Derives the default for `listeners`. The node counts as configured if a file or environment variable sets a
     /// Kafka setting. As in Kafka's images, `KAFKA_ADVERTISED_LISTENERS` determines the ports.
@@ -235,7 +242,9 @@ package struct NodeConfiguration: Sendable {
                 || $0.origin == .environment && !$0.key.hasPrefix("martlet.") && $0.source != clusterIdVariable
         }
         if isConfigured { defaultListeners = "PLAINTEXT://:9092" }
-        guard let given = configured["advertised.listeners"], given.origin == .environment, isBroker else { return }
+        guard let given = configured[BrokerKeys.advertisedListeners.name], given.origin == .environment, isBroker else {
+            return
+        }
         let wildcardListeners = splitList(given.value).map { text -> String in
             guard let scheme = text.firstRange(of: "://"), let colon = text.lastIndex(of: ":"),
                 colon >= scheme.upperBound

@@ -24,7 +24,7 @@ extension Admin {
                 let fields = entries.map {
                     (
                         $0.name,
-                        ($0.value ?? "").split(separator: "\t", omittingEmptySubsequences: false).map(String.init)
+                        DiagnosticRpc.fields(of: $0.value)
                     )
                 }
                 guard let report = BalanceReport(fields) else {

@@ -76,10 +76,10 @@ extension Admin {
         completion: @escaping ResultHandler<DelayedRecords>
     ) {
         let keys = ["count=\(count)", "\(choice.entry.name)=\(choice.entry.value)"]
-        let request = DescribeConfigsRequest([(DescribeConfigsRequest.delayedType, topic ?? "")], keys: keys)
+        let request = DescribeConfigsRequest([(DiagnosticRpc.delayed.rawValue, topic ?? "")], keys: keys)
         sendToMartletBrokers(request, about: topic) { response, found in
             for entry in response.results.first?.configs ?? [] {
-                found.add(entry.name, parts: Admin.fields(entry.value))
+                found.add(entry.name, parts: DiagnosticRpc.fields(of: entry.value))
             }
             return response.results.first?.errorCode
         } completion: { result in
@@ -103,14 +103,15 @@ extension Admin {
         let request = IncrementalAlterConfigsRequest {
             $0.resources = [
                 .init {
-                    $0.resourceType = DescribeConfigsRequest.delayedType
+                    $0.resourceType = DiagnosticRpc.delayed.rawValue
                     $0.resourceName = topic
                     $0.configs = [entry]
                 }
             ]
         }
         sendToMartletBrokers(request, about: topic) { response, found in
-            guard let result = response.responses.first, case let parts = Admin.fields(result.errorMessage),
+            let parts = DiagnosticRpc.fields(of: response.responses.first?.errorMessage)
+            guard let result = response.responses.first,
                 parts.count >= 4
             else {
                 return response.responses.first?.errorCode
@@ -122,10 +123,6 @@ extension Admin {
         } completion: {
             completion($0)
         }
-    }
-
-    private static func fields(_ text: String?) -> [String] {
-        (text ?? "").unicodeScalars.split(separator: "\t", omittingEmptySubsequences: false).map { String($0) }
     }
 
     /// Sends `request` to all Martlet brokers. `add` merges one response into the result and returns its error code.

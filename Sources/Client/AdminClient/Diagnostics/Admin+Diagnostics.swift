@@ -146,7 +146,7 @@ extension ConfigEntry {
     /// Returns the parts of the value, and the text after `name` and a dot. Nil if the entry has another name or fewer
     /// parts.
     fileprivate func parts(of name: String, minCount: Int) -> (id: String, parts: [String])? {
-        let parts = (value ?? "").split(separator: "\t", omittingEmptySubsequences: false).map(String.init)
+        let parts = DiagnosticRpc.fields(of: value)
         guard self.name.hasPrefix("\(name)."), parts.count >= minCount else { return nil }
         return (String(self.name.dropFirst(name.count + 1)), parts)
     }

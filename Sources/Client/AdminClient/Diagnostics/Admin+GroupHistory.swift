@@ -72,7 +72,7 @@ extension Admin {
 
     /// Returns the recent history of a group from its coordinator. Coordinators of Apache Kafka return an error.
     package func groupHistory(_ coordinator: CoordinatorClient, completion: @escaping ResultHandler<GroupHistory>) {
-        let request = DescribeConfigsRequest([(DescribeConfigsRequest.groupHistoryType, coordinator.key)])
+        let request = DescribeConfigsRequest([(DiagnosticRpc.groupHistory.rawValue, coordinator.key)])
         send(request, over: coordinator, code: \.results.first?.errorCode, completion: completion) {
             response throws(ClientError) in
             let item = response.results.first
@@ -88,7 +88,7 @@ extension GroupHistory {
     fileprivate init(_ entries: [DescribeConfigsResponse.DescribeConfigsResourceResult]) {
         for entry in entries {
             let value = entry.value ?? ""
-            let parts = value.split(separator: "\t", omittingEmptySubsequences: false).map(String.init)
+            let parts = DiagnosticRpc.fields(of: value)
             switch entry.name {
             case "group.type": type = value
             case "group.state": state = value

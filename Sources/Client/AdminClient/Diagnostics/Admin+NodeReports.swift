@@ -68,10 +68,12 @@ extension Admin {
                 led[partition.leader, default: []].append(TopicPartition(topic.name, partition.partition))
             }
         }
-        gather(led.sorted { $0.key < $1.key }, completion: completion) { led, done in
+        gather(led.sorted { $0.key < $1.key }) { led, done in
             directories(of: led.key, holding: led.value) { result in
                 done(((try? result.get()) ?? []).flatMap(\.replicas))
             }
+        } completion: {
+            completion($0.flatMap { $0 })
         }
     }
 

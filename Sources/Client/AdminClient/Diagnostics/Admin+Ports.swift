@@ -2,6 +2,7 @@
 
 package import Basics
 package import ClientCore
+import KafkaProtocol
 
 package struct PortInfo: Sendable {
     package struct Problem: Hashable, Sendable {
@@ -20,7 +21,7 @@ package struct PortInfo: Sendable {
     package var problem: Problem?
 
     fileprivate init?(_ entry: ConfigEntry, broker: NodeId) {
-        let fields = (entry.value ?? "").split(separator: "\t", omittingEmptySubsequences: false).map(String.init)
+        let fields = DiagnosticRpc.fields(of: entry.value)
         guard fields.count >= 4 else { return nil }
         self.broker = broker
         address = entry.name

@@ -63,7 +63,7 @@ extension ShareRecords {
                 let number = Int32(entry.name[entry.name.index(after: dash)...])
             else { continue }
             let partition = TopicPartition(String(entry.name[entry.name.index(after: dot)..<dash]), number)
-            let parts = (entry.value ?? "").split(separator: "\t", omittingEmptySubsequences: false).map(String.init)
+            let parts = DiagnosticRpc.fields(of: entry.value)
             switch entry.name[..<dot] {
             case "partition": found[partition, default: ShareRecords(partition: partition)].setCounts(parts)
             case "oldest": found[partition, default: ShareRecords(partition: partition)].oldest = Oldest(parts)

@@ -31,7 +31,7 @@ package struct ManagementCall: Sendable {
         let pairs = query.map { "\($0.name)=\(ManagementCall.encoded($0.value))" }.joined(separator: "&")
         target = path.map(ManagementCall.encoded).joined(separator: "/") + (pairs.isEmpty ? "" : "?" + pairs)
         self.method = method
-        self.body = body?.text ?? ""
+        self.body = body?.encoded ?? ""
     }
 
     private static func encoded(_ text: String) -> String {
@@ -48,17 +48,7 @@ package struct ManagementCall: Sendable {
         guard method != .get else {
             return admin.describeConfigs(resource) { completion($0.map { $0.compactMap(\.value).joined() }) }
         }
-        let chunks = body.wireChunks.map { chunk in IncrementalAlterConfigsRequest.AlterableConfig { $0.value = chunk }
-        }
-        let request = IncrementalAlterConfigsRequest {
-            $0.resources = [
-                .init {
-                    $0.resourceType = resource.type
-                    $0.resourceName = resource.name
-                    $0.configs = chunks
-                }
-            ]
-        }
+        let request = DiagnosticRpc.amqp.command(name: resource.name, body: body)
         // A POST cannot be retried, so first use a metadata request to find a responsive broker.
         admin.withMetadata(orFail: completion) { [method] _ in
             admin.client.request(request, to: .any, deadline: admin.deadline, isRepeatable: method != .post) { result in
@@ -66,7 +56,7 @@ package struct ManagementCall: Sendable {
                     result.tryMap { response throws(ClientError) in
                         let item = response.responses.first
                         try (item?.errorCode ?? .unknownServerError).check(resource.title, message: item?.errorMessage)
-                        return response.responses.compactMap(\.errorMessage).joined()
+                        return DiagnosticRpc.body(of: response)
                     })
             }
         }
@@ -76,7 +66,7 @@ package struct ManagementCall: Sendable {
 extension BlockingClient {
     /// Returns the body of the response; `.null` if it has none. A status from 400 on is thrown as `.refused`, with its
     /// reason: 404 as `resourceNotFound`.
-    package func manage(_ call: ManagementCall) throws(ClientError) -> JsonValue {
+    package func manage(_ call: ManagementCall) throws(ClientError) -> Json {
         guard call.body.utf8.count <= ManagementCall.maxBody else {
             throw .refused(
                 .messageTooLarge, "a request may have \(ManagementCall.maxBody) bytes of JSON: send less at once")
@@ -93,7 +83,7 @@ extension BlockingClient {
 
 extension ManagementCall {
     /// Parses a response, and throws for an error status as `manage` describes.
-    package static func result(status: Int, body bytes: [UInt8]) throws(ClientError) -> JsonValue {
+    package static func result(status: Int, body bytes: [UInt8]) throws(ClientError) -> Json {
         guard let body = bytes.isEmpty ? .null : try? JsonReader.read(ByteSlice(bytes)) else {
             throw .refused(.corruptMessage, "the response of the broker is no JSON")
         }

@@ -36,10 +36,12 @@ extension Admin {
     /// Returns those of `brokers` whose log directories are all cordoned, so that they get no new replicas (KIP-1066).
     /// A broker that does not respond is left out.
     package func cordoned(_ brokers: [NodeId], completion: @escaping ([NodeId]) -> Void) {
-        gather(brokers, completion: completion) { broker, done in
+        gather(brokers) { broker, done in
             describeConfigs(.broker(broker)) { result in
                 done((try? result.get())?["cordoned.log.dirs"] == "*" ? [broker] : [])
             }
+        } completion: {
+            completion($0.flatMap { $0 })
         }
     }
 

@@ -38,17 +38,17 @@ package enum ConfigResource: Hashable, Sendable {
         case .topic: 2
         case .broker: 4
         case .group: 32
-        case .metrics: DescribeConfigsRequest.metricsType
-        case .shareRecords: DescribeConfigsRequest.shareRecordsType
-        case .clientMetrics: DescribeConfigsRequest.clientMetricsType
-        case .connections: DescribeConfigsRequest.connectionsType
-        case .events: DescribeConfigsRequest.eventsType
-        case .rejections: DescribeConfigsRequest.rejectionsType
-        case .ports: DescribeConfigsRequest.portsType
+        case .metrics: DiagnosticRpc.metrics.rawValue
+        case .shareRecords: DiagnosticRpc.shareRecords.rawValue
+        case .clientMetrics: DiagnosticRpc.clientMetrics.rawValue
+        case .connections: DiagnosticRpc.connections.rawValue
+        case .events: DiagnosticRpc.events.rawValue
+        case .rejections: DiagnosticRpc.rejections.rawValue
+        case .ports: DiagnosticRpc.ports.rawValue
         case .subscription: 16
-        case .amqp: DescribeConfigsRequest.amqpType
-        case .bucket: DescribeConfigsRequest.bucketType
-        case .balance: DescribeConfigsRequest.balanceType
+        case .amqp: DiagnosticRpc.amqp.rawValue
+        case .bucket: DiagnosticRpc.bucket.rawValue
+        case .balance: DiagnosticRpc.balance.rawValue
         }
     }
 
@@ -180,7 +180,7 @@ extension Admin {
 
     /// Returns the entries of a resource, sorted by name.
     package func describeConfigs(_ resource: ConfigResource, completion: @escaping ResultHandler<[ConfigEntry]>) {
-        guard DescribeConfigsRequest.martletTypes.contains(resource.type), case .node(let node) = resource.destination
+        guard DiagnosticRpc(rawValue: resource.type) != nil, case .node(let node) = resource.destination
         else {
             return requestConfigs(resource, completion: completion)
         }

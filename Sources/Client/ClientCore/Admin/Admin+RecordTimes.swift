@@ -15,8 +15,10 @@ extension Admin {
         guard !offsets.isEmpty else { return completion([:]) }
         let join = { (times: [FoundTime]) in completion(Dictionary(times) { _, last in last }) }
         client.refreshMetadata(topics: Set(offsets.map(\.partition.topic)).sorted(), deadline: deadline) { _ in
-            gather(offsets, completion: join) { position, done in
+            gather(offsets) { position, done in
                 findTime(position.partition, offset: position.offset, completion: done)
+            } completion: {
+                join($0.flatMap { $0 })
             }
         }
     }

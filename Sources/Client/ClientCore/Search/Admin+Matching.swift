@@ -38,7 +38,7 @@ extension Admin {
         let terms = [("key", filter.terms.key), ("text", filter.terms.text), ("header", filter.terms.header)]
         let keys = terms.map { "\($0)=\($1)" } + blocks.map { "block=\($0.partition.partition):\($0.start):\($0.end)" }
         return DescribeConfigsRequest(
-            [(DescribeConfigsRequest.searchType, blocks.first?.partition.topic ?? "")], keys: keys)
+            [(DiagnosticRpc.search.rawValue, blocks.first?.partition.topic ?? "")], keys: keys)
     }
 
     /// Fetches the batches that a broker has named.

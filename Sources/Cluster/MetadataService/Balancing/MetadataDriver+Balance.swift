@@ -15,7 +15,10 @@ extension MetadataDriver {
         guard isLeading, controller.image.balanceMode(node) != .off else {
             balancer?.close()
             balancer = nil
-            if isLeading, case let records = controller.endBalance(), !records.isEmpty { append(records) { _ in } }
+            if isLeading {
+                let records = controller.endBalance()
+                if !records.isEmpty { append(records) { _ in } }
+            }
             return
         }
         if let balancer { balancer.imageChanged() } else { balancer = Balancer(self) }
@@ -28,25 +31,14 @@ extension MetadataDriver {
 extension DescribeConfigsResponse.DescribeConfigsResult {
     /// The result for the resource `name` of the type `balanceType`.
     package init(_ report: BalanceReport, name: String) {
-        self.init {
-            $0.resourceType = DescribeConfigsRequest.balanceType
-            $0.resourceName = name
-            $0.configs = report.entries.map { name, fields in
-                let value = fields.map { $0.replacing("\t", with: " ") }.joined(separator: "\t")
-                return DescribeConfigsResponse.DescribeConfigsResourceResult {
-                    $0.name = name
-                    $0.value = value
-                    $0.readOnly = true
-                }
-            }
-        }
+        self = DiagnosticRpc.balance.result(name: name, entries: report.entries.map { ($0, DiagnosticRpc.row($1)) })
     }
 }
 
 /// A broker forwards this request only for the report of the balance.
 extension DescribeConfigsRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
-        guard resources.count <= 1, resources.allSatisfy({ $0.resourceType == DescribeConfigsRequest.balanceType })
+        guard resources.count <= 1, resources.allSatisfy({ $0.resourceType == DiagnosticRpc.balance.rawValue })
         else {
             return completion(.success(errorResponse(.invalidRequest)))
         }

@@ -7,10 +7,10 @@ package import Raft
 extension QuorumSettings {
     init(_ node: NodeConfiguration) {
         self.init()
-        electionTimeout = .milliseconds(node.int("controller.quorum.election.timeout.ms"))
-        maxElectionBackoff = .milliseconds(node.int("controller.quorum.election.backoff.max.ms"))
-        fetchTimeout = .milliseconds(node.int("controller.quorum.fetch.timeout.ms"))
-        retryBackoff = .milliseconds(max(1, node.int("controller.quorum.retry.backoff.ms")))
+        electionTimeout = .milliseconds(node[BrokerKeys.controllerQuorumElectionTimeoutMs])
+        maxElectionBackoff = .milliseconds(node[BrokerKeys.controllerQuorumElectionBackoffMaxMs])
+        fetchTimeout = .milliseconds(node[BrokerKeys.controllerQuorumFetchTimeoutMs])
+        retryBackoff = .milliseconds(max(1, node[BrokerKeys.controllerQuorumRetryBackoffMs]))
         fetchWait = min(.milliseconds(500), fetchTimeout / 4)
         bootstrapCount = node.quorumBootstrapServers.count
     }

@@ -38,7 +38,7 @@ package final class QuorumMembership {
             guard quorum.voters.isDynamic, !driver.isActive, quorum.voters.moved(quorum.local, to: own) != quorum.voters
             else { return }
             send(update(own))
-        } else if driver.node.bool("controller.quorum.auto.join.enable"), quorum.voters.isDynamic {
+        } else if driver.node[BrokerKeys.controllerQuorumAutoJoinEnable], quorum.voters.isDynamic {
             if let former = quorum.voters[quorum.local.id] {
                 send(removal(of: former.key))
             } else {

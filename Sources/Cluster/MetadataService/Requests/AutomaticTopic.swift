@@ -7,11 +7,11 @@ extension CreateTopicsRequest.CreatableTopic {
     /// Uses the partition count and replication factor set explicitly on `node`. Unset values default to the
     /// controller's, which usually has the same configuration.
     package init(automatic name: String, on node: NodeConfiguration) {
-        func own(_ key: String) -> Int? { node.origin(of: key) == .defaultValue ? nil : node.int(key) }
+        func own(_ key: Setting<Int>) -> Int? { node.origin(of: key.name) == .defaultValue ? nil : node[key] }
         self.init {
             $0.name = name
-            $0.numPartitions = own("num.partitions").map { Int32(clamping: $0) } ?? -1
-            $0.replicationFactor = own("default.replication.factor").map { Int16(clamping: $0) } ?? -1
+            $0.numPartitions = own(BrokerKeys.numPartitions).map { Int32(clamping: $0) } ?? -1
+            $0.replicationFactor = own(BrokerKeys.defaultReplicationFactor).map { Int16(clamping: $0) } ?? -1
         }
     }
 }

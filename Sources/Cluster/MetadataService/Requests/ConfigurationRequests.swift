@@ -44,7 +44,7 @@ extension IncrementalAlterConfigsRequest: ControllerRequest {
     }
 
     package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
-        if resources.count == 1, resources[0].resourceType == DescribeConfigsRequest.amqpType, !validateOnly {
+        if resources.count == 1, resources[0].resourceType == DiagnosticRpc.amqp.rawValue, !validateOnly {
             return changeDefinitions(on: driver, completion: completion)
         }
         driver.askController({ $0.alterConfigurations(changes, validateOnly: validateOnly) }) {

@@ -16,7 +16,7 @@ extension RenewDelegationTokenResponse: ResponseWithErrorCode {}
 extension ExpireDelegationTokenResponse: ResponseWithErrorCode {}
 
 extension MetadataDriver {
-    private var tokenKey: DelegationTokenKey? { DelegationTokenKey(node["delegation.token.secret.key"]) }
+    private var tokenKey: DelegationTokenKey? { DelegationTokenKey(node[BrokerKeys.delegationTokenSecretKey]) }
 
     fileprivate func createToken(
         _ request: CreateDelegationTokenRequest, by requester: Principal,
@@ -55,7 +55,7 @@ extension MetadataDriver {
     /// Starts periodic removal of expired tokens. Call on the controller's loop after startup.
     package func startTokenExpiry(of context: NodeContext) {
         guard tokenKey != nil else { return }
-        context.every(.milliseconds(Int64(node.int("delegation.token.expiry.check.interval.ms")))) {
+        context.every(.milliseconds(node[BrokerKeys.delegationTokenExpiryCheckIntervalMs])) {
             self.removeExpiredTokens()
         }
     }

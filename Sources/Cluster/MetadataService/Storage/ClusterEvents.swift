@@ -191,8 +191,7 @@ extension ClusterEvent {
         private static func ofSetting(_ record: MetadataRecord) -> Change? {
             switch record {
             // Clients of AMQP change these with each connection.
-            case .config(let record) where DefinitionShard.isShard(record.resourceName): return nil
-            case .config(let record) where record.resourceName == BalanceLedger.group: return nil
+            case .config(let record) where MetadataKeyValueStore.isReserved(record.resourceName): return nil
             case .config(let record):
                 let kind = ConfigurationResource.Kind(rawValue: record.resourceType)
                 let owner =

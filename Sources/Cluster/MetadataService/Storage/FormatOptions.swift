@@ -34,7 +34,7 @@ package struct FormatOptions: Sendable {
 
     /// Returns the options for a node that starts with empty log directories; throws if a command must format them.
     package static func automatic(_ node: NodeConfiguration) throws(StartFailure) -> FormatOptions {
-        guard !node.hasQuorumPeers || node["cluster.id"] != nil else {
+        guard !node.hasQuorumPeers || node[BrokerKeys.clusterId] != nil else {
             throw .refused(
                 "the log directories are not formatted, and the cluster has other nodes: format all nodes with the same cluster id"
                     + " (martlet storage format)")

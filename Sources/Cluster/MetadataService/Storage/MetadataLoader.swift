@@ -167,9 +167,9 @@ package struct MetadataLoader: Sendable {
         }
         var settings = LogConfiguration()
         settings.segmentBytes =
-            node["internal.metadata.log.segment.bytes"].flatMap(parseInteger)
-            ?? node.int("metadata.log.segment.bytes")
-        settings.segmentAge = .milliseconds(node.int("metadata.log.segment.ms"))
+            node[BrokerKeys.internalMetadataLogSegmentBytes]
+            ?? node[BrokerKeys.metadataLogSegmentBytes]
+        settings.segmentAge = .milliseconds(node[BrokerKeys.metadataLogSegmentMs])
         var loader = LogLoader(
             partition: MetadataStore.partition, directory: store.directory, fileSystem: directory.fileSystem,
             configuration: settings, isClean: directory.isClean, recoveryPoint: recoveryPoint)

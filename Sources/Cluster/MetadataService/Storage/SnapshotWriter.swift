@@ -45,12 +45,12 @@ package final class SnapshotWriter {
         lastEnd = loaded.quorum.log.snapshot?.end ?? .none
         log = loaded.log
         self.logger = logger
-        let interval = node.int("metadata.log.max.snapshot.interval.ms")
+        let interval = node[BrokerKeys.metadataLogMaxSnapshotIntervalMs]
         schedule = SnapshotSchedule(
-            maxBytes: node.int("metadata.log.max.record.bytes.between.snapshots"),
+            maxBytes: node[BrokerKeys.metadataLogMaxRecordBytesBetweenSnapshots],
             maxInterval: interval > 0 ? .milliseconds(interval) : nil, bytes: loaded.bytesAfterSnapshot, now: loop.now)
-        let bytes = node.int("metadata.max.retention.bytes")
-        let age = node.int("metadata.max.retention.ms")
+        let bytes = node[BrokerKeys.metadataMaxRetentionBytes]
+        let age = node[BrokerKeys.metadataMaxRetentionMs]
         retention = SnapshotRetention(maxBytes: bytes < 0 ? nil : bytes, maxAge: age < 0 ? nil : .milliseconds(age))
     }
 

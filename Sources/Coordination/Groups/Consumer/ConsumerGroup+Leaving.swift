@@ -62,9 +62,7 @@ extension ConsumerGroup {
         }
         let patternsBefore = Set(leaving.compactMap { members[$0]?.pattern }.filter { !$0.isEmpty })
         for memberId in leaving {
-            emitRemoval(of: memberId, result: &result)
-            timers.forget(memberId)
-            history.forget(memberId)
+            removeMember(memberId, result: &result)
         }
         for pattern in patternsBefore.sorted() where patternCounts[pattern] == nil {
             emitPattern(pattern, resolved: nil, result: &result)
@@ -72,10 +70,8 @@ extension ConsumerGroup {
         let hash = SubscriptionHash.of(subscribedTopics.keys, in: context.image)
         emitEpoch(nextEpoch, hash: hash, result: &result)
         history.recordRebalanceStart("epoch \(epoch)", moment: context.moment)
-        // An empty group needs no target assignment. The timestamp 0 lets the next member get one without the
-        // assignment interval.
         if members.isEmpty {
-            emitTargetEpoch(epoch, timestamp: 0, result: &result)
+            emitEmptyTarget(&result)
             history.recordRebalanceEnd("epoch \(epoch) without members", moment: context.moment)
         }
         return nil

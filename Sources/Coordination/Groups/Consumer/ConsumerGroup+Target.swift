@@ -12,10 +12,6 @@ extension ConsumerGroup {
     /// The interval at which the topics are checked even if no change was reported.
     static let topicRefreshInterval: Duration = .seconds(3600)
 
-    /// The next epoch. Only a corrupt record can have the greatest epoch; then the group keeps its assignment until it
-    /// is deleted.
-    var nextEpoch: Int32 { epoch == .max ? .max : max(epoch, 0) + 1 }
-
     func isRefreshDue(_ context: GroupContext) -> Bool { refreshAt.map { $0 <= context.moment.now } ?? true }
 
     /// Bumps the epoch if `bumpsEpoch` is set, or if the subscribed topics have changed.
@@ -55,7 +51,7 @@ extension ConsumerGroup {
     /// Computes a target assignment for the group epoch if there is none and the assignment interval has passed.
     mutating func updateTarget(_ context: GroupContext, result: inout GroupResult) {
         let interval = context.settings.consumer.assignmentInterval
-        guard targetEpoch < epoch, context.moment.mayAssign(after: targetTimestamp, interval: interval) else { return }
+        guard isAssignmentDue(at: context.moment, interval: interval) else { return }
         computeTargetAssignment(context, result: &result)
     }
 

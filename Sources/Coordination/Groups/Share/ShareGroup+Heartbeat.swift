@@ -60,7 +60,7 @@ extension ShareGroup {
         let hasChanged = assign(request.memberId, hasNewTopics: hasNewTopics, result: &result)
         let initialization = initializeMissingPartitions(context, result: &result)
         history.recordHeartbeat(request.memberId, moment: context.moment)
-        sessions.set(
+        timers.set(
             .session, memberId: request.memberId, deadline: context.moment.now + context.settings.share.sessionTimeout)
         let sendsAssignment =
             request.memberEpoch == ShareGroupMember.joining || request.subscribedTopicNames != nil || hasChanged
@@ -118,18 +118,15 @@ extension ShareGroup {
 
     /// Removes a member that has left or whose session has expired.
     mutating func remove(_ memberId: String, context: GroupContext, result: inout GroupResult) {
-        emitRemoval(of: memberId, result: &result)
+        removeMember(memberId, result: &result)
         emitEpoch(nextEpoch, hash: SubscriptionHash.of(subscribedTopics.keys, in: context.image), result: &result)
-        // The next member need not wait for the assignment interval.
-        if members.isEmpty { emitTargetEpoch(epoch, timestamp: 0, result: &result) }
-        sessions.forget(memberId)
-        history.forget(memberId)
+        if members.isEmpty { emitEmptyTarget(&result) }
     }
 
     /// Removes members whose session has ended.
     mutating func tick(_ context: GroupContext, result: inout GroupResult) {
         let timeout = context.forGroup(id).settings.share.sessionTimeout.wholeMilliseconds
-        for key in sessions.due(context.moment.now) where members[key.memberId] != nil {
+        for key in timers.due(context.moment.now) where members[key.memberId] != nil {
             let reason = "it sent no heartbeat for its session timeout of \(timeout) ms"
             history.record(.memberFenced, member: key.memberId, reason: reason, moment: context.moment)
             remove(key.memberId, context: context, result: &result)

@@ -9,9 +9,6 @@ import Configuration
 import CoordinatorKit
 
 extension ShareGroup {
-    /// The next epoch. Only a corrupt record can have the greatest epoch.
-    var nextEpoch: Int32 { epoch == .max ? .max : max(epoch, 0) + 1 }
-
     /// Handles a new metadata image with these changes. Forgets the states of deleted topics.
     mutating func topicsChanged(_ changes: TopicChanges, image: ClusterImage, result: inout GroupResult) {
         if changes.names.contains(where: { subscribedTopics[$0] != nil }) { refreshAt = nil }
@@ -54,7 +51,7 @@ extension ShareGroup {
     /// Computes a target assignment for the group epoch if there is none and the assignment interval has passed.
     mutating func updateTarget(_ context: GroupContext, result: inout GroupResult) {
         let interval = context.settings.share.assignmentInterval
-        guard targetEpoch < epoch, context.moment.mayAssign(after: targetTimestamp, interval: interval) else { return }
+        guard isAssignmentDue(at: context.moment, interval: interval) else { return }
         let topics = partitions.initialized.filter {
             subscribedTopics[$0.value.name] != nil && context.image.topics[$0.key] != nil
         }

@@ -31,7 +31,7 @@ package struct ShareGroup: Sendable {
     /// Whether there is a record since the last comparison of the target assignments with the partitions that have a
     /// state.
     var mustCompareTargets = true
-    var sessions = MemberTimers()
+    var timers = MemberTimers()
     /// Partitions whose state is being initialized or deleted.
     var attempts: [Uuid: [Int32: StateAttempt]] = [:]
     /// When the topics are checked even if no change was reported; nil if the next heartbeat checks them.
@@ -41,7 +41,7 @@ package struct ShareGroup: Sendable {
     package init(id: String) { self.id = id }
 
     package var isEmpty: Bool { members.isEmpty }
-    package var nextDeadline: Instant? { sessions.next }
+    package var nextDeadline: Instant? { timers.next }
     var sortedMembers: [ShareGroupMember] { members.values.sorted { $0.id < $1.id } }
 
     /// The topics that members subscribe to, and those with states.
@@ -55,7 +55,7 @@ package struct ShareGroup: Sendable {
     /// A copy without sessions, pending state changes and history, which are not persisted.
     var withoutTimers: ShareGroup {
         var group = self
-        group.sessions = MemberTimers()
+        group.timers = MemberTimers()
         group.attempts = [:]
         group.history = GroupHistory()
         return group
@@ -107,7 +107,7 @@ package struct ShareGroup: Sendable {
     mutating func loaded(_ context: GroupContext, result: inout GroupResult) {
         let timeout = context.forGroup(id).settings.share.sessionTimeout
         for memberId in members.keys {
-            sessions.set(.session, memberId: memberId, deadline: context.moment.now + timeout)
+            timers.set(.session, memberId: memberId, deadline: context.moment.now + timeout)
         }
         removeDeletedTopics(context.image, result: &result)
         // The previous coordinator may still be deleting this state. Do not reinitialize it until that attempt has

@@ -153,7 +153,8 @@ struct ConfiguredTopology: Sendable {
                     "The tasks would read \(read) partitions. At most \(ConfiguredTopology.maxReadPartitions) are possible: use topics "
                     + "with fewer partitions, or divide the application.")
         }
-        var (tasks, changelogs): ([String: Int], [String: Int]) = ([:], [:])
+        var tasks: [String: Int] = [:]
+        var changelogs: [String: Int] = [:]
         for subtopology in topology.subtopologies {
             let count = largestCount(subtopology) ?? 0
             tasks[subtopology.subtopologyId] = count

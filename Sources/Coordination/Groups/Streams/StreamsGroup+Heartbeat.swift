@@ -75,7 +75,7 @@ extension StreamsGroup {
             .memberJoined, member: member.id, reason: "it replaces the static member \(replaced.id)",
             moment: context.moment)
         let target = targets[replaced.id] ?? [:]
-        emitRemoval(of: replaced.id, result: &result)
+        removeMember(replaced.id, result: &result)
         emit(.member(member.id, member.metadata), result: &result)
         emitTarget(member.id, target: target, result: &result)
         emit(.memberCurrent(member.id, member.current), result: &result)

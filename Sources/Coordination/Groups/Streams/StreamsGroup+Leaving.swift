@@ -56,12 +56,10 @@ extension StreamsGroup {
     }
 
     private mutating func remove(_ memberId: String, context: GroupContext, result: inout GroupResult) {
-        emitRemoval(of: memberId, result: &result)
+        removeMember(memberId, result: &result)
         raiseEpoch(with: metadata, context: context, result: &result)
         guard members.isEmpty else { return }
-        // An empty group needs no target assignment. The timestamp 0 lets the next one be made without the assignment
-        // interval.
-        emitTargetEpoch(timestamp: 0, result: &result)
+        emitEmptyTarget(&result)
         history.recordRebalanceEnd("epoch \(epoch) without members", moment: context.moment)
         history.recordLastSubscription(of: Set(subtopologiesByTopic.keys))
         initialDelayEnd = nil
@@ -69,15 +67,13 @@ extension StreamsGroup {
         notReadySince = nil
     }
 
-    /// Writes the tombstones of a member, and forgets it. The caller bumps the group epoch.
+    /// Writes the tombstones of a member, and forgets its task offsets.
     mutating func emitRemoval(of memberId: String, result: inout GroupResult) {
         for record in [
             StreamsRecord.memberCurrent(memberId, nil), .memberTarget(memberId, nil), .member(memberId, nil),
         ] {
             emit(record, result: &result)
         }
-        timers.forget(memberId)
-        history.forget(memberId)
         taskOffsets[memberId] = nil
     }
 

@@ -97,7 +97,7 @@ extension StreamsGroup {
         for (member, target) in zip(members, assignment.targets) where targets[member.id] != target {
             emitTarget(member.id, target: target, result: &result)
         }
-        emitTargetEpoch(timestamp: context.moment.wallClock.milliseconds, result: &result)
+        emitTargetEpoch(epoch, timestamp: context.moment.wallClock.milliseconds, result: &result)
         return nil
     }
 
@@ -110,7 +110,7 @@ extension StreamsGroup {
         emit(.memberTarget(memberId, value), result: &result)
     }
 
-    mutating func emitTargetEpoch(timestamp: Int64, result: inout GroupResult) {
+    mutating func emitTargetEpoch(_ epoch: Int32, timestamp: Int64, result: inout GroupResult) {
         let value = StreamsGroupTargetAssignmentMetadataValue {
             $0.assignmentEpoch = epoch
             $0.assignmentTimestamp = timestamp

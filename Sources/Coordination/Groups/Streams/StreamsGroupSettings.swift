@@ -5,7 +5,7 @@ import Configuration
 
 package struct StreamsGroupSettings: Hashable, Sendable {
     /// The key of the assignment interval, which can change at run time.
-    package static let assignmentIntervalKey = "group.streams.assignment.interval.ms"
+    package static let assignmentIntervalKey = BrokerKeys.groupStreamsAssignmentIntervalMs.name
 
     package var sessionTimeout: Duration = .seconds(45)
     package var heartbeatInterval: Duration = .seconds(5)
@@ -22,45 +22,48 @@ package struct StreamsGroupSettings: Hashable, Sendable {
     package var rackTags: [String] = []
     package var maxSize = Int(Int32.max)
 
-    /// The allowed ranges of group overrides, by setting name without the `streams.` prefix.
+    /// The values that a group may set, by group setting name.
     private var limits: [String: ClosedRange<Int>] = [:]
 
     package init() {}
 
     init(_ node: NodeConfiguration) {
-        read { node["group.streams." + $0] }
-        maxSize = node.int("group.streams.max.size")
-        for name in ["session.timeout.ms", "heartbeat.interval.ms", "assignment.interval.ms"] {
-            let least = node.int("group.streams.min." + name)
-            limits[name] = least...max(least, node.int("group.streams.max." + name))
+        readBoundedSettings { node[$0.broker] }
+        initialRebalanceDelay = .milliseconds(node[BrokerKeys.groupStreamsInitialRebalanceDelayMs])
+        acceptableRecoveryLag = Int64(node[BrokerKeys.groupStreamsAcceptableRecoveryLag])
+        rackTags = node[BrokerKeys.groupStreamsRackAwareAssignmentTags]
+        maxSize = node[BrokerKeys.groupStreamsMaxSize]
+        let timing = GroupTimingKeys.streams
+        for setting in [
+            timing.session, timing.heartbeat, timing.assignment, .streamsTaskOffsetInterval, .streamsNumStandbyReplicas,
+        ] {
+            limits[setting.group.name] = setting.bounds(on: node)
         }
-        limits["task.offset.interval.ms"] = node.int("group.streams.min.task.offset.interval.ms")...Int.max
-        limits["num.standby.replicas"] = 0...max(0, node.int("group.streams.max.standby.replicas"))
     }
 
-    /// Returns the settings with those in the configuration of one group.
-    func with(_ given: [String: String]) -> StreamsGroupSettings {
+    /// Returns these settings with a group's overrides, clamped to this node's limits.
+    func with(_ overrides: [String: String]) -> StreamsGroupSettings {
+        func own<Value>(_ setting: Setting<Value>) -> Value? { setting.parse(overrides[setting.name]) }
         var settings = self
-        settings.read { given["streams." + $0] }
+        settings.readBoundedSettings { setting in
+            guard let value = own(setting.group) else { return nil }
+            return limits[setting.group.name].map { min(max(value, $0.lowerBound), $0.upperBound) } ?? value
+        }
+        if let delay = own(GroupKeys.streamsInitialRebalanceDelayMs) {
+            settings.initialRebalanceDelay = .milliseconds(delay)
+        }
+        if let lag = own(GroupKeys.streamsAcceptableRecoveryLag) { settings.acceptableRecoveryLag = Int64(lag) }
+        if let tags = own(GroupKeys.streamsRackAwareAssignmentTags) { settings.rackTags = tags }
         return settings
     }
 
-    /// Replaces the settings for which `text` has a value.
-    private mutating func read(_ text: (String) -> String?) {
-        let limits = limits
-        func number(_ name: String) -> Int? {
-            text(name).flatMap(parseInteger).map { value in
-                limits[name].map { min(max(value, $0.lowerBound), $0.upperBound) } ?? value
-            }
-        }
-        func duration(_ name: String) -> Duration? { number(name).map { .milliseconds($0) } }
-        sessionTimeout = duration("session.timeout.ms") ?? sessionTimeout
-        heartbeatInterval = duration("heartbeat.interval.ms") ?? heartbeatInterval
-        assignmentInterval = duration("assignment.interval.ms") ?? assignmentInterval
-        initialRebalanceDelay = duration("initial.rebalance.delay.ms") ?? initialRebalanceDelay
-        taskOffsetInterval = duration("task.offset.interval.ms") ?? taskOffsetInterval
-        acceptableRecoveryLag = number("acceptable.recovery.lag").map { Int64($0) } ?? acceptableRecoveryLag
-        standbyCount = number("num.standby.replicas") ?? standbyCount
-        rackTags = text("rack.aware.assignment.tags").map { splitList($0) } ?? rackTags
+    /// A setting for which `value` returns nil is left unchanged.
+    private mutating func readBoundedSettings(_ value: (BoundedSetting) -> Int?) {
+        func duration(_ setting: BoundedSetting) -> Duration? { value(setting).map { .milliseconds($0) } }
+        sessionTimeout = duration(GroupTimingKeys.streams.session) ?? sessionTimeout
+        heartbeatInterval = duration(GroupTimingKeys.streams.heartbeat) ?? heartbeatInterval
+        assignmentInterval = duration(GroupTimingKeys.streams.assignment) ?? assignmentInterval
+        taskOffsetInterval = duration(.streamsTaskOffsetInterval) ?? taskOffsetInterval
+        standbyCount = value(.streamsNumStandbyReplicas) ?? standbyCount
     }
 }

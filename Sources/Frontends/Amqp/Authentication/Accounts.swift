@@ -38,12 +38,12 @@ struct Accounts: Sendable {
     init(_ replicas: ReplicaService) { self.replicas = replicas }
 
     private var configuration: NodeConfiguration { replicas.node.configuration }
-    private var configuredDefaultUser: String { configuration["martlet.amqp.default.user"] ?? "" }
+    private var configuredDefaultUser: String { configuration[BrokerKeys.amqpDefaultUser] }
     /// Empty if there is none.
     private var defaultUser: String {
         configuredDefaultUser == "guest" && guestAccess == .disabled ? "" : configuredDefaultUser
     }
-    var defaultHost: ShortString { ShortString((configuration["martlet.amqp.default.vhost"] ?? "/").utf8) }
+    var defaultHost: ShortString { ShortString(configuration[BrokerKeys.amqpDefaultVhost].utf8) }
 
     var guestAccess: GuestAccess {
         guard configuration.isSecured else { return .unsecuredNode }
@@ -76,7 +76,7 @@ struct Accounts: Sendable {
             return .refused(Accounts.wrongPassword)
         }
         guard !isDisabled(user) else { return .refused(GuestAccess.disabledReason) }
-        guard name != "guest" || isLocal || configuration.bool("martlet.amqp.guest.remote") else {
+        guard name != "guest" || isLocal || configuration[BrokerKeys.amqpGuestRemote] else {
             return .refused(
                 "guest logs in only from the machine of the node: add a user, or set martlet.amqp.guest.remote=true")
         }
@@ -91,7 +91,7 @@ struct Accounts: Sendable {
                 ? .accepted(user) : .refused(Accounts.wrongPassword)
         }
         let defaultPasswords =
-            name == defaultUser && listed.isEmpty ? [configuration["martlet.amqp.default.password"] ?? ""] : []
+            name == defaultUser && listed.isEmpty ? [configuration[BrokerKeys.amqpDefaultPassword]] : []
         guard (listed + defaultPasswords).contains(where: { constantTimeEquals(Array($0.utf8), password) }) else {
             return .refused(Accounts.wrongPassword)
         }
@@ -137,7 +137,7 @@ struct Accounts: Sendable {
     /// Whether the configuration or `martlet user` sets the password, so that no definition can.
     func hasFixedPassword(_ user: ShortString) -> Bool {
         hasClusterPassword(user)
-            || isDefault(user) && configuration.origin(of: "martlet.amqp.default.password") != .defaultValue
+            || isDefault(user) && configuration.origin(of: BrokerKeys.amqpDefaultPassword.name) != .defaultValue
     }
 
     func hasClusterPassword(_ user: ShortString) -> Bool {

@@ -38,7 +38,8 @@ package struct AdaptiveLinger {
     package mutating func shouldLinger(at now: Instant, isPipelined: Bool, lastWait: Instant) -> Bool {
         let isAfterPause = now - exchange(&last, with: now) >= AdaptiveLinger.minPause
         if isAfterPause { window.hasPause = true }
-        if case let number = now.nanoseconds / AdaptiveLinger.windowNanoseconds, number != window.number {
+        let number = now.nanoseconds / AdaptiveLinger.windowNanoseconds
+        if number != window.number {
             evaluateWindow(
                 isBaseline: window.number % AdaptiveLinger.cycle == 0
                     || lastWait.nanoseconds / AdaptiveLinger.windowNanoseconds < window.number)

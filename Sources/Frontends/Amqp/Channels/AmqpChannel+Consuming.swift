@@ -47,7 +47,8 @@ extension AmqpChannel {
             case nil: break
             }
             guard isOpen else { return consumer.handle.remove(consumer: consumer.options.id) }
-            (consumer.options.start, consumers[tag]) = (.offset(response.start), consumer)
+            consumer.options.start = .offset(response.start)
+            consumers[tag] = consumer
             engine.definitionMemory.used += Consumer.memoryBytes
             consumer.handle.add(consumer)
             respond(to: method) { $0.write(name: tag) }
@@ -61,7 +62,8 @@ extension AmqpChannel {
         }
         guard replies == nil else { throw AmqpError(.preconditionFailed, explanation: "reply consumer already set") }
         let address = engine.makeName("\(AmqpChannel.replyPrefix)\(engine.nodeId).")
-        (replies, virtualHost.replyChannels[address]) = ((tag, address), self)
+        replies = (tag, address)
+        virtualHost.replyChannels[address] = self
         respond(to: method) { $0.write(name: tag) }
     }
 
@@ -154,11 +156,11 @@ extension AmqpChannel {
         unacked[lastTag] = Delivery(
             tag: lastTag, id: entry.id, handle: handle, consumer: consumer, time: engine.loop.now)
         if consumer != 0 { consumerUnackedCount += 1 }
-        guard let timer = consumerTimeoutTimer else { return checkConsumerTimeout() }
+        guard let nextCheck = consumerTimeoutTimer.deadline else { return checkConsumerTimeout() }
         if let queueTimeout = handle.queue.settings.consumerTimeout,
-            queueTimeout < (timer.time - engine.loop.now).wholeMilliseconds
+            queueTimeout < (nextCheck - engine.loop.now).wholeMilliseconds
         {
-            engine.loop.cancel(timer.token)
+            consumerTimeoutTimer.cancel()
             checkConsumerTimeout()
         }
     }
@@ -189,14 +191,19 @@ extension AmqpChannel {
             guard let response else { throw AmqpError(.notFound, explanation: "no \(queue.title)") }
             guard let entry = response.entry else {
                 engine.count(.gotNothing)
-                return isOpen
-                    ? client.send(Frame.method(.basicGetEmpty, on: number) { $0.write(name: "") }) : ()
+                if isOpen {
+                    client.send(Frame.method(.basicGetEmpty, on: number) { $0.write(name: "") })
+                }
+                return
             }
             let handle = engine.handle(of: queue)
             guard isOpen else { return handle.dispose(entry.id, consumer: 0, disposition: .unsent) }
             handle.trackUnacked(entry.ref, consumer: 0)
             recordDelivery(entry, of: handle, consumer: 0, needsAck: needsAcknowledgement)
-            send(.basicGetOk, message: entry.message, properties: properties(of: entry, in: queue)) {
+            let encoded: ByteSlice? = properties(of: entry, in: queue)
+            client.reply(
+                .fetched(entry, properties: encoded ?? entry.message.properties, readyCount: response.readyCount))
+            send(.basicGetOk, message: entry.message, properties: encoded) {
                 writeDeliveryFields(of: entry.message, isRedelivered: entry.isRedelivered, to: &$0)
                 $0.writeInteger(UInt32(clamping: response.readyCount))
             }
@@ -228,23 +235,20 @@ extension AmqpChannel {
     }
 
     /// Closes the channel if a message stays unacked too long, because it keeps all later messages on disk.
-    private func checkConsumerTimeout() {
-        let defaultTimeout = engine.node.configuration.int("martlet.amqp.consumer.timeout.ms")
+    func checkConsumerTimeout() {
+        let defaultTimeout = engine.node.configuration[BrokerKeys.amqpConsumerTimeoutMs]
         let ends = (unacked.values + uncommittedAcknowledgements.flatMap(\.deliveries)).lazy.map { delivery in
             let limit = min(
                 delivery.handle.queue.settings.consumerTimeout ?? (defaultTimeout == 0 ? .max : defaultTimeout),
                 Message.maxTtlMilliseconds)
             return (time: delivery.time + .milliseconds(limit), limit: limit)
         }
-        guard let (end, limit) = ends.min(by: { $0.time < $1.time }) else {
-            consumerTimeoutTimer = nil
-            return
-        }
+        guard let (end, limit) = ends.min(by: { $0.time < $1.time }) else { return }
         guard end <= engine.loop.now else {
             // Check periodically: a policy may shorten the timeout, and a later delivery may use the default.
             let delay = min(
                 end - engine.loop.now, .milliseconds(defaultTimeout == 0 ? 60_000 : min(defaultTimeout, 60_000)))
-            consumerTimeoutTimer = (engine.after(delay) { [self] in checkConsumerTimeout() }, engine.loop.now + delay)
+            consumerTimeoutTimer.set(engine.loop.now + delay)
             return
         }
         client.fail(

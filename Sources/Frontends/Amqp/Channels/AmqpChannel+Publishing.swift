@@ -106,8 +106,11 @@ extension AmqpChannel {
         guard !publication.isImmediate else { throw AmqpError(.notImplemented, explanation: "immediate=true") }
         let name = publication.exchange
         try client.require(.write, subject: .exchange(name), for: .basicPublish)
-        if !name.isEmpty, case let exchange = try virtualHost.exchange(name), exchange.declaration.isInternal {
-            throw AmqpError(.accessRefused, explanation: "cannot publish to internal \(exchange.title)")
+        if !name.isEmpty {
+            let exchange = try virtualHost.exchange(name)
+            if exchange.declaration.isInternal {
+                throw AmqpError(.accessRefused, explanation: "cannot publish to internal \(exchange.title)")
+            }
         }
         switch content {
         case nil: preconditionFailure("a publish is a command only with its content")
@@ -142,11 +145,12 @@ extension AmqpChannel {
                 .preconditionFailed,
                 explanation: "user_id property set to '\(user)' but authenticated user was '\(client.parameters.user)'")
         }
-        if let text = given[.expiration], case let time = Int(text.description),
-            !(0...Message.maxTtlMilliseconds).contains(time ?? -1)
-        {
-            let term = time.map { "{\($0 < 0 ? "value_negative" : "value_too_large"),\($0)}" } ?? "no_integer"
-            throw AmqpError(.preconditionFailed, explanation: "invalid expiration '\(text)': \(term)")
+        if let text = given[.expiration] {
+            let time = Int(text.description)
+            if !(0...Message.maxTtlMilliseconds).contains(time ?? -1) {
+                let term = time.map { "{\($0 < 0 ? "value_negative" : "value_too_large"),\($0)}" } ?? "no_integer"
+                throw AmqpError(.preconditionFailed, explanation: "invalid expiration '\(text)': \(term)")
+            }
         }
         guard given[.replyTo] == AmqpChannel.replyQueue else { return given }
         guard let replies else {
@@ -204,6 +208,7 @@ extension AmqpChannel {
             engine.count(.dropped)
         } else if routed.route.isEmpty {
             engine.count(.returned)
+            client.reply(.returned)
             send(.basicReturn, message: message) {
                 $0.writeInteger(UInt16(312))
                 for name in ["NO_ROUTE", message.exchange, message.keys[0]] { $0.write(name: name) }

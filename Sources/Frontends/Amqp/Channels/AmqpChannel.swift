@@ -49,7 +49,11 @@ final class AmqpChannel {
     /// Deliveries beyond the global prefetch, which leaders cannot enforce because each sees only its own queue.
     var parked: Deque<(entry: QueuedMessage, consumer: Consumer)> = []
     /// Enforces the consumer timeout.
-    var consumerTimeoutTimer: (token: TimerToken, time: Instant)?
+    private(set) lazy var consumerTimeoutTimer = EarliestTimer(on: engine.loop) { [weak self] in
+        guard let self, !engine.isClosed else { return }
+        checkConsumerTimeout()
+        engine.wake()
+    }
     /// The queue that an empty name stands for.
     var lastQueue: ShortString?
     /// Definition changes committed by the current method.
@@ -78,7 +82,7 @@ final class AmqpChannel {
     func handle(_ command: Command) throws(AmqpError) -> Bool {
         let method = command.method
         guard isOpen else {
-            if case .closeChannel = method.kind { client.send(Frame.method(method.responseId, on: number)) }
+            if case .closeChannel = method.kind { sendResponse(to: method) }
             if case .closeChannelOk = method.kind { client.remove(self) }
             return true
         }
@@ -117,7 +121,12 @@ final class AmqpChannel {
     }
 
     func respond(to method: ClientMethod, fields: (inout ByteWriter) -> Void = { _ in }) {
-        if method.wantsResponse, isOpen { client.send(Frame.method(method.responseId, on: number, fields: fields)) }
+        if method.wantsResponse, isOpen { sendResponse(to: method, fields: fields) }
+    }
+
+    private func sendResponse(to method: ClientMethod, fields: (inout ByteWriter) -> Void = { _ in }) {
+        client.send(Frame.method(method.responseId, on: number, fields: fields))
+        client.reply(.completed(method.responseId))
     }
 
     /// Sends a method with the content of `message`.
@@ -202,7 +211,7 @@ final class AmqpChannel {
         end(
             completion: suspend(method) { [self] in
                 client.remove(self)
-                client.send(Frame.method(method.responseId, on: number))
+                sendResponse(to: method)
             })
     }
 
@@ -220,6 +229,6 @@ final class AmqpChannel {
         discardUncommitted()
         for consumer in consumers.values.sorted(by: { $0.options.id < $1.options.id }) { remove(consumer) }
         settle(takeUnacked(upTo: lastTag), outcome: .requeued)
-        if let timer = consumerTimeoutTimer.take() { engine.loop.cancel(timer.token) }
+        consumerTimeoutTimer.cancel()
     }
 }

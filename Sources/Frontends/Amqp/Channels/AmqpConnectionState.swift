@@ -55,6 +55,8 @@ struct ClientOutput: Sendable {
     }
 
     var chunks: [Outgoing] = []
+    /// Replaces `chunks` on an internal connection.
+    var replies: [InternalChannel.Reply] = []
     /// Bytes of completed commands.
     var handledBytes = 0
     var isBlocked = false
@@ -83,6 +85,8 @@ final class AmqpConnectionState {
 
     let id: UInt64
     let parameters: ConnectionParameters
+    /// Whether the connection belongs to an `InternalChannel` rather than a socket.
+    private let isInternal: Bool
     let engine: AmqpEngine
     let virtualHost: VirtualHost
     var exclusiveQueues: [Uuid] = []
@@ -117,6 +121,7 @@ final class AmqpConnectionState {
         self.parameters = parameters
         self.engine = engine
         self.onOutput = onOutput
+        isInternal = parameters.origin == nil
         virtualHost = engine.table.host(parameters.virtualHost)
     }
 
@@ -257,10 +262,9 @@ final class AmqpConnectionState {
     /// Sends close-ok once the connection's effects are visible to other clients.
     private func close(_ method: ClientMethod) {
         isClosing = true
-        var remaining = channels.count + 1
-        let finish = { [self] in
-            remaining -= 1
-            guard remaining == 0 else { return }
+        gather(sortedChannels) { channel, done in
+            channel.end(completion: done)
+        } completion: { [self] _ in
             discardQueues { [self] in
                 guard !hasEnded else { return }
                 for channel in exchange(&confirming, with: []) { channel.sendConfirms() }
@@ -268,8 +272,6 @@ final class AmqpConnectionState {
                 send(Frame.method(method.responseId, on: 0))
             }
         }
-        for channel in sortedChannels { channel.end(completion: finish) }
-        finish()
     }
 
     // MARK: Commands
@@ -359,7 +361,7 @@ final class AmqpConnectionState {
         try engine.requireMemory(AmqpChannel.memoryBytes)
         engine.definitionMemory.used += AmqpChannel.memoryBytes
         channels[number] = AmqpChannel(number, client: self)
-        if parameters.origin != nil { engine.count(.channelOpened) }
+        if !isInternal { engine.count(.channelOpened) }
         send(Frame.method(.channelOpenOk, on: number) { $0.write(long: []) })
     }
 
@@ -369,6 +371,7 @@ final class AmqpConnectionState {
         channel.sendConfirms()
         channel.release()
         send(Frame.close(error, on: channel.number))
+        reply(.channelClosed(error))
     }
 
     /// Releases the channel and frees its number.
@@ -377,7 +380,7 @@ final class AmqpConnectionState {
         channel.sendConfirms()
         channels[channel.number] = nil
         engine.definitionMemory.used -= AmqpChannel.memoryBytes
-        if parameters.origin != nil { engine.count(.channelClosed) }
+        if !isInternal { engine.count(.channelClosed) }
         channel.release()
     }
 
@@ -430,7 +433,14 @@ final class AmqpConnectionState {
 
     func send(_ frame: ByteSlice) { send([.bytes(frame)]) }
 
+    /// Does nothing unless the connection is internal.
+    func reply(_ reply: @autoclosure () -> InternalChannel.Reply) {
+        if isInternal { updateOutput { $0.replies.append(reply()) } }
+    }
+
+    /// Does nothing if the connection is internal.
     func send(_ chunks: [Outgoing]) {
+        guard !isInternal else { return }
         for chunk in chunks { unsentBytes += chunk.count }
         updateOutput { $0.chunks += chunks }
     }
@@ -451,7 +461,8 @@ final class AmqpConnectionState {
         for channel in exchange(&confirming, with: []) { channel.sendConfirms() }
         giveCredit(from: AmqpConnectionState.creditStep)
         guard var due = output.take() else { return }
-        (due.isBlocked, due.chunks) = (isBlocked, AmqpConnectionState.joined(due.chunks))
+        due.isBlocked = isBlocked
+        due.chunks = AmqpConnectionState.joined(due.chunks)
         due.targetsMultipleQueues = targets.last != targets.before
         onOutput(due)
     }

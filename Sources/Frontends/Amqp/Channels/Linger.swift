@@ -25,7 +25,7 @@ final class Linger {
 
     init(_ engine: AmqpEngine) {
         self.engine = engine
-        maxTime = .milliseconds(engine.node.configuration.int("martlet.amqp.linger.ms"))
+        maxTime = .milliseconds(engine.node.configuration[BrokerKeys.amqpLingerMs])
     }
 
     /// A round is longer for each of its queues, since each needs a batch of its own.

@@ -223,7 +223,7 @@ struct DefinitionChange {
     }
     /// Deletes the topic. If `epoch` is given, the leader must not have changed since.
     mutating func removeTopic(_ id: Uuid, in epoch: LeaderEpoch? = nil) {
-        remove(DefinitionShard.topicKey, value: "\(id)" + (epoch.map { " \($0.rawValue)" } ?? ""))
+        remove(StoredDefinitions.topicKey, value: "\(id)" + (epoch.map { " \($0.rawValue)" } ?? ""))
     }
 
     private mutating func add(_ operation: ConfigurationChange.Operation, key: String, value: String?) {
@@ -239,7 +239,7 @@ struct DefinitionChange {
         IncrementalAlterConfigsRequest {
             $0.resources = [
                 .init {
-                    $0.resourceType = DescribeConfigsRequest.amqpType
+                    $0.resourceType = DiagnosticRpc.amqp.rawValue
                     $0.resourceName = topic
                     $0.configs = entries
                 }

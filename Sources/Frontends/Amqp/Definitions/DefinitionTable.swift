@@ -59,9 +59,9 @@ final class DefinitionTable {
         }
         var removed: [Entry] = []
         var added: [Entry] = []
-        for shard in changed?.groups.filter(DefinitionShard.isShard) ?? view.image.definitionShards {
-            let before = previous?.configuration(.group, name: shard) ?? [:]
-            let after = view.image.configuration(.group, name: shard)
+        for shard in changed?.shards(of: .amqpDefinitions) ?? view.image.definitionShards {
+            let before = previous?.entries(ofShard: shard) ?? [:]
+            let after = view.image.entries(ofShard: shard)
             removed += before.compactMap { key, value in
                 after[key] == value ? nil : DefinitionKey(key).map { (key, $0, value) }
             }
@@ -153,9 +153,9 @@ final class DefinitionTable {
     }
 
     private func change(permissions: Permissions?, of user: ShortString, in host: VirtualHost) {
-        (host.permissions[user], host.permissionsRevision, changes.permissionsChanged) = (
-            permissions, host.permissionsRevision + 1, true
-        )
+        host.permissions[user] = permissions
+        host.permissionsRevision += 1
+        changes.permissionsChanged = true
     }
 
     /// Deactivates the binding, and marks it as garbage if it is still in the log.

@@ -41,7 +41,7 @@ final class DefinitionWriter {
 
     /// How long changes other than removals wait for a broker. By then it has the change, or has lost its session and
     /// routes nothing.
-    var sessionTimeout: Duration { .milliseconds(engine.node.configuration.int("broker.session.timeout.ms")) }
+    var sessionTimeout: Duration { .milliseconds(engine.node.configuration[BrokerKeys.brokerSessionTimeoutMs]) }
 
     private var table: DefinitionTable { engine.table }
 
@@ -89,7 +89,7 @@ final class DefinitionWriter {
         }
         let text = result.errorMessage ?? result.errorCode.message
         let isOld =
-            text.hasSuffix("resource type \(DescribeConfigsRequest.amqpType)")
+            text.hasSuffix("resource type \(DiagnosticRpc.amqp.rawValue)")
             || result.errorCode == .unsupportedVersion
         return AmqpError(
             .preconditionFailed,

@@ -68,7 +68,8 @@ final class QueueDefinition {
     /// Returns the leader's traffic counters and updates the time of last use.
     func traffic(at now: Instant) -> QueueTraffic {
         let traffic = knownTraffic ?? QueueTraffic()
-        (traffic.lastUse, knownTraffic) = (now, traffic)
+        traffic.lastUse = now
+        knownTraffic = traffic
         return traffic
     }
 

@@ -92,16 +92,18 @@ struct QueueSettings {
             }
             set(known)
         }
-        (deadLetterExchange, deadLetterKey) = (
-            try given.name("x-dead-letter-exchange"), try given.name("x-dead-letter-routing-key")
-        )
+        deadLetterExchange = try given.name("x-dead-letter-exchange")
+        deadLetterKey = try given.name("x-dead-letter-routing-key")
         if deadLetterKey != nil, deadLetterExchange == nil {
             throw given.invalid("x-dead-letter-routing-key", reason: "routing_key_but_no_dlx_defined")
         }
         hasSingleActiveConsumer = declaration.arguments["x-single-active-consumer"] == .bool(true)
         maxPriority = try given.number("x-max-priority", in: 0...255) ?? (kind == .quorum ? 27 : 0)
-        if kind == .quorum, case let limit = try given.number("x-delivery-limit", in: .min ... .max) ?? 20, limit >= 0 {
-            deliveryLimit = limit
+        if kind == .quorum {
+            let limit = try given.number("x-delivery-limit", in: .min ... .max) ?? 20
+            if limit >= 0 {
+                deliveryLimit = limit
+            }
         }
         hasDefaultDeliveryLimit = kind == .quorum && declaration.arguments["x-delivery-limit"] == nil
         requestsAtLeastOnce = declaration.arguments["x-dead-letter-strategy"] == .text("at-least-once")
@@ -170,17 +172,20 @@ struct QueueSettings {
         func lower(_ own: Int, _ name: ShortString, from minimum: Int = 0) -> Int {
             policy[name]?.number.flatMap { $0 < minimum ? nil : min(own, $0) } ?? own
         }
-        if case let time = lower(consumerTimeout ?? .max, "consumer-timeout", from: 1), time < .max {
-            consumerTimeout = time
+        let timeout = lower(consumerTimeout ?? .max, "consumer-timeout", from: 1)
+        if timeout < .max {
+            consumerTimeout = timeout
         }
         guard kind != .stream else {
             maxAge = policy["max-age"]?.name.flatMap(QueueSettings.age) ?? maxAge
             maxBytes = policy["max-length-bytes"]?.number ?? maxBytes
             return
         }
-        if case let time = lower(.max, "message-ttl"), time < timeToLive ?? .max { policyTimeToLive = time }
-        if case let time = lower(.max, "expires", from: 1), time <= Message.maxTtlMilliseconds {
-            idleExpiry = min(idleExpiry ?? .milliseconds(time), .milliseconds(time))
+        let ttl = lower(.max, "message-ttl")
+        if ttl < timeToLive ?? .max { policyTimeToLive = ttl }
+        let expiry = lower(.max, "expires", from: 1)
+        if expiry <= Message.maxTtlMilliseconds {
+            idleExpiry = min(idleExpiry ?? .milliseconds(expiry), .milliseconds(expiry))
         }
         maxLength = lower(maxLength, "max-length")
         maxBytes = lower(maxBytes, "max-length-bytes")

@@ -93,9 +93,9 @@ final class DeliveryReservation {
     private func store(_ bounds: DeliveryBounds, completion: @escaping () -> Void) {
         cursor.deliveryBounds = bounds
         writesInFlight += 1
-        cursor.store { [self] isStored in
+        cursor.store { [self] result in
             writesInFlight -= 1
-            if isStored, writesInFlight == 0 { reserved = bounds }
+            if case .success = result, writesInFlight == 0 { reserved = bounds }
             onProgress()
             completion()
         }

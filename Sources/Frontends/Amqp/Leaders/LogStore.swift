@@ -165,8 +165,8 @@ final class LogStore: QueueStore {
         log.trimCache()
     }
 
-    func persist(completion: @escaping (Bool) -> Void) {
-        if let cursor { cursor.store(completion: completion) } else { completion(true) }
+    func persist(completion: @escaping (Result<Void, ShareResult>) -> Void) {
+        if let cursor { cursor.store(completion: completion) } else { completion(.success(())) }
     }
 
     func close() {

@@ -5,6 +5,7 @@ import Bytes
 import Environment
 import MetadataService
 import Records
+import ShareGroups
 
 final class MemoryStore: QueueStore {
     private struct StoredMessage {
@@ -99,6 +100,6 @@ final class MemoryStore: QueueStore {
     }
 
     func finishIteration() {}
-    func persist(completion: @escaping (Bool) -> Void) { completion(true) }
+    func persist(completion: @escaping (Result<Void, ShareResult>) -> Void) { completion(.success(())) }
     func close() { finish(Array(messages.keys), reason: nil) }
 }

@@ -217,18 +217,14 @@ final class QueueLeaders {
 
     /// Stops all deliveries and stores the exact delivery bounds, because the node shuts down.
     func prepareHandover(_ completion: @escaping () -> Void) {
-        var remaining = 1
-        let finish = {
-            remaining -= 1
-            if remaining == 0 { completion() }
-        }
-        for case (_, let queue as WorkQueue) in leaders.sorted(by: { $0.key < $1.key }) {
+        let queues = leaders.sorted { $0.key < $1.key }.compactMap { $0.value as? WorkQueue }
+        gather(queues) { queue, done in
             queue.isHandingOver = true
-            guard let reservation = queue.store.reservation, reservation.isActive else { continue }
-            remaining += 1
-            reservation.release(completion: finish)
+            guard let reservation = queue.store.reservation, reservation.isActive else { return done(()) }
+            reservation.release { done(()) }
+        } completion: { (_: [Void]) in
+            completion()
         }
-        finish()
     }
 
     func closeAll() {
@@ -252,7 +248,9 @@ final class QueueLeaders {
                 queue.declared.kind == .stream
                 ? (Int(max(0, replica.highWatermark - replica.log.startOffset)), 0, 0)
                 : engine.groups.length(ofQueue: replica)
-            (length.ready, length.unacknowledged, length.consumers) = (ready, held, length.consumers + members)
+            length.ready = ready
+            length.unacknowledged = held
+            length.consumers += members
         }
         return length
     }

@@ -251,7 +251,8 @@ final class Chunk: Sendable {
     func record(at offset: Int64) -> Record? {
         var low = 0
         var high = records.count
-        while low < high, case let middle = (low + high) / 2 {
+        while low < high {
+            let middle = (low + high) / 2
             if records[middle].offset.rawValue < offset { low = middle + 1 } else { high = middle }
         }
         return low < records.count && records[low].offset.rawValue == offset ? records[low] : nil

@@ -5,6 +5,7 @@ import Basics
 import Bytes
 import Environment
 import Records
+import ShareGroups
 
 /// The result of looking for a message.
 enum MessageLookup {
@@ -49,8 +50,8 @@ protocol QueueStore: AnyObject {
     func purge()
     /// Called when the queue has finished its pending work.
     func finishIteration()
-    /// Persists all changes so far and reports whether that succeeded.
-    func persist(completion: @escaping (Bool) -> Void)
+    /// Persists all changes so far.
+    func persist(completion: @escaping (Result<Void, ShareResult>) -> Void)
     func close()
 }
 

@@ -5,6 +5,7 @@
 
 import Basics
 import ClusterImage
+import Configuration
 import Controller
 import DataPath
 import Environment
@@ -19,7 +20,7 @@ final class StreamLeader: QueueLeader {
     /// Offsets that a consumer advances per event-loop iteration.
     private static let offsetsPerIteration = 1000
 
-    private static let policyKey = "martlet.amqp.policy"
+    private static let policyKey = TopicKeys.amqpPolicy.name
 
     private let queue: QueueDefinition
     private let log: QueueLog

@@ -108,15 +108,10 @@ extension WorkQueue {
     }
 
     private func scheduleExpiry(of entry: QueuedMessage) {
-        guard let time = expiry(of: entry), expiryTimer.map({ time < $0.time }) ?? true else { return }
-        if let expiryTimer { engine.loop.cancel(expiryTimer.token) }
+        guard let time = expiry(of: entry) else { return }
         // Cap the delay, because the wall clock may jump.
         let delay = min(max(time.milliseconds - engine.node.wallClock.milliseconds, 1), 60_000)
-        let token = engine.loop.schedule(at: engine.loop.now + .milliseconds(delay)) { [self] in
-            expiryTimer = nil
-            engine.leaders.markDue(queue.id)
-        }
-        expiryTimer = (token, time)
+        expiryTimer.set(engine.loop.now + .milliseconds(delay))
     }
 
     /// Whether drop-head must discard the next message, regardless of its priority.

@@ -93,7 +93,9 @@ extension WorkQueue {
                 rejected.append(record)
                 continue
             }
-            (count, bytes, fittingBytes) = (count + 1, count < 0 ? 0 : bytes + size, fittingBytes + size)
+            bytes = count < 0 ? 0 : bytes + size
+            count += 1
+            fittingBytes += size
             fitting.append(index)
         }
         guard rejected.isEmpty else {
@@ -120,18 +122,18 @@ extension WorkQueue {
     private func reject(_ records: [Record], completion: @escaping () -> Void) {
         guard settings.overflow == .rejectPublishDLX else { return completion() }
         let mustWait = deadLetterBytesInFlight >= WorkQueue.maxDeadLetterBytes
-        var remaining = records.count
-        for message in records.map({ Message.of($0, in: queue.name) }) {
+        gather(records.map { Message.of($0, in: queue.name) }) { message, done in
             deadLetterBytesInFlight += message.memoryBytes
             if settings.deadLetterExchange != nil { engine.countDeadLetter(in: queue, reason: .length) }
             let (deadLetter, route) =
                 engine.deadLetter(of: message, in: queue, reason: .length) ?? (message, Route(queues: []))
             engine.publish(deadLetter, by: route) { [self] _ in
-                remaining -= 1
                 deadLetterBytesInFlight -= message.memoryBytes
-                if remaining == 0, mustWait { completion() }
+                done(())
                 engine.leaders.markDue(queue.id)
             }
+        } completion: { (_: [Void]) in
+            if mustWait { completion() }
         }
         if !mustWait { completion() }
     }

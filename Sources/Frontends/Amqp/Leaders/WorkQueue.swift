@@ -15,6 +15,7 @@
 import Basics
 import Bytes
 import Environment
+import KafkaProtocol
 import MetadataService
 import ShareGroups
 
@@ -73,7 +74,10 @@ final class WorkQueue: QueueLeader {
     var deadLettersFailingSince: Instant?
     /// Messages from this ID on have not been offered to consumers. Even those with a very short TTL are offered once.
     var offeredEnd: Int64
-    var expiryTimer: (token: TimerToken, time: Timestamp)?
+    private(set) lazy var expiryTimer = EarliestTimer(on: engine.loop) { [weak self] in
+        guard let self else { return }
+        engine.leaders.markDue(queue.id)
+    }
     private var lastUse: Instant
     private var nextUseCheck = Instant.distantFuture
     /// Live brokers that have consumers of the queue and cannot be reached. The queue counts as used until these times.
@@ -176,7 +180,7 @@ final class WorkQueue: QueueLeader {
         isClosed = true
         // The next leader makes its own decision about deletion.
         queue.deletionEpoch = nil
-        if let expiryTimer { engine.loop.cancel(expiryTimer.token) }
+        expiryTimer.cancel()
         store.close()
     }
 
@@ -243,11 +247,10 @@ final class WorkQueue: QueueLeader {
                 }
                 unacked[id] = nil
                 refs.append(message.ref)
-            } else if disposition.mustBeStored, case let ref = MessageRef(id: id, bodyBytes: 0, priority: nil),
-                store.acquire(ref)
-            {
-                // A previous leader delivered the message, and it is ready again.
-                refs.append(ref)
+            } else if disposition.mustBeStored {
+                // A previous leader may have delivered the message, in which case it is ready again.
+                let ref = MessageRef(id: id, bodyBytes: 0, priority: nil)
+                if store.acquire(ref) { refs.append(ref) }
             }
         }
         switch disposition {
@@ -290,8 +293,14 @@ final class WorkQueue: QueueLeader {
     func flushNow(completion: @escaping () -> Void) {
         let disposed = attachedBrokers.all.map { ($0, $0.rejections.values.min() ?? $0.disposedCount) }
         unstoredCount = 0
-        store.persist { [self] isStored in
-            guard isStored else { return after(.milliseconds(100)) { $0.flushNow(completion: completion) } }
+        store.persist { [self] result in
+            if case .failure(let error) = result {
+                engine.logger.info(
+                    "log", message: "cannot store acknowledgements; retrying",
+                    fields: [("queue", "\(queue.name)"), ("reason", error.message ?? error.code.message)],
+                    atMostEvery: .seconds(10))
+                return after(.milliseconds(100)) { $0.flushNow(completion: completion) }
+            }
             for (broker, count) in disposed where count > broker.storedCount {
                 broker.storedCount = count
                 if queue.home == nil { broker.send(.stored(count: count)) }

@@ -99,9 +99,12 @@ extension AmqpEngine {
             "id": .text("\(queue.id)"), "consumers": .long(length.consumers), "message_stats": .table(stats),
             "active": leaders.activeConsumer(of: queue).map { .text($0) } ?? .void,
         ]
-        if traffic.lastUse != .distantFuture, case let idle = now - traffic.lastUse, idle > .seconds(5) {
-            table["idle_since"] = .text(
-                TimeExpression.text(Timestamp(milliseconds: node.wallClock.milliseconds - idle.wholeMilliseconds)))
+        if traffic.lastUse != .distantFuture {
+            let idle = now - traffic.lastUse
+            if idle > .seconds(5) {
+                table["idle_since"] = .text(
+                    TimeExpression.text(Timestamp(milliseconds: node.wallClock.milliseconds - idle.wholeMilliseconds)))
+            }
         }
         return table + .measure("messages", count: length.ready + length.unacknowledged, rate: growth)
             + .measure("messages_ready", count: length.ready, rate: growth)
@@ -228,7 +231,7 @@ extension Consumer {
             "ack_required": .bool(needsAcknowledgements),
             "exclusive": .bool(options.isExclusive), "prefetch_count": .long(options.prefetch),
             "arguments": .table(arguments),
-            "consumer_timeout": .long(channel.engine.node.configuration.int("martlet.amqp.consumer.timeout.ms")),
+            "consumer_timeout": .long(channel.engine.node.configuration[BrokerKeys.amqpConsumerTimeoutMs]),
             "queue": .table(["name": .text(queue.name), "vhost": .text(queue.declaration.host)]),
             "channel_details": .table(details + client.peerFields + client.ownerFields.without("vhost")),
         ]

@@ -164,7 +164,8 @@ extension ApiCall {
     }
 
     private func existingKeys(_ kind: DefinitionKey.Kind) throws -> [DefinitionKey] {
-        guard case let found = try keys(kind), !found.isEmpty else {
+        let found = try keys(kind)
+        guard !found.isEmpty else {
             throw ManagementError.missing(
                 "found no \(kind.rawValue) for '\(pathParameters[1])' in the virtual host '\(pathParameters[0])'")
         }

@@ -20,15 +20,6 @@ extension ApiCall {
         let readyCount: Int
         let properties: Properties
         let body: [UInt8]
-
-        init(_ reply: InternalChannel.Reply) throws {
-            var fields = reply.fields
-            _ = try fields.integer(UInt64.self)
-            (isRedelivered, exchange, key) = (try fields.bits()[0], try fields.name(), try fields.name())
-            (readyCount, properties, body) = (
-                Int(try fields.integer(UInt32.self)), try Properties(reply.properties), reply.body
-            )
-        }
     }
 
     private static func publication(_ exchange: ShortString, key: ShortString, properties: Properties, body: [UInt8])
@@ -62,7 +53,7 @@ extension ApiCall {
         }
         channel.run([InternalChannel.command(.selectTransactions)] + publications + [InternalChannel.command(.commit)])
         { replies in
-            try completion(!replies.contains { $0.id == .basicReturn })
+            try completion(!replies.contains { if case .returned = $0 { true } else { false } })
         }
     }
 
@@ -87,17 +78,20 @@ extension ApiCall {
 
     /// Gets up to `count` messages and leaves them unacked.
     private func get(
-        _ count: Int, by channel: InternalChannel, found: [FetchedMessage] = [], weight: Int = 0,
+        _ count: Int, by channel: InternalChannel, found: [FetchedMessage] = [], byteCount: Int = 0,
         completion: @escaping ([FetchedMessage]) throws -> Void
     ) throws {
-        guard found.count < count, weight < ApiCall.maxFetchBytes else { return try completion(found) }
+        guard found.count < count, byteCount < ApiCall.maxFetchBytes else { return try completion(found) }
         channel.run([InternalChannel.command(.get(pathParameters[1], needsAcknowledgement: true))]) { [self] replies in
-            guard let reply = replies.first(where: { $0.id == .basicGetOk }) else {
-                return try completion(found)
+            for case .fetched(let entry, let properties, let readyCount) in replies {
+                let message = FetchedMessage(
+                    isRedelivered: entry.isRedelivered, exchange: entry.message.exchange, key: entry.message.keys[0],
+                    readyCount: readyCount, properties: try Properties(properties), body: entry.message.body.array)
+                return try get(
+                    count, by: channel, found: found + [message],
+                    byteCount: byteCount + message.body.count + properties.count, completion: completion)
             }
-            try get(
-                count, by: channel, found: found + [FetchedMessage(reply)],
-                weight: weight + reply.body.count + reply.properties.count, completion: completion)
+            try completion(found)
         }
     }
 

@@ -76,7 +76,7 @@ final class ApiCall {
 
     private static func object(_ bytes: ByteSlice) throws -> FieldTable {
         guard !bytes.isEmpty else { return [:] }
-        let value: JsonValue
+        let value: Json
         do {
             value = try JsonReader.read(ByteSlice(Array(decodeText(bytes.array).utf8)))
         } catch {

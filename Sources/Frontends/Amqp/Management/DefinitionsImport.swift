@@ -223,9 +223,8 @@ final class DefinitionsImport {
         }
         _ = try Exchange(declaration)
         if let known = home.exchanges[declaration.name] { try home.requireEqual(declaration, exchange: known) }
-        (step.action, step.path) = (
-            home.exchanges[declaration.name] == nil ? .create : .keep, ["exchanges", step.host, declaration.name]
-        )
+        step.action = home.exchanges[declaration.name] == nil ? .create : .keep
+        step.path = ["exchanges", step.host, declaration.name]
         planned[step.host, default: []].insert(.exchange(declaration.name))
     }
 
@@ -242,9 +241,8 @@ final class DefinitionsImport {
         if let known = home.queues[declaration.name] {
             try home.requireEqual(declaration, kind: settings.kind, queue: known)
         }
-        (step.action, step.path) = (
-            home.queues[declaration.name] == nil ? .create : .keep, ["queues", step.host, declaration.name]
-        )
+        step.action = home.queues[declaration.name] == nil ? .create : .keep
+        step.path = ["queues", step.host, declaration.name]
         planned[step.host, default: []].insert(.queue(declaration.name))
     }
 
@@ -274,7 +272,8 @@ final class DefinitionsImport {
         let binding = Binding(
             BindingDeclaration(
                 destination: destination, source: source, key: key, arguments: try object.object("arguments")))
-        (step.method, step.path) = ("POST", ["bindings", step.host, "e", source, type == "queue" ? "q" : "e", name])
+        step.method = "POST"
+        step.path = ["bindings", step.host, "e", source, type == "queue" ? "q" : "e", name]
         step.action = home.exchanges[source]?.has(binding) ?? false ? .keep : .create
     }
 

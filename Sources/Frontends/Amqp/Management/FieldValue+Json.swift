@@ -45,7 +45,7 @@ extension FieldValue {
     }
 
     /// Throws for a value that is too deep to be stored, or has a name that is too long.
-    init(_ value: JsonValue, depth: Int = 0) throws {
+    init(_ value: Json, depth: Int = 0) throws {
         guard depth < 24 else { throw ManagementError.invalid("objects and arrays may lie 24 deep within each other") }
         switch value {
         case .null: self = .void
@@ -54,9 +54,9 @@ extension FieldValue {
             self =
                 (Int(text) ?? Double(text).flatMap { Int(exactly: $0) }).map(FieldValue.long)
                 ?? .double(Double(text) ?? 0)
-        case .string(let bytes): self = .text(bytes)
+        case .string(let text): self = .text(Array(text.utf8))
         case .array(let values): self = .array(try values.map { try FieldValue($0, depth: depth + 1) })
-        case .object(let fields):
+        case .members(let fields):
             guard fields.allSatisfy({ $0.name.utf8.count <= 255 }) else {
                 throw ManagementError.invalid("a key may have 255 bytes")
             }

@@ -7,12 +7,15 @@ import Bytes
 import Environment
 
 final class InternalChannel {
-    /// A method that the broker has sent.
-    struct Reply {
-        let id: MethodId
-        var fields: FieldReader
-        var properties = ByteSlice.empty
-        var body: [UInt8] = []
+    /// The engine sends these to an internal connection instead of frames.
+    enum Reply: Sendable {
+        /// The response method, such as basic.qos-ok, to a command.
+        case completed(MethodId)
+        /// basic.get-ok. `properties` are encoded, and include headers that the queue added.
+        case fetched(QueuedMessage, properties: ByteSlice, readyCount: Int)
+        /// A mandatory message was not routed to any queue.
+        case returned
+        case channelClosed(AmqpError)
     }
 
     private static let maxFrame = 128 << 10
@@ -22,9 +25,8 @@ final class InternalChannel {
     private let engine: AmqpEngine
     private let fail: (any Error) -> Void
     private var client: AmqpConnectionState?
-    private var frames = FrameReader(maxFrame: .max)
     private var replies: [Reply] = []
-    private var awaiting: (id: MethodId, then: ([Reply]) throws -> Void)?
+    private var awaiting: (id: MethodId, completion: ([Reply]) throws -> Void)?
 
     /// After calling `fail` the channel does nothing more. Its owner must call `end`.
     init(_ parameters: ConnectionParameters, engine: AmqpEngine, fail: @escaping (any Error) -> Void) {
@@ -74,36 +76,17 @@ final class InternalChannel {
     }
 
     private func handleOutput(_ output: ClientOutput) {
-        guard let client, !engine.isClosed else { return }
+        guard client != nil, !engine.isClosed else { return }
         do {
             if case .failed(let error) = output.end { throw error }
-            for case .bytes(var bytes) in output.chunks {
-                while let frame = try frames.next(from: &bytes) { try read(frame) }
+            for case .channelClosed(let error) in output.replies { throw mapError(error) }
+            replies += output.replies
+            for case .completed(let id) in output.replies where id == awaiting?.id {
+                try awaiting.take()?.completion(exchange(&replies, with: []))
+                break
             }
-            client.countSent(output.chunks.reduce(0) { $0 + $1.count })
-            guard let (id, completion) = awaiting, let end = replies.firstIndex(where: { $0.id == id }) else { return }
-            awaiting = nil
-            try completion(Array(exchange(&replies, with: [])[..<end].filter { $0.id != .channelOpenOk }))
         } catch {
             fail(error)
-        }
-    }
-
-    private func read(_ frame: Frame) throws {
-        switch frame.kind {
-        case .heartbeat: break
-        case .contentHeader: replies[replies.count - 1].properties = frame.payload.dropFirst(12)
-        case .body: replies[replies.count - 1].body += frame.payload.array
-        case .method:
-            var fields = FieldReader(frame.payload)
-            let id = MethodId(classId: try fields.integer(), methodId: try fields.integer())
-            guard id == .channelClose else { return replies.append(Reply(id: id, fields: fields)) }
-            let code = AmqpError.Code(rawValue: try fields.integer())
-            let text = try fields.name().description
-            let method = MethodId(classId: try fields.integer(), methodId: try fields.integer())
-            throw mapError(
-                AmqpError(code ?? .preconditionFailed, explanation: String(text.drop { $0 != "-" }.dropFirst(2))).at(
-                    method))
         }
     }
 }

@@ -73,7 +73,8 @@ package struct ManagementError: Error {
     package var response: ManagementResponse {
         let texts =
             [("error", error)] + (status == 404 ? [("reason", "Not Found"), ("detail", reason)] : [("reason", reason)])
-        return ManagementResponse(status: status, body: Array(Json.object(texts.map { ($0, .string($1)) }).text.utf8))
+        return ManagementResponse(
+            status: status, body: Array(Json.object(texts.map { ($0, .string($1)) }).encoded.utf8))
     }
 }
 

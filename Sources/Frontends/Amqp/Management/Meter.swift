@@ -11,7 +11,8 @@ struct Meter {
     private var startCounts = (present: 0, former: 0)
 
     mutating func add(_ added: Int, at now: Instant) {
-        if case let step = now.nanoseconds / Meter.step, step != currentWindow {
+        let step = now.nanoseconds / Meter.step
+        if step != currentWindow {
             startCounts = (count, step == currentWindow + 1 ? startCounts.present : count)
             currentWindow = step
         }

@@ -46,7 +46,8 @@ enum StoredObject {
             guard salted != nil else { throw ManagementError.unavailable("passwords need OpenSSL: install libssl3") }
         } else {
             guard object["password_hash"] ?? object["password"] ?? .void != .void else { return [:] }
-            guard case let hash = try object.text("password_hash", else: ""), !hash.isEmpty else {
+            let hash = try object.text("password_hash", else: "")
+            guard !hash.isEmpty else {
                 return ["password_hash": .text("")]
             }
             salted = SaltedPassword(base64: hash)

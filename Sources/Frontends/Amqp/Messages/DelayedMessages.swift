@@ -62,7 +62,11 @@ final class DelayedMessages {
             return engine.producerIds.next { [self, engine] given in
                 producerId = producerId ?? given
                 guard !engine.isClosed else { return }
-                producerId == nil ? finish([], of: id, isStored: false) : send(id)
+                if producerId == nil {
+                    finish([], of: id, isStored: false)
+                } else {
+                    send(id)
+                }
             }
         }
         var items: [Item] = []
@@ -160,9 +164,8 @@ final class DelayedMessages {
     ) {
         guard !copies.isEmpty, !engine.isClosed else { return completion(copies.isEmpty) }
         let next = copies.prefix(DelayedMessages.maxConcurrentAppends)
-        var remaining = next.count
-        var areDone = true
-        for (queue, messages) in next {
+        gather(next) { copy, done in
+            let (queue, messages) = copy
             var builder = RecordBatchBuilder(capacity: messages.reduce(0) { $0 + $1.memoryBytes })
             builder.producerId = header.producerId
             builder.producerEpoch = 0
@@ -170,15 +173,12 @@ final class DelayedMessages {
             for message in messages {
                 message.append(to: &builder, at: header.baseTimestamp, adding: Message.headers(for: queue))
             }
-            engine.delays.release(builder.finishPlain(), to: DelayTarget(queue.id, partition: 0), metadataOffset: .zero)
-            {
-                [self, engine] reply in
-                remaining -= 1
-                areDone = areDone && reply == .done
-                guard remaining == 0 else { return }
-                engine.loop.runNext {
-                    self.append(copies.dropFirst(next.count), like: header) { completion($0 && areDone) }
-                }
+            engine.delays.release(
+                builder.finishPlain(), to: DelayTarget(queue.id, partition: 0), metadataOffset: .zero, completion: done)
+        } completion: { [self, engine] (replies: [DelayReply]) in
+            let areDone = replies.allSatisfy { $0 == .done }
+            engine.loop.runNext {
+                self.append(copies.dropFirst(next.count), like: header) { completion($0 && areDone) }
             }
         }
     }

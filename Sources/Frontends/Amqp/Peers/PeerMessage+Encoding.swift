@@ -18,7 +18,9 @@ struct PeerMessageReader {
     mutating func number() throws -> Int64 { try reader.readVarlong("number") }
     mutating func count() throws -> Int { Int(try Int32(exactly: number()).flatMap { $0 < 0 ? nil : $0 }.orThrow()) }
     fileprivate mutating func id() throws -> Int64 {
-        if case let id = try number(), (0..<1 << 62).contains(id) { id } else { throw MalformedPeerMessage() }
+        let id = try number()
+        guard (0..<1 << 62).contains(id) else { throw MalformedPeerMessage() }
+        return id
     }
     fileprivate mutating func client() throws -> UInt64 { UInt64(bitPattern: try number()) }
     fileprivate mutating func uuid() throws -> Uuid { try reader.readUuid("id") }

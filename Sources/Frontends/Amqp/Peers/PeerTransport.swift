@@ -14,7 +14,6 @@ import Bytes
 import ClusterImage
 import DataPath
 import Environment
-import KafkaProtocol
 import MetadataService
 import Peers
 import ReplicaManagement
@@ -87,7 +86,8 @@ final class PeerTransport {
     private func peer(_ id: NodeId) -> Peer {
         if let known = peers[id] { return known }
         let created = Peer(id)
-        (created.generation, peers[id]) = (firstGeneration(with: id), created)
+        created.generation = firstGeneration(with: id)
+        peers[id] = created
         return created
     }
 
@@ -129,15 +129,13 @@ final class PeerTransport {
             guard writer.count < PeerTransport.targetRequestBytes else { break }
             writer.put(message)
         }
-        var request = WriteShareGroupStateRequest()
-        request.mail = writer.finishSlice()
         peer.isBusy = true
         let generation = peer.generation
         let start = engine.loop.now
-        engine.context.peers.send(peer.id, request: request, lane: .queues, timeout: .seconds(10)) {
+        engine.context.peers.sendAmqpMessages(writer.finishSlice(), to: peer.id, timeout: .seconds(10)) {
             [self, engine] response in
             guard !engine.isClosed else { return }
-            var receipt = PeerMessageReader(response?.receipt ?? .empty)
+            var receipt = PeerMessageReader(response ?? .empty)
             guard let peerGeneration = try? receipt.number(), let count = try? receipt.number() else {
                 return retry(peer, since: start)
             }

@@ -96,9 +96,12 @@ package struct FrameReader {
 
     /// Takes the next frame from `bytes`; nil if they end before that.
     package mutating func next(from bytes: inout ByteSlice) throws(AmqpError) -> Frame? {
-        if partial.isEmpty, bytes.count >= Frame.headerBytes, case let count = try length(bytes), count <= bytes.count {
-            defer { bytes = bytes.dropFirst(count) }
-            return try frame(bytes.prefix(count))
+        if partial.isEmpty, bytes.count >= Frame.headerBytes {
+            let count = try length(bytes)
+            if count <= bytes.count {
+                defer { bytes = bytes.dropFirst(count) }
+                return try frame(bytes.prefix(count))
+            }
         }
         if expectedBytes == 0 {
             guard fill(to: Frame.headerBytes, from: &bytes) else { return nil }

@@ -17,9 +17,9 @@ enum AccessDenialDiagnostics {
                 rejection.resource.type.name,
                 rejection.resource.name, rejection.host, "\(rejection.count)",
             ]
-            return (name: "rejection.\(number)", value: DiagnosticQueries.joined(parts))
+            return (name: "rejection.\(number)", value: DiagnosticRpc.row(parts))
         }
         completion(
-            names.map { DiagnosticQueries.result(DescribeConfigsRequest.rejectionsType, name: $0, entries: entries) })
+            names.map { DiagnosticRpc.rejections.result(name: $0, entries: entries) })
     }
 }

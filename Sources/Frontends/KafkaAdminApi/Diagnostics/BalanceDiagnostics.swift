@@ -20,9 +20,7 @@ enum BalanceDiagnostics {
             report.reason = "not all nodes know the balance until \(gap.enablingCondition)"
             return completion([DiagnosticQueries.Result(report, name: "")])
         }
-        let request = DescribeConfigsRequest {
-            $0.resources = [.init { $0.resourceType = DescribeConfigsRequest.balanceType }]
-        }
+        let request = DiagnosticRpc.balance.request()
         ControllerHandler.forward(request, for: call) { completion($0.results) }
     }
 }

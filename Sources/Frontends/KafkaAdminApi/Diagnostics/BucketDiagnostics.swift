@@ -19,7 +19,6 @@ import MetadataService
 import ReplicaManagement
 
 enum BucketDiagnostics {
-    private static let type = DescribeConfigsRequest.bucketType
 
     static func explain(_ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void) {
         // Serve only one resource, since a request may name many.
@@ -28,7 +27,7 @@ enum BucketDiagnostics {
             var list = BucketResponse()
             let writers = TieringConfiguration.writers(in: call.shard.view.image.configuration(.broker, name: ""))
             list.body = ByteSlice(Array(writers.joined(separator: ",").utf8))
-            return completion([DiagnosticQueries.result(type, name: "writers", entries: entries(list, skipped: 0))])
+            return completion([DiagnosticRpc.bucket.result(name: "writers", entries: entries(list, skipped: 0))])
         }
         guard let name = names.first, let request = request(name.split(separator: " ").map(String.init), prefix: prefix)
         else {
@@ -37,8 +36,8 @@ enum BucketDiagnostics {
         let back = Confined(completion, to: call.loop)
         call.markWaiting()
         call.shard.server.bucket.send(request) { outcome in
-            var result = DiagnosticQueries.result(
-                type, name: name,
+            var result = DiagnosticRpc.bucket.result(
+                name: name,
                 entries: (try? outcome.get()).map { entries($0, skipped: name == "clusters" ? 0 : prefix.count) } ?? [])
             if case .failure(let error) = outcome {
                 result.errorCode = error.kind == .notFound ? .resourceNotFound : .policyViolation
@@ -62,8 +61,7 @@ enum BucketDiagnostics {
 
     private static func entries(_ response: BucketResponse, skipped: Int) -> [(name: String, value: String)] {
         guard response.body.isEmpty else {
-            // Clients sort entries by their names.
-            return response.body.string.wireChunks.enumerated().map { ("\(1_000_000 + $0)", $1) }
+            return DiagnosticRpc.entries(of: response.body.string)
         }
         return response.listed.map { (String($0.name.dropFirst(skipped)), "\($0.size)") }
             + (response.hasMore ? [("more", "")] : [])

@@ -21,10 +21,10 @@ enum ClusterEventDiagnostics {
                     "\(event.time.milliseconds)", event.kind, event.detail, "\(event.subjects.count)", subjects,
                     event.value,
                 ]
-                return (name: "event.\(number)", value: DiagnosticQueries.joined(parts))
+                return (name: "event.\(number)", value: DiagnosticRpc.row(parts))
             }
             completion(
-                names.map { DiagnosticQueries.result(DescribeConfigsRequest.eventsType, name: $0, entries: entries) })
+                names.map { DiagnosticRpc.events.result(name: $0, entries: entries) })
         }
         guard let metadata = call.shard.node.metadata else { return answer([]) }
         let image = call.shard.view.image

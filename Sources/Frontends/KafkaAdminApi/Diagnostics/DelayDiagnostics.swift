@@ -18,7 +18,7 @@ import KafkaProtocol
 import ReplicaManagement
 
 enum DelayDiagnostics {
-    private static let type = DescribeConfigsRequest.delayedType
+    private static let type = DiagnosticRpc.delayed.rawValue
 
     static func explain(
         _ resources: [DiagnosticQueries.Resource], call: Call,
@@ -35,7 +35,7 @@ enum DelayDiagnostics {
             ?? .all
         let topic = call.shard.view.topic(name)
         guard let chosen, name.isEmpty || topic != nil else {
-            var result = DiagnosticQueries.result(type, name: name, entries: [])
+            var result = DiagnosticRpc.delayed.result(name: name, entries: [])
             result.errorCode = chosen == nil ? .invalidRequest : .unknownTopicOrPartition
             return completion([result])
         }
@@ -48,13 +48,13 @@ enum DelayDiagnostics {
                 let parts = [row.key, row.value].map { $0.map { "=" + $0.string } ?? "" }
                 return (
                     name: "record.\(row.id)",
-                    value: DiagnosticQueries.joined(["\(row.due)", "\(row.partition)"] + parts)
+                    value: DiagnosticRpc.row(["\(row.due)", "\(row.partition)"] + parts)
                 )
             }
             let entries =
                 [(name: "logs", value: "\(report.logCount)\t\(report.logTotal)")] + counts.sorted { $0.name < $1.name }
                 + rows
-            completion([DiagnosticQueries.result(type, name: name, entries: entries)])
+            completion([DiagnosticRpc.delayed.result(name: name, entries: entries)])
         }
     }
 
@@ -88,7 +88,10 @@ enum DelayDiagnostics {
             call.markWaiting()
             call.shard.delays.cancel(topic.id, filter: chosen) { report in
                 answer(
-                    .none, "\(report.logCount)\t\(report.logTotal)\t\(report.cancelledCount)\t\(report.problem ?? "")")
+                    .none,
+                    DiagnosticRpc.row([
+                        "\(report.logCount)", "\(report.logTotal)", "\(report.cancelledCount)", report.problem ?? "",
+                    ]))
             }
         } else {
             answer(

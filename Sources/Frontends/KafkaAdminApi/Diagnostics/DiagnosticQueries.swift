@@ -16,20 +16,20 @@ struct DiagnosticQueries {
     private typealias Explain = @Sendable ([Resource], Call, @escaping ([Result]) -> Void) -> Void
     private typealias ExplainNames = @Sendable ([String], Call, @escaping ([Result]) -> Void) -> Void
 
-    private static let known: [(type: Int8, explain: Explain)] = [
-        (DescribeConfigsRequest.metricsType, byName(explainMetrics)),
-        (DescribeConfigsRequest.groupHistoryType, byName(GroupDiagnosticQuery.explain)),
-        (DescribeConfigsRequest.shareRecordsType, byName(ShareGroupDiagnosticQuery.explain)),
-        (DescribeConfigsRequest.clientMetricsType, byName(ClientMetricsExplanation.explain)),
-        (DescribeConfigsRequest.connectionsType, byName(ConnectionExplanation.explain)),
-        (DescribeConfigsRequest.eventsType, byName(ClusterEventDiagnostics.explain)),
-        (DescribeConfigsRequest.rejectionsType, byName(AccessDenialDiagnostics.explain)),
-        (DescribeConfigsRequest.portsType, byName(PortReport.explain)),
-        (DescribeConfigsRequest.amqpType, byName(AmqpManagement.explain)),
-        (DescribeConfigsRequest.bucketType, byName(BucketDiagnostics.explain)),
-        (DescribeConfigsRequest.balanceType, byName(BalanceDiagnostics.explain)),
-        (DescribeConfigsRequest.searchType, RecordSearchHandler.explain),
-        (DescribeConfigsRequest.delayedType, DelayDiagnostics.explain),
+    private static let known: [(type: DiagnosticRpc, explain: Explain)] = [
+        (.metrics, byName(explainMetrics)),
+        (.groupHistory, byName(GroupDiagnosticQuery.explain)),
+        (.shareRecords, byName(ShareGroupDiagnosticQuery.explain)),
+        (.clientMetrics, byName(ClientMetricsExplanation.explain)),
+        (.connections, byName(ConnectionExplanation.explain)),
+        (.events, byName(ClusterEventDiagnostics.explain)),
+        (.rejections, byName(AccessDenialDiagnostics.explain)),
+        (.ports, byName(PortReport.explain)),
+        (.amqp, byName(AmqpManagement.explain)),
+        (.bucket, byName(BucketDiagnostics.explain)),
+        (.balance, byName(BalanceDiagnostics.explain)),
+        (.search, RecordSearchHandler.explain),
+        (.delayed, DelayDiagnostics.explain),
     ]
 
     private static func byName(_ explain: @escaping ExplainNames) -> Explain {
@@ -48,37 +48,17 @@ struct DiagnosticQueries {
 
     /// Collects one type after the other.
     private func collect(
-        _ resources: [Resource], rest: ArraySlice<(type: Int8, explain: Explain)>,
+        _ resources: [Resource], rest: ArraySlice<(type: DiagnosticRpc, explain: Explain)>,
         call: Call, completion: @escaping (DiagnosticQueries) -> Void
     ) {
-        let next = rest.firstIndex { part in resources.contains { $0.resourceType == part.type } }
+        let next = rest.firstIndex { part in resources.contains { $0.resourceType == part.type.rawValue } }
         guard let next else { return completion(self) }
-        let type = rest[next].type
+        let type = rest[next].type.rawValue
         rest[next].explain(resources.filter { $0.resourceType == type }, call) { results in
             var explanations = self
             for result in results { explanations.found[type, default: [:]][result.resourceName] = result }
             explanations.collect(resources, rest: rest[(next + 1)...], call: call, completion: completion)
         }
-    }
-
-    /// The response for one resource.
-    static func result(_ type: Int8, name: String, entries: [(name: String, value: String)]) -> Result {
-        Result {
-            $0.resourceType = type
-            $0.resourceName = name
-            $0.configs = entries.map { name, value in
-                DescribeConfigsResponse.DescribeConfigsResourceResult {
-                    $0.name = name
-                    $0.value = value
-                    $0.readOnly = true
-                }
-            }
-        }
-    }
-
-    /// Joins parts with tabs. A tab or a line break in a part becomes a space.
-    static func joined(_ parts: [String]) -> String {
-        parts.map { part in String(part.map { $0 == "\t" || $0.isNewline ? " " : $0 }) }.joined(separator: "\t")
     }
 
     // MARK: Metrics
@@ -93,7 +73,7 @@ struct DiagnosticQueries {
 
     private static func describe(_ metrics: [MetricFamily], name: String) -> Result {
         Result {
-            $0.resourceType = DescribeConfigsRequest.metricsType
+            $0.resourceType = DiagnosticRpc.metrics.rawValue
             $0.resourceName = name
             $0.configs = metrics.flatMap { family in
                 // A person reads the sum and the count of a histogram.

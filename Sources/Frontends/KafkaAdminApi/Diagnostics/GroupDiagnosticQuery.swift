@@ -24,7 +24,7 @@ import KafkaProtocol
 enum GroupDiagnosticQuery {
     typealias Result = DescribeConfigsResponse.DescribeConfigsResult
 
-    private static let type = DescribeConfigsRequest.groupHistoryType
+    private static let type = DiagnosticRpc.groupHistory.rawValue
 
     static func explain(_ groups: [String], call: Call, completion: @escaping ([Result]) -> Void) {
         GroupResponseCollector<Result>.collect(groups.sorted(), call: call) {
@@ -52,14 +52,14 @@ enum GroupDiagnosticQuery {
             ("group.idle", "\(explanation.ownsNothing)"),
         ]
         if let problem = explanation.problem {
-            entries.append(("group.problem", DiagnosticQueries.joined([problem.reason, problem.remedy])))
+            entries.append(("group.problem", DiagnosticRpc.row([problem.reason, problem.remedy])))
         }
         entries += explanation.events.map { event in
             let digits = String(event.number)
             let number = String(repeating: "0", count: max(0, 10 - digits.count)) + digits
             return (
                 "event.\(number)",
-                DiagnosticQueries.joined([
+                DiagnosticRpc.row([
                     "\(event.time.milliseconds)", event.kind.rawValue, event.member, event.reason,
                 ])
             )
@@ -68,7 +68,7 @@ enum GroupDiagnosticQuery {
             let silence = member.heartbeatAge?.wholeMilliseconds ?? -1
             return (
                 "member.\(member.id)",
-                DiagnosticQueries.joined([
+                DiagnosticRpc.row([
                     "\(silence)", "\(member.sessionTimeout.wholeMilliseconds)", "\(member.isAwaited)",
                 ])
             )
@@ -76,6 +76,6 @@ enum GroupDiagnosticQuery {
         entries += explanation.progress.sorted { $0.key < $1.key }.map { partition, time in
             ("progress.\(partition.partition).\(partition.topic)", "\(time.wholeMilliseconds)")
         }
-        return DiagnosticQueries.result(type, name: name, entries: entries)
+        return DiagnosticRpc.groupHistory.result(name: name, entries: entries)
     }
 }

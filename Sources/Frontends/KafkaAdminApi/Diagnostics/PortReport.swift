@@ -51,7 +51,7 @@ package struct PortReport: Sendable {
         case .amqp, .management:
             isEncrypted = port.service == .amqp && node.encryptedListeners.contains(name)
             let guest = AmqpServer.guestStatus(of: replicas)
-            let isRemote = node.bool("martlet.amqp.guest.remote") && !port.listener.isLocal
+            let isRemote = node[BrokerKeys.amqpGuestRemote] && !port.listener.isLocal
             let users =
                 isEncrypted && node.requiresAuthentication(name) ? "AMQP users with a client certificate" : "AMQP users"
             let guestNote = !guest.canLogIn ? "" : isRemote ? ", including guest" : ", including guest on this machine"
@@ -89,8 +89,8 @@ package struct PortReport: Sendable {
             let report = PortReport(port, of: call.shard.replicas)
             var fields = [port.service.rawValue, "\(port.listener.isLocal)", "\(report.isEncrypted)", report.access]
             if let problem = report.problem { fields += [problem.kind, problem.text, problem.remedy] }
-            return ("\(port.address)", DiagnosticQueries.joined(fields))
+            return ("\(port.address)", DiagnosticRpc.row(fields))
         }
-        completion(names.map { DiagnosticQueries.result(DescribeConfigsRequest.portsType, name: $0, entries: entries) })
+        completion(names.map { DiagnosticRpc.ports.result(name: $0, entries: entries) })
     }
 }

@@ -21,7 +21,7 @@ import Records
 import ReplicaManagement
 
 enum RecordSearchHandler {
-    private static let type = DescribeConfigsRequest.searchType
+    private static let type = DiagnosticRpc.search.rawValue
     /// A search that has waited for other searches this long is rejected. The client then fetches the records and
     /// searches itself.
     private static let maxWait: Duration = .seconds(5)
@@ -41,7 +41,7 @@ enum RecordSearchHandler {
         call.shard.node.environment.background.run {
             let found = clock.now - requestedAt > maxWait ? nil : try? search.run(clock)
             let result =
-                found.map { DiagnosticQueries.result(type, name: name, entries: $0) }
+                found.map { DiagnosticRpc.search.result(name: name, entries: $0) }
                 ?? rejection(name, code: .throttlingQuotaExceeded)
             answering.confinement.post { answering.value([result]) }
         }

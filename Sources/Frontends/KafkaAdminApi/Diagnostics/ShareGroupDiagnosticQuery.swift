@@ -11,7 +11,7 @@ enum ShareGroupDiagnosticQuery {
         for group in groups.sorted() {
             call.shard.shares.explain(group) { entries in
                 results.append(
-                    DiagnosticQueries.result(DescribeConfigsRequest.shareRecordsType, name: group, entries: entries))
+                    DiagnosticRpc.shareRecords.result(name: group, entries: entries))
                 if results.count == groups.count { completion(results) }
             }
         }

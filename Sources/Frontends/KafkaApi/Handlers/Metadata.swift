@@ -27,7 +27,7 @@ enum MetadataHandler {
     /// Returns the unknown topics that the request names and that both client and broker allow to create.
     private static func missingTopics(_ request: MetadataRequest, call: Call) -> [String] {
         guard request.allowAutoTopicCreation || call.version < 4, let topics = request.topics,
-            call.shard.node.configuration.bool("auto.create.topics.enable")
+            call.shard.node.configuration[BrokerKeys.autoCreateTopicsEnable]
         else { return [] }
         var seen: Set<String> = []
         let missing = topics.compactMap { topic -> String? in
@@ -69,7 +69,8 @@ enum MetadataHandler {
         }
         // As in Kafka, a repeated topic is described once. Otherwise a small request could ask for a response without
         // limit.
-        var (names, ids): (Set<String>, Set<Uuid>) = ([], [])
+        var names: Set<String> = []
+        var ids: Set<Uuid> = []
         return requested.compactMap { entry in
             let name = entry.name ?? ""
             guard entry.topicId == .zero ? names.insert(name).inserted : ids.insert(entry.topicId).inserted else {

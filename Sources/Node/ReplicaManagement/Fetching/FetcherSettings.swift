@@ -17,13 +17,13 @@ struct FetcherSettings {
     let maxPartitionBytes: Int32
 
     init(_ node: NodeConfiguration) {
-        func milliseconds(_ key: String) -> Duration { .milliseconds(Int64(node.int(key))) }
-        backoff = milliseconds("replica.fetch.backoff.ms")
-        timeout = milliseconds("replica.socket.timeout.ms")
-        idleTimeout = milliseconds("replica.fetch.wait.max.ms") + .seconds(10)
-        waitMaxMilliseconds = Int32(clamping: max(1, node.int("replica.fetch.wait.max.ms")))
-        minBytes = Int32(clamping: max(1, node.int("replica.fetch.min.bytes")))
-        maxResponseBytes = node.int("replica.fetch.response.max.bytes")
-        maxPartitionBytes = Int32(clamping: node.int("replica.fetch.max.bytes"))
+        func milliseconds(_ key: Setting<Int>) -> Duration { .milliseconds(node[key]) }
+        backoff = milliseconds(BrokerKeys.replicaFetchBackoffMs)
+        timeout = milliseconds(BrokerKeys.replicaSocketTimeoutMs)
+        idleTimeout = milliseconds(BrokerKeys.replicaFetchWaitMaxMs) + .seconds(10)
+        waitMaxMilliseconds = Int32(clamping: max(1, node[BrokerKeys.replicaFetchWaitMaxMs]))
+        minBytes = Int32(clamping: max(1, node[BrokerKeys.replicaFetchMinBytes]))
+        maxResponseBytes = node[BrokerKeys.replicaFetchResponseMaxBytes]
+        maxPartitionBytes = Int32(clamping: node[BrokerKeys.replicaFetchMaxBytes])
     }
 }

@@ -242,7 +242,7 @@ extension ReplicaFetcher {
     /// records, so this works while the bucket is away.
     private func restartBehindBucket(_ id: TopicIdPartition, entry: FollowedPartition) {
         followed[id]?.isLogChanging = true
-        let skipsUploaded = service.setting("follower.fetch.last.tiered.offset.enable").map(isTrue) ?? false
+        let skipsUploaded = service.setting(BrokerKeys.followerFetchLastTieredOffsetEnable)
         requestOffset(id, entry: entry, edge: skipsUploaded ? .lastBeginning : .firstBeginning) { _, bytes in
             guard let beginning = try? LogBeginning(decoding: bytes), beginning.offset > entry.replica.log.endOffset
             else {

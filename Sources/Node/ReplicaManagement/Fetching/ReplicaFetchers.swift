@@ -42,7 +42,7 @@ package final class ReplicaFetchers {
     package init(loop: any EventLoop, service: ReplicaService) {
         self.loop = loop
         self.service = service
-        perLeader = max(1, service.node.configuration.int("num.replica.fetchers"))
+        perLeader = max(1, service.node.configuration[BrokerKeys.numReplicaFetchers])
     }
 
     /// Applies the changes of a newer view.

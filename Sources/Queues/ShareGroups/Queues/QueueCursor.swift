@@ -4,7 +4,7 @@
 // Owner: the queue loop.
 
 package import Basics
-package import Bytes
+import Bytes
 import KafkaProtocol
 import Log
 package import Monitoring
@@ -14,8 +14,6 @@ package import Partitions
 package protocol QueueFrontend: AnyObject {
     /// Applies new cluster metadata.
     func updateView()
-    /// Handles encoded messages from another broker, and returns the receipt.
-    func receive(peerMessages: ByteSlice) -> ByteSlice
     /// Metrics; nil until the front end is first used.
     var sample: AmqpSample? { get }
     /// The node is about to hand over its leaderships. `completion` runs when the state that the next leaders need is
@@ -56,7 +54,8 @@ package final class QueueCursor {
     package var end: Int64 { partition.readableEnd.rawValue }
     package var readyCount: Int { Int(max(0, end - partition.window.backlogStart)) }
     package var firstReady: Int64? {
-        if case let first = partition.window.firstReady, first < end { first } else { nil }
+        let first = partition.window.firstReady
+        return first < end ? first : nil
     }
 
     /// The stored state always fits this many acquired records plus as many other runs, whatever their outcomes.
@@ -118,8 +117,10 @@ package final class QueueCursor {
         set { partition.changeCheckpoint { $0.deliveries = newValue } }
     }
 
-    /// Writes the changes so far, and reports whether that succeeded.
-    package func store(completion: @escaping (Bool) -> Void) { partition.store { completion($0.code == .none) } }
+    /// Writes the changes so far.
+    package func store(completion: @escaping (Result<Void, ShareResult>) -> Void) {
+        partition.store { completion($0.code == .none ? .success(()) : .failure($0)) }
+    }
 
     /// Unloads the share partition. Its acquired records are ready again after the next load.
     package func close() {

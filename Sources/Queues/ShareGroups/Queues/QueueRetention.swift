@@ -23,7 +23,7 @@ final class QueueRetention {
     private var reported: GroupProgress?
     /// All records below `offset` were stored as complete by `time`. Offsets ascend.
     private var completionMarks: [(offset: Offset, time: Instant)] = []
-    private var timer: (token: TimerToken, deadline: Instant)?
+    private lazy var timer = EarliestTimer(on: partition.loop) { [weak self] in self?.check() }
     private var isChecking = false
     private var retryTime = Instant.none
     /// The records whose bytes were counted last.
@@ -65,7 +65,7 @@ final class QueueRetention {
 
     func close() {
         isClosed = true
-        if let timer { partition.loop.cancel(timer.token) }
+        timer.cancel()
         partition.replica.report(nil, of: partition.group.id, in: partition.leaderEpoch)
     }
 
@@ -187,14 +187,11 @@ final class QueueRetention {
     private func scheduleTimer() {
         let due = completionMarks.first.map { max($0.time + queue.processedRetention, retryTime) } ?? .distantFuture
         let deadline = isReliedOn ? min(due, now + QueueRetention.checkInterval) : due
-        guard !isChecking, deadline < timer?.deadline ?? .distantFuture else { return }
-        if let timer { partition.loop.cancel(timer.token) }
-        timer = (partition.loop.schedule(at: deadline) { [weak self] in self?.check() }, deadline)
+        if !isChecking { timer.set(deadline) }
     }
 
     /// Asks the share coordinator whether the group has been reset, and releases the records whose keep time is over.
     private func check() {
-        timer = nil
         isChecking = true
         let requestTime = now
         let hadStart = partition.window.hasStoredStart

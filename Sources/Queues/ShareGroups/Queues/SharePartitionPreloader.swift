@@ -148,7 +148,12 @@ final class SharePartitionPreloader {
     /// a delay.
     func handleEnd(of partition: SharePartitionLeader, hasFailed: Bool) {
         let key = partition.stateKey
-        guard hasFailed else { return partition.hasBackgroundWork ? preload(key) : () }
+        guard hasFailed else {
+            if partition.hasBackgroundWork {
+                preload(key)
+            }
+            return
+        }
         guard partition.retention != nil else { return }
         _ = context.loop.schedule(at: context.loop.now + .seconds(1)) { [groups] in groups.preloader.preload(key) }
     }

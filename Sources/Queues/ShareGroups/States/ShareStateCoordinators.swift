@@ -104,10 +104,10 @@ package final class ShareStateCoordinators {
 extension CoordinatorKind<ShareStateCoordinator> {
     fileprivate static func shares(_ node: NodeConfiguration) -> CoordinatorKind {
         var settings = ShareStateSettings()
-        settings.updatesPerSnapshot = node.int("share.coordinator.snapshot.update.records.per.snapshot")
+        settings.updatesPerSnapshot = node[BrokerKeys.shareCoordinatorSnapshotUpdateRecordsPerSnapshot]
         settings.snapshotInterval = .milliseconds(
-            Int64(node.int("share.coordinator.cold.partition.snapshot.interval.ms")))
-        settings.pruneInterval = .milliseconds(Int64(node.int("share.coordinator.state.topic.prune.interval.ms")))
+            node[BrokerKeys.shareCoordinatorColdPartitionSnapshotIntervalMs])
+        settings.pruneInterval = .milliseconds(node[BrokerKeys.shareCoordinatorStateTopicPruneIntervalMs])
         let fixed = settings
         let current = { @Sendable (view: ClusterView) in
             var settings = fixed
@@ -117,10 +117,10 @@ extension CoordinatorKind<ShareStateCoordinator> {
         }
         return CoordinatorKind(
             topic: .shares,
-            compression: CompressionType(rawValue: node.int("share.coordinator.state.topic.compression.codec"))
+            compression: CompressionType(rawValue: node[BrokerKeys.shareCoordinatorStateTopicCompressionCodec])
                 ?? .none,
             maxBatchBytes: { current($0).maxRecordBytes },
-            commitTimeout: .milliseconds(Int64(node.int("share.coordinator.write.timeout.ms"))),
+            commitTimeout: .milliseconds(node[BrokerKeys.shareCoordinatorWriteTimeoutMs]),
             makeCore: { ShareStateCoordinator(current($0)) },
             updateView: { core, view, moment in
                 core.settings = current(view)

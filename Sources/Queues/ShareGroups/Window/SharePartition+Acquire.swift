@@ -104,7 +104,8 @@ extension SharePartition {
     mutating func acquire(
         _ ranges: [ShareAcquiredRange], for holder: Int32, deliveryGroupSize: Int? = nil, moment: Moment
     ) {
-        let (settings, lockEnd) = (settings, moment.now + settings.lockDuration)
+        let settings = settings
+        let lockEnd = moment.now + settings.lockDuration
         runs.change(ranges, range: { $0.first...$0.last }) { status, range in
             assert(
                 status.state == .available || (status.state == .acquired && status.holder == holder),

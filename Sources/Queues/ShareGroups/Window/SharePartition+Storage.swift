@@ -86,7 +86,8 @@ extension SharePartition {
         if isStored { removeFinished() }
         // Locks and delays may have ended while the write was in flight.
         let due = expire(moment)
-        (effects.revokedCount, effects.isDeliverable) = (due.revokedCount, effects.isDeliverable || due.isDeliverable)
+        effects.revokedCount = due.revokedCount
+        effects.isDeliverable = effects.isDeliverable || due.isDeliverable
         return effects
     }
 }

@@ -181,8 +181,9 @@ struct ShareRuns: Sendable {
         // The items from `next` on, and the records from `from` on, are not changed yet.
         var next = 0
         var from = Int64.min
-        while next < items.count, case let page = page(of: max(from, range(items[next]).lowerBound)), page < pages.count
-        {
+        while next < items.count {
+            let page = page(of: max(from, range(items[next]).lowerBound))
+            guard page < pages.count else { break }
             // The neighbours on both sides may join the changed runs.
             let start = max(0, index(of: max(from, range(items[next]).lowerBound), in: page) - 1)
             var end = start
@@ -210,7 +211,9 @@ struct ShareRuns: Sendable {
         change: (inout InFlightState, Item) -> Void, into changed: inout [ShareRun]
     ) {
         var rest = run
-        while next < items.count, case let wanted = range(items[next]), wanted.lowerBound <= rest.last {
+        while next < items.count {
+            let wanted = range(items[next])
+            guard wanted.lowerBound <= rest.last else { break }
             if rest.first < wanted.lowerBound {
                 append(ShareRun(first: rest.first, last: wanted.lowerBound - 1, status: rest.status), to: &changed)
                 rest.first = wanted.lowerBound

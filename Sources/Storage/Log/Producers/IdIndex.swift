@@ -105,7 +105,8 @@ package struct IdIndex: Sendable {
         _ = try? batch.selectRecords { record, _ in
             guard let digest = digest(of: record) else { return false }
             if !batch.header.isTransactional {
-                if case let when = isExact ? limit : arrival(of: record, atMost: limit), when > oldest,
+                let when = isExact ? limit : arrival(of: record, atMost: limit)
+                if when > oldest,
                     ids.add(digest, at: when)
                 {
                     lostCount += 1
@@ -129,9 +130,9 @@ package struct IdIndex: Sendable {
         var firstWithIds = log.endOffset
         var count = 0
         var oldest = start
-        while first > lowest, count < IdIndex.maxCount, firstWithIds - first < IdIndex.maxGap,
-            case let limit = min(now, try log.lastChange(at: first + -1)), limit > oldest
-        {
+        while first > lowest, count < IdIndex.maxCount, firstWithIds - first < IdIndex.maxGap {
+            let limit = min(now, try log.lastChange(at: first + -1))
+            guard limit > oldest else { break }
             let range = max(lowest, first + -IdIndex.step)..<first
             var next = range.lowerBound
             var newest: Timestamp?

@@ -21,7 +21,9 @@ package struct RecentIds: Sendable {
 
     /// When the id came last; nil if it is not known.
     package func time(of digest: SipHash.Digest) -> Timestamp? {
-        guard count > 0, case let number = slots[slot(of: digest)], number > 0 else { return nil }
+        guard count > 0 else { return nil }
+        let number = slots[slot(of: digest)]
+        guard number > 0 else { return nil }
         return ring[Int(number) - 1].time
     }
 
@@ -58,7 +60,8 @@ package struct RecentIds: Sendable {
 
     private mutating func removeFirst() {
         // The id may have come again.
-        if case let index = slot(of: ring[first].digest), Int(slots[index]) == first + 1 { free(index) }
+        let index = slot(of: ring[first].digest)
+        if Int(slots[index]) == first + 1 { free(index) }
         first = (first + 1) & (ring.count - 1)
         count -= 1
     }

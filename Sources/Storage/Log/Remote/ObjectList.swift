@@ -65,7 +65,8 @@ package struct ObjectList: Sendable {
     private func index(above offset: Offset) -> Int {
         var low = 0
         var high = chain.count
-        while low < high, case let middle = (low + high) / 2 {
+        while low < high {
+            let middle = (low + high) / 2
             if chain[middle].name.base <= offset { low = middle + 1 } else { high = middle }
         }
         return low

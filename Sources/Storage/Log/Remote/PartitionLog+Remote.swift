@@ -79,9 +79,11 @@ extension PartitionLog {
         reaching time: Timestamp, view: Published, search: (Published) throws(StorageError) -> TimestampedOffset?
     ) throws(StorageError) -> TimestampedOffset? {
         var next = view.startOffset
-        while view.isInBucket(next), case let remote = try requireRemote(),
-            let candidate = try remote.firstOffset(in: next..<view.localStartOffset, reaching: time)
-        {
+        while view.isInBucket(next) {
+            let remote = try requireRemote()
+            guard let candidate = try remote.firstOffset(in: next..<view.localStartOffset, reaching: time) else {
+                break
+            }
             let chunk = try remote.chunk(holding: candidate)
             defer { chunk.isConsumed.store(true, ordering: .relaxed) }
             if let found = try search(chunk.view(from: view.startOffset)) { return found }

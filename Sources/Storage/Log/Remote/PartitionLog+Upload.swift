@@ -24,7 +24,9 @@ extension PartitionLog {
         -> ObjectUpload?
     {
         // A log that lost these records with the power would give their offsets to others.
-        if recoveryPoint < offsets.upperBound { try offsets.upperBound > view.active.base ? sync() : syncSealed() }
+        if recoveryPoint < offsets.upperBound {
+            if offsets.upperBound > view.active.base { try sync() } else { try syncSealed() }
+        }
         return try withSegments { view throws(StorageError) in
             guard !view.isInBucket(offsets.lowerBound) else { return nil }
             for index in PartitionLog.segmentIndex(holding: offsets.lowerBound, in: view)..<view.segments.count {

@@ -35,10 +35,12 @@ package struct JsonWebKey: Hashable, Sendable {
     }
 
     /// Returns nil for a key that is unsupported or not meant for signatures.
-    private init?(_ value: JsonValue) {
+    private init?(_ value: Json) {
         func number(_ name: String) -> [UInt8]? {
-            guard case .string(let text) = value[name], text.count <= 2 * JsonWebKey.maxRsaBytes else { return nil }
-            return Base64.decodeUnpadded(text)
+            guard case .string(let text) = value[name], text.utf8.count <= 2 * JsonWebKey.maxRsaBytes else {
+                return nil
+            }
+            return Base64.decodeUnpadded(Array(text.utf8))
         }
         if let use = value["use"]?.text, use != "sig" { return nil }
         id = value["kid"]?.text

@@ -38,7 +38,7 @@ package struct JsonWebToken {
     let algorithm: SignatureAlgorithm?
     /// The name of the key that has signed the token.
     let keyId: String?
-    let claims: JsonValue
+    let claims: Json
     let signedBytes: [UInt8]
     let signature: [UInt8]
 
@@ -48,7 +48,7 @@ package struct JsonWebToken {
             let head = Base64.decodeUnpadded(Array(parts[0])),
             let body = Base64.decodeUnpadded(Array(parts[1])), let signature = Base64.decodeUnpadded(Array(parts[2]))
         else { throw SecurityError("the token is no JSON Web Token") }
-        let header: JsonValue
+        let header: Json
         do throws(JsonError) {
             header = try JsonReader.read(ByteSlice(head))
             claims = try JsonReader.read(ByteSlice(body))
@@ -62,10 +62,10 @@ package struct JsonWebToken {
         guard case .string(let name) = header["alg"] else {
             throw SecurityError("the token does not say how it is signed")
         }
-        algorithm = SignatureAlgorithm(String(decoding: name, as: UTF8.self))
-        if algorithm == nil, name != Array("none".utf8) {
+        algorithm = SignatureAlgorithm(name)
+        if algorithm == nil, name != "none" {
             throw SecurityError(
-                "the token is signed by \(String(decoding: name.prefix(20), as: UTF8.self)); expected one of "
+                "the token is signed by \(String(decoding: name.utf8.prefix(20), as: UTF8.self)); expected one of "
                     + SignatureAlgorithm.names.joined(separator: ", "))
         }
         guard (algorithm == nil) == signature.isEmpty else {
@@ -77,8 +77,8 @@ package struct JsonWebToken {
     }
 
     /// Rejects duplicate field names, which different parsers may resolve differently (RFC 7515, 4 and RFC 7519, 4).
-    private static func requireDistinctNames(_ value: JsonValue) throws(SecurityError) {
-        guard case .object(let fields) = value else { throw SecurityError("the token is no JSON Web Token") }
+    private static func requireDistinctNames(_ value: Json) throws(SecurityError) {
+        guard case .members(let fields) = value else { throw SecurityError("the token is no JSON Web Token") }
         var names: Set<String> = []
         for field in fields where !names.insert(field.name).inserted {
             throw SecurityError("the token has '\(field.name.prefix(100))' twice")
@@ -100,10 +100,10 @@ package struct JsonWebToken {
         let items = if case .array(let items) = value { items } else { [value] }
         var texts: [String] = []
         for item in items {
-            guard case .string(let bytes) = item else {
+            guard case .string(let text) = item else {
                 throw SecurityError("the claim \(claim) of the token is no text")
             }
-            texts.append(String(decoding: bytes, as: UTF8.self))
+            texts.append(text)
         }
         return texts
     }

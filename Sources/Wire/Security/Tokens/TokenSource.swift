@@ -102,7 +102,7 @@ package final class TokenSource: Sendable {
         token: String, life: Duration
     ) {
         guard let value = try? JsonReader.read(text), let found = value["access_token"] ?? value["id_token"],
-            case .string(let bytes) = found, let token = String(validating: bytes, as: UTF8.self), !token.isEmpty,
+            case .string(let token) = found, !token.isEmpty,
             token.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f })
         else { throw SecurityError("the issuer sent no access_token") }
         if case .number(let text) = value["expires_in"], let seconds = Double(text), seconds >= 0, seconds < 1e9 {

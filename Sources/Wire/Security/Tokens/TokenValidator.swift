@@ -54,10 +54,9 @@ package struct TokenValidator: Sendable {
         guard Set(scopes).count == scopes.count, !scopes.contains(where: \.isEmpty) else {
             throw SecurityError("the scopes of the token are malformed")
         }
-        guard case .string(let user) = token.claims[userClaim] else {
+        guard case .string(let name) = token.claims[userClaim] else {
             throw SecurityError("the token names no user: the claim \(userClaim) is missing")
         }
-        let name = String(decoding: user, as: UTF8.self)
         guard let first = name.firstIndex(where: { !$0.isWhitespace }),
             let last = name.lastIndex(where: { !$0.isWhitespace })
         else {

@@ -101,27 +101,11 @@ private func fuzzTime(_ text: String) {
 
 /// What is read reads the same when it is written again.
 private func fuzzJson(_ bytes: [UInt8]) {
-    guard let value = try? JsonReader.read(ByteSlice(bytes)), let text = json(value)?.text else { return }
+    guard let text = try? JsonReader.read(ByteSlice(bytes)).encoded else { return }
     guard let again = try? JsonReader.read(ByteSlice(Array(text.utf8))) else {
         preconditionFailure("JSON reads as written")
     }
-    precondition(json(again)?.text == text, "JSON reads as written")
-}
-
-/// Nil where a text is no UTF-8.
-private func json(_ value: JsonValue) -> Json? {
-    switch value {
-    case .null: return .null
-    case .bool(let flag): return .bool(flag)
-    case .number(let text): return .number(text)
-    case .string(let bytes): return ByteSlice(bytes).validString.map { .string($0) }
-    case .array(let items):
-        let found = items.compactMap(json)
-        return found.count == items.count ? .array(found) : nil
-    case .object(let fields):
-        let found = fields.compactMap { field in json(field.value).map { (field.name, $0) } }
-        return found.count == fields.count ? .object(found) : nil
-    }
+    precondition(again.encoded == text, "JSON reads as written")
 }
 
 // MARK: Expressions

@@ -229,7 +229,9 @@ package final class BalanceScenario {
 
     private func end() {
         set("martlet.balance", value: "off")
-        if !simulator.eventually({ image?.configuration(.group, name: BalanceLedger.group).isEmpty ?? false }) {
+        if !simulator.eventually({
+            image?.configuration(.group, name: MetadataKeyValueStore.ledgerShard).isEmpty ?? false
+        }) {
             recordViolation("the ledger stays")
         }
         let list = image?.configuration(.topic, name: BalanceScenario.topic)[BalanceScenario.operatorList]
@@ -298,9 +300,7 @@ package final class BalanceScenario {
     }
 
     private var report: BalanceReport? {
-        let request = DescribeConfigsRequest {
-            $0.resources = [.init { $0.resourceType = DescribeConfigsRequest.balanceType }]
-        }
+        let request = DiagnosticRpc.balance.request()
         let entries = sendRequest(request, version: 4)?.results.first?.configs ?? []
         return BalanceReport(
             entries.map {

@@ -7,7 +7,7 @@ import Testing
 @Suite struct ShellWordTests {
     /// Clients choose the names of groups.
     @Test(arguments: [
-        "billing", "", "two words", "a;reboot", "$(reboot)", "it's", "'", "`x`", "a\\b", "a\nb'\\", "x\u{1b}[2J",
+        "billing", "", "two words", "a;echo", "$(echo)", "it's", "'", "`x`", "a\\b", "a\nb'\\", "x\u{1b}[2J",
         "a'\u{301}b", "~",
         "\u{202e}x",
         "käse-øl",

@@ -2,7 +2,7 @@ import Bytes
 import Testing
 
 @Suite struct JsonReaderTests {
-    private func read(_ text: String) throws(JsonError) -> JsonValue {
+    private func read(_ text: String) throws(JsonError) -> Json {
         try JsonReader.read(ByteSlice(Array(text.utf8)))
     }
 

@@ -120,7 +120,7 @@ private enum Golden {
         #expect(node.nodeId == 1 && node.logDirectories == ["data"])
         #expect(node.brokerListeners.map(\.name) == ["PLAINTEXT", "SASL"])
         #expect(node.brokerEndpoints.map(\.port) == [32600, 32601])
-        #expect(node.int("transaction.max.timeout.ms") == Int(Int32.max))
+        #expect(node[BrokerKeys.transactionMaxTimeoutMs] == Int(Int32.max))
         #expect(
             node.saslListeners == ["SASL"]
                 && node.mechanisms(of: "SASL") == ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"])

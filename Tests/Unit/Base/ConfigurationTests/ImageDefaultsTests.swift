@@ -21,13 +21,13 @@ import Testing
         let listeners = node.amqpListeners + [try #require(node.adminListener), try #require(node.managementListener)]
         #expect(listeners.map(\.port) == [5672, 9644, 15672])
         #expect(listeners.allSatisfy { $0.isWildcard })
-        #expect(node.bool("martlet.amqp.guest.remote") && !node.hasExplicitDefaultUser)
+        #expect(node[BrokerKeys.amqpGuestRemote] && !node.hasExplicitDefaultUser)
     }
 
     @Test func `a mounted file overrides the image defaults`() throws {
         let node = try node(file: Self.closed)
         #expect(node.amqpListeners.isEmpty && node.adminListener == nil && node.managementListener == nil)
-        #expect(!node.bool("martlet.amqp.guest.remote"))
+        #expect(!node[BrokerKeys.amqpGuestRemote])
         #expect(!node.warnings.contains { $0.contains("MARTLET_") })
     }
 

@@ -19,10 +19,10 @@ private func layers(
         let flags = given(["num.partitions": "4"], .flag)
         for values in [file + environment + flags, flags + environment + file] {
             let node = try NodeConfiguration(values)
-            #expect(node.int("num.partitions") == 4 && node.origin(of: "num.partitions") == .flag)
-            #expect(node.int("log.segment.bytes") == 3_000_000)
-            #expect(node.int("message.max.bytes") == 5 && node.origin(of: "message.max.bytes") == .file)
-            #expect(node.int("default.replication.factor") == 1)
+            #expect(node[BrokerKeys.numPartitions] == 4 && node.origin(of: "num.partitions") == .flag)
+            #expect(node[BrokerKeys.logSegmentBytes] == 3_000_000)
+            #expect(node[BrokerKeys.messageMaxBytes] == 5 && node.origin(of: "message.max.bytes") == .file)
+            #expect(node[BrokerKeys.defaultReplicationFactor] == 1)
         }
     }
 
@@ -39,7 +39,7 @@ private func layers(
     @Test func `other unknown settings yield one warning and are rejected only on request`() throws {
         let values = given(["offsets.topic.min.isr": "1", "my.plug.in": "x", "num.partitions": "2"])
         let node = try NodeConfiguration(values)
-        #expect(node.unknownKeys == ["offsets.topic.min.isr", "my.plug.in"] && node.int("num.partitions") == 2)
+        #expect(node.unknownKeys == ["offsets.topic.min.isr", "my.plug.in"] && node[BrokerKeys.numPartitions] == 2)
         let warnings = node.warnings.filter { $0.contains("unknown") }
         #expect(warnings.count == 1 && warnings[0].hasPrefix("offsets.topic.min.isr, my.plug.in: "))
         let refused = #expect(throws: InvalidConfiguration.self) { try NodeConfiguration(values, refusesUnknown: true) }
@@ -134,7 +134,7 @@ private func layers(
             given(["log.roll.hours": "2 ", "auto.create.topics.enable": " False "], .flag))
         let topic = TopicConfiguration(topic: values, brokerDynamic: [:], clusterDynamic: [:], node: node)
         #expect(topic.segmentBytes == 2_000_000 && topic.minimumInSync == 2)
-        #expect(topic.segmentMilliseconds == 7_200_000 && !node.bool("auto.create.topics.enable"))
+        #expect(topic.segmentMilliseconds == 7_200_000 && !node[BrokerKeys.autoCreateTopicsEnable])
     }
 
     @Test func `the typed settings follow the layers`() throws {
@@ -147,7 +147,7 @@ private func layers(
     }
 
     @Test func `an unsupported setting accepts Kafka's default value`() {
-        let keys = KeyTable.broker.keys.filter { $0.support == .refused || $0.support == .later }
+        let keys = KeyTable.broker.keys.filter { $0.support == .refused || $0.support == .ignored }
         #expect(keys.contains { $0.name == "principal.builder.class" && $0.defaultValue != nil })
         for key in keys {
             guard let value = key.defaultValue else { continue }

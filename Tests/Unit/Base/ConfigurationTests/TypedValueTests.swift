@@ -26,7 +26,7 @@ private func problems(_ text: String) -> [String] {
         "num.partitions=7\nnum.partitions=3",
     ])
     func `white space and the form of a line do not matter`(_ text: String) throws {
-        #expect(try read(text).int("num.partitions") == 3)
+        #expect(try read(text)[BrokerKeys.numPartitions] == 3)
     }
 
     @Test(arguments: [
@@ -92,7 +92,7 @@ private func problems(_ text: String) -> [String] {
 
     @Test func `a duplicate setting yields a warning and the last value wins`() throws {
         let node = try read("num.partitions=3\nnum.partitions=5")
-        #expect(node.int("num.partitions") == 5)
+        #expect(node[BrokerKeys.numPartitions] == 5)
         #expect(node.warnings.contains { $0.contains("f:2 counts, and f:1 is ignored") })
     }
 

@@ -13,7 +13,7 @@ extension ReplicatedCluster {
         -> ResourceResult
     {
         let resource = ResourceChange(
-            type: DescribeConfigsRequest.amqpType, name: topic,
+            type: DiagnosticRpc.amqp.rawValue, name: topic,
             changes: changes.map { ConfigurationChange(key: $1, operation: $0, value: $2) }, replacesAll: false)
         let decision = controller.changeDefinitions(resource, limits: [:])
         commit(decision.records + controller.guestPolicyRecords(for: decision.records))
@@ -46,7 +46,8 @@ extension ReplicatedCluster {
     }
 
     @Test func `clients cannot alter the groups that store definitions`() throws {
-        let change = ResourceChange(type: 32, name: DefinitionShard.name(for: "k"), changes: [], replacesAll: true)
+        let change = ResourceChange(
+            type: 32, name: MetadataKeyValueStore.amqpDefinitions.shard(for: "k"), changes: [], replacesAll: true)
         #expect(
             try ReplicatedCluster().controller.alterConfigurations([change], validateOnly: false).reply[0].code
                 == .invalidRequest)
@@ -81,9 +82,9 @@ extension ReplicatedCluster {
         cluster.declare("queue.q")
         let topic = try #require(cluster.controller.image.topic(named: "queue.q"))
         cluster.fence(try #require(topic.partitions[0]).leader.rawValue)
-        cluster.define((.subtract, DefinitionShard.topicKey, "\(topic.id) 0"))
+        cluster.define((.subtract, StoredDefinitions.topicKey, "\(topic.id) 0"))
         #expect(cluster.controller.image.topics[topic.id] != nil)
-        cluster.define((.subtract, DefinitionShard.topicKey, "\(topic.id) 1"))
+        cluster.define((.subtract, StoredDefinitions.topicKey, "\(topic.id) 1"))
         #expect(cluster.controller.image.topics[topic.id] == nil)
     }
 

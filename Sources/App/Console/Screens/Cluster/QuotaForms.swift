@@ -45,7 +45,8 @@ enum QuotaForms {
     }
 
     static func change(_ form: Query, userSession: UserSession) throws -> PageResponse {
-        var (names, value): ([String: String?], Double?) = ([:], nil)
+        var names: [String: String?] = [:]
+        var value: Double? = nil
         if form["action"] == "set" {
             names[form["kind"]] = .some(form["name"].isEmpty ? nil : form["name"])
             guard let number = Double(form["value"]), number > 0, number.isFinite else {

@@ -8,7 +8,7 @@ import KafkaProtocol
 
 /// A queue, exchange, binding, message or client. Missing fields read as empty.
 struct ApiObject {
-    let value: JsonValue
+    let value: Json
 
     subscript(name: String) -> ApiObject { ApiObject(value: value[name] ?? .null) }
 
@@ -30,8 +30,8 @@ struct ApiObject {
 
     /// The object's fields. Non-string values are rendered as JSON.
     var pairs: [(name: String, text: String)] {
-        guard case .object(let fields) = value else { return [] }
-        return fields.map { ($0.name, $0.value.text ?? Json($0.value).text) }
+        guard case .members(let fields) = value else { return [] }
+        return fields.map { ($0.name, $0.value.text ?? $0.value.encoded) }
     }
 
     /// The fields of an object, one in a line.

@@ -33,7 +33,8 @@ enum PublishPage {
             throw PageError(
                 "“\(unknown)” is no property: there are \(ManagementCall.propertyNames.joined(separator: ", ")).")
         }
-        if case let headers = try form.pairs(in: "headers"), !headers.isEmpty {
+        let headers = try form.pairs(in: "headers")
+        if !headers.isEmpty {
             properties.append(("headers", .object(headers)))
         }
         let (exchange, key) =

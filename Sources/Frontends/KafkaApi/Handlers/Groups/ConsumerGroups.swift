@@ -11,7 +11,7 @@ import ReplicaManagement
 /// Whether the cluster has the feature and this node's configuration allows the protocol.
 private func servesConsumerGroups(_ shard: Shard) -> Bool {
     shard.view.image.level(of: "group.version") >= 1
-        && shard.node.configuration.list("group.coordinator.rebalance.protocols").contains("consumer")
+        && shard.node.configuration[BrokerKeys.groupCoordinatorRebalanceProtocols].contains("consumer")
 }
 
 enum ConsumerGroupHeartbeatHandler {

@@ -16,7 +16,7 @@ private func streamsError(_ shard: Shard) -> String? {
     guard shard.view.image.level(of: "streams.version") >= 1 else {
         return "The cluster offers no streams groups: raise its feature streams.version to 1."
     }
-    guard shard.node.configuration.list("group.coordinator.rebalance.protocols").contains("streams") else {
+    guard shard.node.configuration[BrokerKeys.groupCoordinatorRebalanceProtocols].contains("streams") else {
         return "The broker offers no streams groups: add streams to its group.coordinator.rebalance.protocols."
     }
     return nil

@@ -3,6 +3,7 @@
 
 import Authorization
 import Basics
+import Configuration
 import DataPath
 import Environment
 import KafkaProtocol
@@ -16,7 +17,7 @@ enum ListOffsetsHandler {
     /// Replica ID of clients that accept the log of any replica, not only of the leader.
     private static let anyReplica: Int32 = -2
 
-    private static let timeoutKey = "remote.list.offsets.request.timeout.ms"
+    private static let timeoutKey = BrokerKeys.remoteListOffsetsRequestTimeoutMs
 
     static func handle(_ request: ListOffsetsRequest, call: Call) {
         let context = call.shard.context
@@ -36,7 +37,7 @@ enum ListOffsetsHandler {
                 search.add(target ?? .nothing, in: partition.partitionIndex, of: view, epoch: epoch, context: context)
             }
         }
-        let timeout = request.timeoutMs > 0 ? Int(request.timeoutMs) : context.replicas.dynamicInt(timeoutKey)
+        let timeout = request.timeoutMs > 0 ? Int(request.timeoutMs) : context.replicas.setting(timeoutKey)
         search.run(for: call, on: call.loop, until: call.loop.now + .milliseconds(Int64(timeout))) { results in
             var results = results[...]
             let topics = request.topics.map { topic in
@@ -95,7 +96,8 @@ enum ListOffsetsHandler {
     }
 
     private static func repeatedPartitions(_ request: ListOffsetsRequest) -> Set<TopicPartition> {
-        var (seen, repeated): (Set<TopicPartition>, Set<TopicPartition>) = ([], [])
+        var seen: Set<TopicPartition> = []
+        var repeated: Set<TopicPartition> = []
         for topic in request.topics {
             for partition in topic.partitions {
                 let id = TopicPartition(topic.name, partition.partitionIndex)

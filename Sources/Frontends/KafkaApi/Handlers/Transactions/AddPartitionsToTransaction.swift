@@ -34,17 +34,10 @@ enum AddPartitionsHandler {
     }
 
     private static func handleAll(_ transactions: [Transaction], call: Call) {
-        guard !transactions.isEmpty else { return call.respond(AddPartitionsToTxnResponse()) }
-        var results = [Result?](repeating: nil, count: transactions.count)
-        var remaining = transactions.count
-        for (index, transaction) in transactions.enumerated() {
-            handle(transaction, call: call) { result in
-                results[index] = result
-                remaining -= 1
-                guard remaining == 0 else { return }
-                let all = results.compactMap(\.self)
-                call.respond(AddPartitionsToTxnResponse { $0.resultsByTransaction = all })
-            }
+        gather(transactions) { transaction, done in
+            handle(transaction, call: call, completion: done)
+        } completion: { results in
+            call.respond(AddPartitionsToTxnResponse { $0.resultsByTransaction = results })
         }
     }
 

@@ -1,7 +1,6 @@
 // One timer for an owner with many deadlines: it fires at the earliest one, and the owner then checks them all.
 
 package import Basics
-package import Environment
 
 /// Fires at the earliest instant that was set. Owner: one event loop.
 package final class EarliestTimer {
@@ -14,6 +13,9 @@ package final class EarliestTimer {
         self.loop = loop
         self.onFire = onFire
     }
+
+    /// When the timer fires; nil if it is not set.
+    package var deadline: Instant? { token == nil ? nil : instant }
 
     /// Sets the timer to `instant`, unless it fires earlier.
     package func set(_ instant: Instant) {

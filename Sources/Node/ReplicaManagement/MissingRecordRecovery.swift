@@ -12,9 +12,37 @@ package import Log
 import Partitions
 import Synchronization
 
-extension LocalReplicas {
+package struct MissingRecordRecovery: Sendable {
+    /// Guarded by the lock of `LocalReplicas.state`, so that it changes atomically with the set of replicas.
+    struct State {
+        /// Replicas whose logs lack records that they had. An entry stays while its log is quarantined.
+        fileprivate var incomplete: [TopicPartition: Incomplete] = [:]
+        /// The node has registered with the epoch of a clean shutdown.
+        fileprivate var claimsAll = false
+        /// Replicas that need no check for missing records, as when the controller knows a later shutdown, or have had
+        /// it.
+        fileprivate var examined: Set<TopicPartition> = []
+
+        func isIncomplete(_ id: TopicPartition) -> Bool { incomplete[id] != nil }
+
+        /// Records that a damaged log, which ended at `end`, was replaced by an empty one.
+        mutating func recordReplacement(of id: TopicPartition, topicId: Uuid, end: Offset) {
+            incomplete[id] = MissingRecords([.zero..<end]).map { Incomplete(topicId: topicId, missing: $0) }
+        }
+
+        mutating func forget(_ id: TopicPartition, topicId: Uuid) {
+            if incomplete[id]?.topicId == topicId { incomplete[id] = nil }
+        }
+
+        mutating func forgetTopics(deletedIn image: ClusterImage) {
+            for (id, entry) in incomplete where image.topics[entry.topicId] == nil { incomplete[id] = nil }
+        }
+    }
+
+    fileprivate let local: LocalReplicas
+
     /// A replica that lacks records.
-    struct Incomplete: Sendable {
+    fileprivate struct Incomplete: Sendable {
         var topicId: Uuid
         var missing: MissingRecords
         /// It was elected leader, and the other replicas are checked first.
@@ -36,7 +64,7 @@ extension LocalReplicas {
             shape.end > shape.start,
             let other = checkpoints.shapes?.filter({ $0.value == shape && $0.key != id }).keys.min()
         {
-            state.withLock { _ = $0.misplaced.insert(id) }
+            local.state.withLock { _ = $0.misplaced.insert(id) }
             throw .malformed(
                 path: log.directory,
                 reason: "it has the log of \(other): stop the node and give the directories their right names")
@@ -61,7 +89,7 @@ extension LocalReplicas {
         } catch {
             guard case .malformed(let path, let reason) = error else { throw error }
             let kept = try MissingRecords.keepUnreadable(in: log.directory, fileSystem: log.fileSystem)
-            logger.error(
+            local.logger.error(
                 "log", message: "cannot read which records are missing; checking with the other replicas",
                 fields: [("partition", "\(log.partition)"), ("file", path), ("reason", reason), ("kept", kept)],
                 bypassRateLimit: true)
@@ -71,8 +99,8 @@ extension LocalReplicas {
     }
 
     private func recordMissing(_ id: TopicPartition, topicId: Uuid, missing: MissingRecords, in directory: String) {
-        state.withLock { $0.incomplete[id] = Incomplete(topicId: topicId, missing: missing) }
-        logger.error(
+        local.state.withLock { $0.recovery.incomplete[id] = Incomplete(topicId: topicId, missing: missing) }
+        local.logger.error(
             "log",
             message: missing.state == .accepted
                 ? "records are missing, and no replica has them" : "records that were here are missing",
@@ -87,9 +115,9 @@ extension LocalReplicas {
         for (directory, checkpoints) in recorded where !directory.health.isOffline {
             let ends = checkpoints.shapes?.mapValues(\.end) ?? checkpoints.formerEnds
             for (id, end) in ends.sorted(by: { $0.key < $1.key }) where end > .zero {
-                let isKnown = state.withLock { $0.replicas[id] != nil || $0.failed[id] != nil }
+                let isKnown = local.state.withLock { $0.replicas[id] != nil || $0.failed[id] != nil }
                 guard !isKnown, let topic = image.topic(named: id.topic),
-                    topic.partitions[id.partition]?.replicas.contains(localId) == true,
+                    topic.partitions[id.partition]?.replicas.contains(local.localId) == true,
                     directory.fileSystem.isMissing(directory.directory(of: id))
                         || ((try? directory.topicId(of: id)) ?? topic.id) != topic.id,
                     let missing = MissingRecords([.zero..<end])
@@ -103,9 +131,9 @@ extension LocalReplicas {
     private func suspect(_ log: PartitionLog, topicId: Uuid) {
         let end = log.endOffset
         guard let missing = MissingRecords([end..<end + 1], state: .suspected) else { return }
-        state.withLock { state in
-            if state.incomplete[log.partition] == nil {
-                state.incomplete[log.partition] = Incomplete(topicId: topicId, missing: missing)
+        local.state.withLock { state in
+            if state.recovery.incomplete[log.partition] == nil {
+                state.recovery.incomplete[log.partition] = Incomplete(topicId: topicId, missing: missing)
             }
         }
     }
@@ -113,13 +141,13 @@ extension LocalReplicas {
     /// Suspects the logs of each directory that was closed before the others: it is an old copy, and they may lack
     /// records.
     func suspectOldDirectories() {
-        let newest = directories.compactMap(\.previousBrokerEpoch).max()
-        for directory in directories {
+        let newest = local.directories.compactMap(\.previousBrokerEpoch).max()
+        for directory in local.directories {
             guard let epoch = directory.previousBrokerEpoch, let newest, epoch < newest else { continue }
-            logger.error(
+            local.logger.error(
                 "log", message: "the log directory is older than the last stop of the node: its logs may lack records",
                 fields: [("folder", directory.path), ("epoch", "\(epoch)"), ("last", "\(newest)")])
-            for entry in all() where entry.folder === directory {
+            for entry in local.all() where entry.folder === directory {
                 suspect(entry.partition.log, topicId: entry.partition.topicId)
             }
         }
@@ -135,43 +163,44 @@ extension LocalReplicas {
         let id = replica.id
         // The controller would not elect this replica by itself. Whoever has it elected knows that it may lack records.
         if partition.leader == .none,
-            !(partition.inSync + partition.eligibleLeaders + partition.lastKnownEligible).contains(localId)
+            !(partition.inSync + partition.eligibleLeaders + partition.lastKnownEligible).contains(local.localId)
         {
-            state.withLock { _ = $0.examined.insert(id) }
+            local.state.withLock { _ = $0.recovery.examined.insert(id) }
         }
         // The node registered with the epoch of a clean shutdown, but the controller knows a later one.
-        if partition.leader == localId, partition.isRecovering, partition.replicas.count > 1, replica.leader == nil,
-            state.withLock({ $0.claimsAll && $0.examined.insert(id).inserted })
+        if partition.leader == local.localId, partition.isRecovering, partition.replicas.count > 1,
+            replica.leader == nil,
+            local.state.withLock({ $0.recovery.claimsAll && $0.recovery.examined.insert(id).inserted })
         {
             suspect(replica.log, topicId: replica.topicId)
         }
-        compareWithBucketIfUnclean(replica, partition: partition)
-        guard let found = state.withLock({ $0.incomplete[id] }), found.topicId == replica.topicId,
+        local.compareWithBucketIfUnclean(replica, partition: partition)
+        guard let found = local.state.withLock({ $0.recovery.incomplete[id] }), found.topicId == replica.topicId,
             found.missing.state != .accepted, partition.leader != .none
-        else { return partition.leader != localId || hasSeenBucket(replica) }
-        if partition.leader == localId {
+        else { return partition.leader != local.localId || local.hasSeenBucket(replica) }
+        if partition.leader == local.localId {
             if found.missing.state == .refilling, replica.log.endOffset >= found.missing.end {
                 try forgetMissing(replica, missing: found.missing)
                 return true
             }
             guard partition.replicas.count == 1 || allowsUnclean || found.mayLead else {
-                state.withLock { $0.incomplete[id]?.isWaiting = true }
+                local.state.withLock { $0.recovery.incomplete[id]?.isWaiting = true }
                 return false
             }
-            guard hasSeenBucket(replica) else { return false }
+            guard local.hasSeenBucket(replica) else { return false }
             return try accept(replica)
         } else if found.missing.state != .refilling {
             return try startRefilling(replica, missing: found.missing)
-        } else if partition.inSync.contains(localId) {
+        } else if partition.inSync.contains(local.localId) {
             try forgetMissing(replica, missing: found.missing)
         }
         return true
     }
 
     private func forgetMissing(_ replica: Partition, missing: MissingRecords) throws(StorageError) {
-        state.withLock { $0.incomplete[replica.id] = nil }
+        local.state.withLock { $0.recovery.incomplete[replica.id] = nil }
         try MissingRecords.forget(in: replica.log.directory, fileSystem: replica.log.fileSystem)
-        logger.info(
+        local.logger.info(
             "log", message: "the log has its missing records again",
             fields: [("partition", "\(replica.id)"), ("offsets", "\(missing)")])
     }
@@ -182,8 +211,8 @@ extension LocalReplicas {
         of replica: Partition, body: (PartitionLog) throws(StorageError) -> Void
     ) throws(StorageError) -> Bool {
         replica.resign()
-        if try replica.changeIfIdle(appendingOn: loop(of: replica), body: body) { return true }
-        state.withLock { _ = $0.topicsToRetry.insert(replica.topicId) }
+        if try replica.changeIfIdle(appendingOn: local.loop(of: replica), body: body) { return true }
+        local.state.withLock { _ = $0.topicsToRetry.insert(replica.topicId) }
         return false
     }
 
@@ -199,18 +228,18 @@ extension LocalReplicas {
                 try log.truncateReplicaFully(startingAt: log.startOffset)
             }
             guard isTruncated else { return false }
-            try writeCheckpoints(ofLog: replica.id)
+            try local.writeCheckpoints(ofLog: replica.id)
         }
         guard let remaining = MissingRecords([log.endOffset..<max(missing.end, log.endOffset + 1)], state: .refilling)
         else {
             return true
         }
         try remaining.write(to: log.directory, fileSystem: log.fileSystem)
-        state.withLock { state in
-            state.incomplete[replica.id]?.missing = remaining
-            state.incomplete[replica.id]?.isWaiting = false
+        local.state.withLock { state in
+            state.recovery.incomplete[replica.id]?.missing = remaining
+            state.recovery.incomplete[replica.id]?.isWaiting = false
         }
-        logger.warning(
+        local.logger.warning(
             "log", message: "the log lacks records: fetching them from the leader",
             fields: [("partition", "\(replica.id)"), ("from", "\(log.endOffset)")])
         return true
@@ -220,13 +249,13 @@ extension LocalReplicas {
     private func accept(_ replica: Partition) throws(StorageError) -> Bool {
         let id = replica.id
         let log = replica.log
-        let now = environment.clock.now
-        guard var missing = state.withLock({ $0.incomplete[id]?.missing }) else { return true }
+        let now = local.environment.clock.now
+        guard var missing = local.state.withLock({ $0.recovery.incomplete[id]?.missing }) else { return true }
         let rest = missing.ranges.map {
             log.view.reachesBucket ? $0.clamped(to: log.localStartOffset..<Offset(.max)) : $0
         }
         guard missing.state != .suspected, let lacking = MissingRecords(rest) else {
-            state.withLock { $0.incomplete[id] = nil }
+            local.state.withLock { $0.recovery.incomplete[id] = nil }
             return true
         }
         missing = lacking
@@ -238,12 +267,12 @@ extension LocalReplicas {
         }
         guard isFilled else { return false }
         try log.sync()
-        try writeCheckpoints(ofLog: id)
-        state.withLock { state in
-            state.incomplete[id]?.missing = accepted
-            state.incomplete[id]?.isWaiting = false
+        try local.writeCheckpoints(ofLog: id)
+        local.state.withLock { state in
+            state.recovery.incomplete[id]?.missing = accepted
+            state.recovery.incomplete[id]?.isWaiting = false
         }
-        logger.error(
+        local.logger.error(
             "log", message: "no replica has the missing records: the partition continues without them",
             fields: [("partition", "\(id)"), ("offsets", "\(missing)")], bypassRateLimit: true)
         return true
@@ -251,8 +280,8 @@ extension LocalReplicas {
 
     /// Lets `replica`, which waits to lead, become leader: no other replica has the records.
     func leadWithout(_ replica: Partition) {
-        state.withLock { state in
-            state.incomplete[replica.id]?.mayLead = true
+        local.state.withLock { state in
+            state.recovery.incomplete[replica.id]?.mayLead = true
             state.topicsToRetry.insert(replica.topicId)
         }
     }
@@ -260,31 +289,37 @@ extension LocalReplicas {
     /// Returns the broker epoch of the last clean shutdown for the registration. Returns -1 if logs lack records that
     /// another replica may have: then the controller removes this node from the in-sync sets (KIP-966).
     package func claimedEpoch() -> Int64 {
-        let lacksRecords = state.withLock { $0.incomplete.values.contains { $0.missing.state != .accepted } }
-        let epoch = lacksRecords ? -1 : previousBrokerEpoch
-        state.withLock { $0.claimsAll = epoch >= 0 }
+        let lacksRecords = local.state.withLock {
+            $0.recovery.incomplete.values.contains { $0.missing.state != .accepted }
+        }
+        let epoch = lacksRecords ? -1 : local.previousBrokerEpoch
+        local.state.withLock { $0.recovery.claimsAll = epoch >= 0 }
         return epoch
     }
 
     /// The missing records, sorted. An accepted gap is forgotten when the log start offset is above it.
     package var missingRecords: [(id: TopicPartition, missing: MissingRecords)] {
-        state.withLock { state in
-            for (id, entry) in state.incomplete where entry.missing.state == .accepted {
+        local.state.withLock { state in
+            for (id, entry) in state.recovery.incomplete where entry.missing.state == .accepted {
                 if let start = state.replicas[id]?.partition.log.startOffset, start >= entry.missing.end {
-                    state.incomplete[id] = nil
+                    state.recovery.incomplete[id] = nil
                 }
             }
-            return state.incomplete.filter { $0.value.missing.state != .suspected }.sorted { $0.key < $1.key }
+            return state.recovery.incomplete.filter { $0.value.missing.state != .suspected }.sorted { $0.key < $1.key }
                 .map { ($0.key, $0.value.missing) }
         }
     }
 
     /// Replicas that were elected leader and wait for the check of the others.
     var waitingToLead: [(partition: Partition, missing: MissingRecords)] {
-        state.withLock { state in
-            state.incomplete.filter(\.value.isWaiting).sorted { $0.key < $1.key }.compactMap { id, entry in
+        local.state.withLock { state in
+            state.recovery.incomplete.filter(\.value.isWaiting).sorted { $0.key < $1.key }.compactMap { id, entry in
                 state.replicas[id].map { ($0.partition, entry.missing) }
             }
         }
     }
+}
+
+extension LocalReplicas {
+    package var recovery: MissingRecordRecovery { MissingRecordRecovery(local: self) }
 }

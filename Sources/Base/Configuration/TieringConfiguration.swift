@@ -3,13 +3,13 @@
 package import Basics
 
 package struct TieringConfiguration: Hashable, Sendable {
-    package static let enableKey = "remote.storage.enable"
-    package static let deleteOnDisableKey = "remote.log.delete.on.disable"
-    package static let idKey = "martlet.remote.id"
-    package static let epochKey = "martlet.remote.epoch"
-    package static let rollKey = "martlet.remote.roll.ms"
-    package static let ownerKey = "martlet.remote.owner"
-    package static let firstProducerKey = "martlet.remote.first.producer.id"
+    package static let enableKey = TopicKeys.remoteStorageEnable.name
+    package static let deleteOnDisableKey = TopicKeys.remoteLogDeleteOnDisable.name
+    package static let idKey = TopicKeys.remoteId.name
+    package static let epochKey = TopicKeys.remoteEpoch.name
+    package static let rollKey = BrokerKeys.remoteRollMs.name
+    package static let ownerKey = BrokerKeys.remoteOwner.name
+    package static let firstProducerKey = BrokerKeys.remoteFirstProducerId.name
     /// Followed by a storage ID, names a cluster setting that marks that ID's objects as no longer used by any topic.
     /// The value is a `Removal`.
     package static let removalPrefix = "martlet.remote.deleted."
@@ -47,7 +47,7 @@ package struct TieringConfiguration: Hashable, Sendable {
             return max(-1, local == -2 ? layers[key].flatMap(parseInteger) ?? -1 : local)
         }
         storageIdOverride = topic[TieringConfiguration.idKey].flatMap { Uuid($0) }
-        isUploadEnabled = !(topic["remote.log.copy.disable"].map(isTrue) ?? false)
+        isUploadEnabled = !(topic[TopicKeys.remoteLogCopyDisable.name].map(isTrue) ?? false)
         localRetentionMilliseconds = Int64(limit("retention.ms"))
         localRetentionBytes = limit("retention.bytes")
         rollMilliseconds = Int64(roll().flatMap(parseInteger) ?? 3_600_000)
@@ -81,18 +81,18 @@ package struct TieringConfiguration: Hashable, Sendable {
 }
 
 extension NodeConfiguration {
-    package static let bucketKey = "rsm.config.storage.s3.bucket.name"
-    package static let bucketEndpointKey = "rsm.config.storage.s3.endpoint.url"
-    package static let tieringKey = "remote.log.storage.system.enable"
+    package static let bucketKey = BrokerKeys.rsmConfigStorageS3BucketName.name
+    package static let bucketEndpointKey = BrokerKeys.rsmConfigStorageS3EndpointUrl.name
+    package static let tieringKey = BrokerKeys.remoteLogStorageSystemEnable.name
 
     package var hasBucket: Bool {
-        bool(NodeConfiguration.tieringKey) && isBroker && !(self[NodeConfiguration.bucketKey] ?? "").isEmpty
+        self[BrokerKeys.remoteLogStorageSystemEnable] && isBroker && !(self[NodeConfiguration.bucketKey] ?? "").isEmpty
     }
 
     /// Validates the tiered storage settings. With `acceptsUnsupported`, a non-S3 configuration produces only a
     /// warning.
     mutating func checkBucket(_ acceptsUnsupported: Bool) -> [ConfigurationProblem] {
-        guard bool(NodeConfiguration.tieringKey), isBroker else { return [] }
+        guard self[BrokerKeys.remoteLogStorageSystemEnable], isBroker else { return [] }
         let key = NodeConfiguration.bucketKey
         let endpointKey = NodeConfiguration.bucketEndpointKey
         guard hasBucket else {

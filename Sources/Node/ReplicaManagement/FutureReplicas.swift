@@ -38,7 +38,17 @@ enum CopyStep: Sendable {
     case failed(StorageError)
 }
 
-extension LocalReplicas {
+/// The storage operations of log directory moves. All methods may block.
+package struct FutureReplicas: Sendable {
+    /// Guarded by the lock of `LocalReplicas.state`, because a swap must update both atomically.
+    struct State {
+        /// A future replica is never in its replica's log directory. An entry is added only for a replica in service,
+        /// and can briefly outlive it.
+        fileprivate(set) var byPartition: [TopicPartition: FutureReplica] = [:]
+    }
+
+    fileprivate let local: LocalReplicas
+
     /// Bytes that a step copies; one batch may be larger.
     private static let stepBytes = 1 << 20
     /// Steps that ignore the quota while the replica's appends wait for the swap.
@@ -48,11 +58,11 @@ extension LocalReplicas {
 
     /// Begins the move of a replica to the log directory `path`; returns the error code for AlterReplicaLogDirs.
     package func beginMove(of id: TopicPartition, to path: String) -> ErrorCode {
-        moveLock.withLock { _ in
+        local.moveLock.withLock { _ in
             do throws(StorageError) {
                 return try begin(id, path: path)
             } catch {
-                logger.error(
+                local.logger.error(
                     "log", message: "cannot begin a folder move",
                     fields: [("partition", "\(id)"), ("reason", "\(error)")])
                 return .kafkaStorageError
@@ -61,24 +71,28 @@ extension LocalReplicas {
     }
 
     private func begin(_ id: TopicPartition, path: String) throws(StorageError) -> ErrorCode {
-        var random = RandomSourceGenerator(environment.random)
+        var random = RandomSourceGenerator(local.environment.random)
         guard let name = LogDirectory.futureName(of: id, id: Uuid.random(using: &random)) else {
             return .invalidTopicException
         }
-        guard let logDirectory = directories.first(where: { $0.path == path }) else {
-            return unopened.contains(path) ? .kafkaStorageError : .logDirNotFound
+        guard let logDirectory = local.directories.first(where: { $0.path == path }) else {
+            return local.unopened.contains(path) ? .kafkaStorageError : .logDirNotFound
         }
-        let (known, future, isFailed) = state.withLock { ($0.replicas[id], $0.futures[id], $0.failed[id] != nil) }
+        let (known, future, isFailed) = local.state.withLock {
+            ($0.replicas[id], $0.futures.byPartition[id], $0.failed[id] != nil)
+        }
         guard !logDirectory.health.isOffline, !isFailed else { return .kafkaStorageError }
-        guard !isCordoned(logDirectory) || known?.folder === logDirectory else { return .invalidReplicaAssignment }
+        guard !local.isCordoned(logDirectory) || known?.folder === logDirectory else {
+            return .invalidReplicaAssignment
+        }
         if let future {
             if future.logDirectory === logDirectory { return .none }
             dropFuture(of: id)
         }
         guard let known else {
             // If this node gets the replica later, it uses this directory.
-            state.withLock { state in
-                guard state.preferred[id] != nil || state.preferred.count < LocalReplicas.maxPreferred else { return }
+            local.state.withLock { state in
+                guard state.preferred[id] != nil || state.preferred.count < FutureReplicas.maxPreferred else { return }
                 state.preferred[id] = logDirectory
             }
             return .replicaNotAvailable
@@ -100,10 +114,11 @@ extension LocalReplicas {
             throw error
         }
         log.pauseCompaction(true)
-        let isCurrent = state.withLock { state in
+        let isCurrent = local.state.withLock { state in
             guard state.replicas[id]?.partition === known.partition else { return false }
-            precondition(state.futures[id] == nil, "a replica has one future replica")
-            state.futures[id] = FutureReplica(log: copy, logDirectory: logDirectory, replica: known.partition)
+            precondition(state.futures.byPartition[id] == nil, "a replica has one future replica")
+            state.futures.byPartition[id] = FutureReplica(
+                log: copy, logDirectory: logDirectory, replica: known.partition)
             return true
         }
         guard isCurrent else {
@@ -112,7 +127,7 @@ extension LocalReplicas {
             remove(directory, of: id, logDirectory: logDirectory)
             return .replicaNotAvailable
         }
-        try writeCheckpoints(of: logDirectory)
+        try local.writeCheckpoints(of: logDirectory)
         return .none
     }
 
@@ -123,24 +138,24 @@ extension LocalReplicas {
         var loader = LogLoader(
             partition: id, directory: directory, fileSystem: logDirectory.fileSystem, configuration: configuration,
             isClean: false,
-            recoveryPoint: checkpoints.recoveryPoints[id] ?? .zero, handles: handles)
+            recoveryPoint: checkpoints.recoveryPoints[id] ?? .zero, handles: local.handles)
         return try loader.load(startOffset: checkpoints.startOffsets[id] ?? start)
     }
 
     /// Partitions with a move in progress, sorted.
-    package var moving: [TopicPartition] { state.withLock { $0.futures.keys.sorted() } }
+    package var moving: [TopicPartition] { local.state.withLock { $0.futures.byPartition.keys.sorted() } }
 
     /// Returns the future replica of `id` and its directory id.
     package func future(of id: TopicPartition) -> (future: FutureReplica, directory: Uuid)? {
-        guard let future = state.withLock({ $0.futures[id] }),
-            let index = directories.firstIndex(where: { $0 === future.logDirectory })
+        guard let future = local.state.withLock({ $0.futures.byPartition[id] }),
+            let index = local.directories.firstIndex(where: { $0 === future.logDirectory })
         else { return nil }
-        return (future, directoryIds[index])
+        return (future, local.directoryIds[index])
     }
 
     /// Ends a move without a swap and removes the copy. The copy stays if the original is in an offline directory.
     func dropFuture(of id: TopicPartition) {
-        guard let future = state.withLock({ $0.futures.removeValue(forKey: id) }) else { return }
+        guard let future = local.state.withLock({ $0.futures.byPartition.removeValue(forKey: id) }) else { return }
         future.log.retire()
         future.replica.log.pauseCompaction(false)
         if !future.replica.directory.isOffline {
@@ -151,11 +166,11 @@ extension LocalReplicas {
     func remove(_ directory: String, of id: TopicPartition, logDirectory: LogDirectory) {
         guard !logDirectory.health.isOffline else { return }
         do throws(StorageError) {
-            var random = RandomSourceGenerator(environment.random)
-            maintenance.remove(
+            var random = RandomSourceGenerator(local.environment.random)
+            local.maintenance.remove(
                 directory: try logDirectory.retire(directory, of: id, id: Uuid.random(using: &random)), after: .zero)
         } catch {
-            logger.error(
+            local.logger.error(
                 "log", message: "cannot remove the copy of an ended folder move",
                 fields: [("partition", "\(id)"), ("reason", "\(error)")])
         }
@@ -177,8 +192,8 @@ extension LocalReplicas {
 
     /// Returns the future replica if its replica is in service and both log directories are online.
     private func current(_ id: TopicPartition) -> FutureReplica? {
-        state.withLock { state in
-            guard !state.isClosed, let future = state.futures[id], let known = state.replicas[id],
+        local.state.withLock { state in
+            guard !state.isClosed, let future = state.futures.byPartition[id], let known = state.replicas[id],
                 known.partition === future.replica, !known.folder.health.isOffline,
                 !future.logDirectory.health.isOffline
             else { return nil }
@@ -192,11 +207,11 @@ extension LocalReplicas {
         let source = future.replica.log
         let target = future.log
         target.configuration = source.configuration
-        if try future.replica.align(target) { try writeCheckpoints(of: future.logDirectory) }
+        if try future.replica.align(target) { try local.writeCheckpoints(of: future.logDirectory) }
         let end = source.endOffset
         let batches: [RecordBatch]
         do throws(StorageError) {
-            batches = try source.batches(from: target.endOffset, maxCount: LocalReplicas.stepBytes)
+            batches = try source.batches(from: target.endOffset, maxCount: FutureReplicas.stepBytes)
         } catch .inBucket {
             // The next step begins the copy anew.
             return .copied(bytes: 0, isWhole: false)
@@ -207,7 +222,7 @@ extension LocalReplicas {
         }
         // The log may have been truncated after the read, so the copy is truncated to it before the append.
         if try future.replica.align(target) {
-            try writeCheckpoints(of: future.logDirectory)
+            try local.writeCheckpoints(of: future.logDirectory)
             return .copied(bytes: 0, isWhole: false)
         }
         let bytes = batches.reduce(0) { $0 + $1.header.byteCount }
@@ -217,7 +232,7 @@ extension LocalReplicas {
         // The log start offset can lie inside a batch.
         if target.startOffset == target.endOffset, first.header.baseOffset < target.endOffset {
             try target.truncateFully(startingAt: first.header.baseOffset)
-            try writeCheckpoints(of: future.logDirectory)
+            try local.writeCheckpoints(of: future.logDirectory)
         }
         try append(batches, to: target)
         target.advanceStart(to: source.startOffset)
@@ -225,7 +240,7 @@ extension LocalReplicas {
     }
 
     private func append(_ batches: [RecordBatch], to log: PartitionLog) throws(StorageError) {
-        var plan = log.planReplicated(batches, at: environment.clock.now)
+        var plan = log.planReplicated(batches, at: local.environment.clock.now)
         do throws(StorageError) {
             try log.write(&plan)
         } catch {
@@ -245,25 +260,26 @@ extension LocalReplicas {
     /// Replaces the replica's log by `copy`. Returns the health of the new log directory, or nil if the copy is too far
     /// behind. Runs in the append lane of the replica.
     func swapLog(of id: TopicPartition, with copy: PartitionLog) throws(StorageError) -> DirectoryHealth? {
-        try moveLock.withLock { _ throws(StorageError) in try swapLogLocked(id, copy: copy) }
+        try local.moveLock.withLock { _ throws(StorageError) in try swapLogLocked(id, copy: copy) }
     }
 
     private func swapLogLocked(_ id: TopicPartition, copy: PartitionLog) throws(StorageError) -> DirectoryHealth? {
-        guard let future = current(id), future.log === copy, let previous = state.withLock({ $0.replicas[id]?.folder })
+        guard let future = current(id), future.log === copy,
+            let previous = local.state.withLock({ $0.replicas[id]?.folder })
         else {
             return nil
         }
         let log = future.replica.log
         // The log may have grown since the copy caught up.
-        for _ in 0..<LocalReplicas.maxLastSteps where copy.endOffset != log.endOffset { _ = try self.copy(future) }
+        for _ in 0..<FutureReplicas.maxLastSteps where copy.endOffset != log.endOffset { _ = try self.copy(future) }
         guard copy.endOffset == log.endOffset, !log.needsBucketCheck else { return nil }
         if try future.replica.align(copy) {
-            try writeCheckpoints(of: future.logDirectory)
+            try local.writeCheckpoints(of: future.logDirectory)
             return nil
         }
         copy.advanceStart(to: log.startOffset)
         try copy.close()
-        try writeCheckpoints(of: future.logDirectory)
+        try local.writeCheckpoints(of: future.logDirectory)
         try future.logDirectory.markComplete(copy.directory)
         var retired = ""
         do throws(StorageError) {
@@ -273,9 +289,9 @@ extension LocalReplicas {
             if !previous.health.isOffline { try future.logDirectory.unmark(copy.directory) }
             throw error
         }
-        maintenance.remove(directory: retired, after: log.configuration.fileDeleteDelay)
-        forgetCheckpoints()
-        logger.info(
+        local.maintenance.remove(directory: retired, after: log.configuration.fileDeleteDelay)
+        local.forgetCheckpoints()
+        local.logger.info(
             "log", message: "moved a replica to another log directory",
             fields: [("partition", "\(id)"), ("from", previous.path), ("to", future.logDirectory.path)])
         return future.logDirectory.health
@@ -291,8 +307,8 @@ extension LocalReplicas {
             // The reopened log replaces this one.
             future.log.retire()
             // The log's maintenance lock is still held, so that `closeLogs` finds each log in one directory.
-            self.state.withLock { state in
-                state.futures[id] = nil
+            local.state.withLock { state in
+                state.futures.byPartition[id] = nil
                 state.replicas[id]?.folder = future.logDirectory
             }
             return moved
@@ -304,7 +320,7 @@ extension LocalReplicas {
     private func rename(
         _ id: TopicPartition, from previous: LogDirectory, to future: FutureReplica
     ) throws(StorageError) -> String {
-        var random = RandomSourceGenerator(environment.random)
+        var random = RandomSourceGenerator(local.environment.random)
         let retired = try previous.retire(id, id: Uuid.random(using: &random))
         do throws(StorageError) {
             try future.logDirectory.rename(future.log.directory, to: future.logDirectory.directory(of: id))
@@ -322,7 +338,7 @@ extension LocalReplicas {
         var loader = LogLoader(
             partition: id, directory: directory, fileSystem: future.logDirectory.fileSystem,
             configuration: future.log.configuration,
-            isClean: true, recoveryPoint: future.log.endOffset, handles: handles)
+            isClean: true, recoveryPoint: future.log.endOffset, handles: local.handles)
         do throws(StorageError) {
             try future.logDirectory.unmark(directory)
             let copy = try loader.load(startOffset: future.log.startOffset)
@@ -367,8 +383,8 @@ extension LocalReplicas {
     /// Continues the moves that were in progress at the last stop, and completes swaps that had begun. Removes unusable
     /// copies.
     func resumeMoves(_ image: ClusterImage) throws(StorageError) {
-        for logDirectory in directories {
-            try takingOfflineAtStart(logDirectory) { () throws(StorageError) in
+        for logDirectory in local.directories {
+            try local.takingOfflineAtStart(logDirectory) { () throws(StorageError) in
                 let found = try logDirectory.listing().futures
                 guard !found.isEmpty else { return }
                 let checkpoints = try logDirectory.readCheckpoints { image.topic(named: $0)?.id }
@@ -389,22 +405,22 @@ extension LocalReplicas {
             return remove(directory, of: id, logDirectory: logDirectory)
         }
         guard let topic = image.topic(named: id.topic), topic.id == topicId,
-            topic.partitions[id.partition]?.replicas.contains(localId) ?? false
+            topic.partitions[id.partition]?.replicas.contains(local.localId) ?? false
         else {
-            return logger.warning(
+            return local.logger.warning(
                 "log",
                 message:
                     "ignored the copy of a folder move: the cluster has no such replica here; delete the directory yourself",
                 fields: [("folder", directory)])
         }
-        let configuration = configuration(of: topic, image: image)
-        if let known = state.withLock({ $0.replicas[id] }) {
+        let configuration = local.configuration(of: topic, image: image)
+        if let known = local.state.withLock({ $0.replicas[id] }) {
             return try resume(
                 id, directory: directory, logDirectory: logDirectory, known: known,
                 configuration: LogConfiguration(configuration, of: id, topicId: topic.id), checkpoints: checkpoints)
         }
-        guard try logDirectory.isComplete(directory), state.withLock({ $0.failed[id] == nil }) else {
-            return logger.warning(
+        guard try logDirectory.isComplete(directory), local.state.withLock({ $0.failed[id] == nil }) else {
+            return local.logger.warning(
                 "log",
                 message:
                     "ignored the copy of a folder move: it is incomplete and its log is missing; delete the directory yourself",
@@ -412,8 +428,8 @@ extension LocalReplicas {
         }
         try logDirectory.rename(directory, to: logDirectory.directory(of: id))
         try logDirectory.unmark(logDirectory.directory(of: id))
-        load(id, image: image, directory: logDirectory, checkpoints: checkpoints, configuration: configuration)
-        logger.warning(
+        local.load(id, image: image, directory: logDirectory, checkpoints: checkpoints, configuration: configuration)
+        local.logger.warning(
             "log", message: "completed a folder move that the last stop had interrupted",
             fields: [("partition", "\(id)"), ("to", logDirectory.path)])
     }
@@ -424,7 +440,7 @@ extension LocalReplicas {
         known: (partition: Partition, folder: LogDirectory),
         configuration: LogConfiguration, checkpoints: LogDirectory.Checkpoints
     ) throws(StorageError) {
-        guard known.folder !== logDirectory, state.withLock({ $0.futures[id] == nil }) else {
+        guard known.folder !== logDirectory, local.state.withLock({ $0.futures.byPartition[id] == nil }) else {
             return remove(directory, of: id, logDirectory: logDirectory)
         }
         do throws(StorageError) {
@@ -432,16 +448,21 @@ extension LocalReplicas {
             let copy = try openFuture(
                 id, in: directory, logDirectory: logDirectory, configuration: configuration, checkpoints: checkpoints)
             known.partition.log.pauseCompaction(true)
-            state.withLock {
-                $0.futures[id] = FutureReplica(log: copy, logDirectory: logDirectory, replica: known.partition)
+            local.state.withLock {
+                $0.futures.byPartition[id] = FutureReplica(
+                    log: copy, logDirectory: logDirectory, replica: known.partition)
             }
         } catch {
             if case .file = error { throw error }
             // The original log is intact, and a client can request the move again.
-            logger.error(
+            local.logger.error(
                 "log", message: "removed a damaged copy and cancelled its folder move",
                 fields: [("partition", "\(id)"), ("reason", "\(error)")])
             remove(directory, of: id, logDirectory: logDirectory)
         }
     }
+}
+
+extension LocalReplicas {
+    package var futures: FutureReplicas { FutureReplicas(local: self) }
 }

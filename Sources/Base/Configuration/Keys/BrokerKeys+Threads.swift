@@ -1,0 +1,49 @@
+// Kafka's settings for thread pools and metric reporters. Martlet uses event loops, so most do not apply.
+
+extension BrokerKeys {
+    static let numNetworkThreads = Setting<Int>(
+        "num.network.threads", default: "3", range: .atLeast(1), mode: .clusterWide, support: .notApplicable,
+        summary: "Threads that read and write connections.")
+    static let numIoThreads = Setting<Int>(
+        "num.io.threads", default: "8", range: .atLeast(1), mode: .clusterWide, support: .notApplicable,
+        summary: "Threads that handle requests.")
+    package static let numReplicaFetchers = Setting<Int>(
+        "num.replica.fetchers", default: "1", range: .atLeast(1), mode: .clusterWide,
+        summary: "Connections from the followers of this node to each leader; read at start.")
+    package static let numReplicaAlterLogDirsThreads = Setting<Int?>(
+        "num.replica.alter.log.dirs.threads",
+        summary: """
+            Replicas that move to other log directories at the same time; the number of log directories if not set.
+            """)
+    static let backgroundThreads = Setting<Int>(
+        "background.threads", default: "10", range: .atLeast(1), mode: .clusterWide, support: .notApplicable,
+        summary: "Threads for background work.")
+    static let metricReporters = Setting<[String]>(
+        "metric.reporters", default: "", mode: .clusterWide, support: .notApplicable,
+        summary: "Classes that report metrics.")
+    static let metricsNumSamples = Setting<Int>(
+        "metrics.num.samples", default: "2", range: .atLeast(1), support: .notApplicable,
+        summary: "Samples of a metric.")
+    static let metricsRecordingLevel = Setting<String>(
+        "metrics.recording.level", default: "INFO", range: .oneOf(["INFO", "DEBUG", "TRACE"]), support: .notApplicable,
+        summary: "How much is measured.")
+    static let metricsSampleWindowMs = Setting<Int>(
+        "metrics.sample.window.ms", kind: .long, default: "30000", range: .atLeast(1), support: .notApplicable,
+        summary: "The length of a sample.")
+    static let autoIncludeJmxReporter = Setting<Bool>(
+        "auto.include.jmx.reporter", default: "true", support: .notApplicable,
+        summary: "Whether metrics are reported by JMX.")
+    static let kafkaMetricsPollingIntervalSecs = Setting<Int>(
+        "kafka.metrics.polling.interval.secs", default: "10", range: .atLeast(1), support: .notApplicable,
+        summary: "How often metrics are reported.")
+    static let kafkaMetricsReporters = Setting<[String]>(
+        "kafka.metrics.reporters", default: "", support: .notApplicable,
+        summary: "Classes that report metrics the old way.")
+
+    static let threadsSection: [ConfigurationKey] = [
+        numNetworkThreads.key, numIoThreads.key, numReplicaFetchers.key, numReplicaAlterLogDirsThreads.key,
+        backgroundThreads.key, metricReporters.key, metricsNumSamples.key, metricsRecordingLevel.key,
+        metricsSampleWindowMs.key, autoIncludeJmxReporter.key, kafkaMetricsPollingIntervalSecs.key,
+        kafkaMetricsReporters.key,
+    ]
+}

@@ -1,0 +1,47 @@
+// Martlet's private broker-to-broker requests. They travel in tagged fields of WriteShareGroupState, which brokers are
+// already authorized to send each other. Only this file knows that encoding.
+
+package import Basics
+package import Bytes
+package import KafkaProtocol
+
+package enum PeerRpc {
+    /// Encoded AMQP peer messages. The reply is a receipt, or empty if the messages were not accepted.
+    case amqp(ByteSlice, reply: (ByteSlice) -> Void)
+    /// An encoded `DelayRequest`. The reply is a `DelayReply` code, or nil if the request is malformed.
+    case delay(ByteSlice, reply: (Int8?) -> Void)
+
+    /// Returns nil for an ordinary share state write.
+    package init?(_ request: WriteShareGroupStateRequest, respond: @escaping (WriteShareGroupStateResponse) -> Void) {
+        if !request.delays.isEmpty {
+            self = .delay(request.delays) { code in
+                respond(WriteShareGroupStateResponse { $0.delays = code ?? $0.delays })
+            }
+        } else if !request.mail.isEmpty {
+            self = .amqp(request.mail) { receipt in respond(WriteShareGroupStateResponse { $0.receipt = receipt }) }
+        } else {
+            return nil
+        }
+    }
+}
+
+extension BrokerPeers {
+    /// Reports the receipt, or nil if the broker did not respond.
+    package func sendAmqpMessages(
+        _ payload: ByteSlice, to broker: NodeId, timeout: Duration, completion: @escaping (ByteSlice?) -> Void
+    ) {
+        var request = WriteShareGroupStateRequest()
+        request.mail = payload
+        send(broker, request: request, lane: .queues, timeout: timeout) { completion($0?.receipt) }
+    }
+
+    /// Reports the reply code, or nil if the broker did not respond.
+    package func sendDelayRequest(
+        _ payload: ByteSlice, to broker: NodeId, lane: NodePeers.Lane, timeout: Duration,
+        completion: @escaping (Int8?) -> Void
+    ) {
+        var request = WriteShareGroupStateRequest()
+        request.delays = payload
+        send(broker, request: request, lane: lane, timeout: timeout) { completion($0?.delays) }
+    }
+}

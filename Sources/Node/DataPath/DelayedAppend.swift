@@ -1,0 +1,101 @@
+// Handles a produced batch that contains delayed records: splits them off and commits them to their delay logs. The
+// rest of the batch is appended only afterwards, so a retry that is reported as a duplicate has lost nothing. The
+// client's later batches wait meanwhile.
+//
+// Owner: the event loop of the client's connection.
+
+import Basics
+import Bytes
+import ClusterImage
+import Configuration
+import Environment
+import Log
+import MetadataService
+import Partitions
+import Records
+import ReplicaManagement
+import Synchronization
+
+struct DelayedAppend {
+    enum Outcome {
+        /// Append the rest of the batch to the partition.
+        case append(RecordBatch, hasStoredRecords: Bool)
+        case failed(AppendFailure)
+    }
+
+    let context: LoopContext
+    let caller: any Caller
+    let replica: Partition
+    let acks: Int16
+    let timeoutMs: Int32
+    let completion: (Outcome) -> Void
+
+    func start(_ batch: RecordBatch, configuration: TopicConfiguration) {
+        let split = DelaySplit(
+            batch: batch, configuration: configuration, now: context.node.wallClock,
+            guardedNow: context.replicas.local.maintenance.time(),
+            maxDelay: Int64(context.node.configuration[BrokerKeys.delayMaxMs]), memory: context.delayedBatchMemory)
+        caller.runOnPoolInOrder(split.run) { result in
+            switch result {
+            case .failure(let error): completion(.failed(AppendFailure(error, replica: replica)))
+            case .success(nil): requestRetry(of: batch.header)
+            case .success(var parts?) where parts.delayed.isEmpty:
+                parts.rest.hasDelay = false
+                completion(.append(parts.rest, hasStoredRecords: false))
+            case .success(let parts?): dryRun(parts)
+            }
+        }
+    }
+
+    /// Dry-run the append, so a rejected or duplicate batch schedules no delayed records.
+    private func dryRun(_ parts: DelaySplit.Parts) {
+        if let gap = context.node.featureGaps[.delaysAndIds] {
+            guard gap.isCertain else { return requestRetry(of: parts.rest.header) }
+            let error = InvalidBatchError(
+                kind: .invalid, message: "No record can be delayed until \(gap.enablingCondition).")
+            return completion(.failed(AppendFailure(error, replica: replica)))
+        }
+        let resume = Confined(
+            { (result: AppendResult?) in
+                switch result {
+                case nil: storeDelayedRecords(parts)
+                case .rejected(let error):
+                    if error != .outOfOrderSequence { replica.awaitRetry(of: parts.rest.header, at: context.loop.now) }
+                    completion(.failed(.log(error)))
+                case .appended, .duplicate: completion(.append(parts.rest, hasStoredRecords: false))
+                }
+                caller.resumeConnection()
+            }, to: context.loop)
+        caller.pauseConnection()
+        replica.dryRunAppend(parts.rest, acks: acks, on: context.loop) { result in
+            resume.confinement.post { resume.value(result) }
+        }
+    }
+
+    private func storeDelayedRecords(_ parts: DelaySplit.Parts) {
+        let target = DelayTarget(replica.topicId, partition: replica.id.partition)
+        let timeout = Duration.milliseconds(min(max(timeoutMs, 1000), 30_000))
+        if parts.rest.header.recordCount == 0 { replica.hasEmptyBatches.store(true, ordering: .relaxed) }
+        caller.pauseConnection()
+        caller.markWaiting()
+        gather(parts.delayed) { records, done in
+            let batch = DelayedBatch(records, for: target, metadataOffset: context.view.endOffset, sentAt: parts.sentAt)
+            context.storeDelayed(batch, timeout, done)
+        } completion: { (areStored: [Bool]) in
+            if areStored.contains(false) {
+                requestRetry(of: parts.rest.header)
+            } else {
+                completion(.append(parts.rest, hasStoredRecords: true))
+            }
+            caller.resumeConnection()
+        }
+    }
+
+    /// Fails the batch with a retriable error, and keeps the producer's later batches from overtaking the retry.
+    private func requestRetry(of header: BatchHeader) {
+        replica.awaitRetry(of: header, at: context.loop.now)
+        let wasFirst = header.hasProducerId && header.baseSequence == 0
+        if wasFirst { caller.pauseConnection() }
+        completion(.failed(.notDelayed(wasFirst: wasFirst)))
+    }
+}
