@@ -15,13 +15,11 @@ import Testing
     private static let toolchain: [String: Set<String>] = [
         "Synchronization": [
             "Authorization", "Basics", "Bytes", "Environment", "Security", "Log", "Quotas", "Partitions", "Reactor",
-            "Groups",
-            "MetadataService", "ReplicaManagement",
+            "Groups", "MetadataService", "ReplicaManagement",
             "KafkaApi", "DelayedDelivery", "Tiering", "S3", "KafkaAdminApi",
             "Broker", "Monitoring", "HttpServerIO", "Console", "HttpEndpoints",
             "ClientCore", "Records", "KafkaConnection", "Commands", "martlet", "MartletClient", "ShareGroups",
-            "Listeners", "Amqp",
-            "DataPath",
+            "Listeners", "Amqp", "DataPath",
             "CommandKit", "RecordCommands",
         ],
         "Glibc": ["Reactor", "HttpServerIO"],
@@ -85,6 +83,16 @@ import Testing
             opening.map(\.path) == [
                 "Sources/App/HttpEndpoints/AdminServer.swift", "Sources/Node/Listeners/Listeners.swift",
             ])
+    }
+
+    @Test func `every declared setting is in its file's list`() {
+        let files = Tree.sources.filter { $0.path.contains("/Configuration/Keys/") }
+        #expect(!files.isEmpty)
+        for file in files {
+            let words = file.lines.flatMap { $0.split(separator: " ") }
+            let declared = words.indices.filter { words[$0].hasPrefix("Setting<") }.map { "\(words[$0 - 2]).key," }
+            #expect(declared == words.filter { $0.hasSuffix(".key,") }.map(String.init), "\(file.path)")
+        }
     }
 
     @Test func `tests build for release, too`() {

@@ -24,7 +24,7 @@ final class AuditFile: Sendable {
     private let logger: Logger
     private let state = Mutex(State())
 
-    /// Nil if the configuration names no file.
+    /// Returns nil if no audit file is configured.
     init?(_ environment: Environment, configuration: NodeConfiguration, logger: Logger) {
         let path = configuration[BrokerKeys.auditLog]
         guard !path.isEmpty, path != "stderr" else { return nil }
@@ -34,7 +34,7 @@ final class AuditFile: Sendable {
     }
 
     func write(_ line: String) {
-        let begins = state.withLock { state in
+        let startsFlush = state.withLock { state in
             guard state.lines.count + line.utf8.count <= AuditFile.maxBufferedBytes else {
                 state.droppedLines += 1
                 return false
@@ -43,7 +43,7 @@ final class AuditFile: Sendable {
             defer { state.isWriting = true }
             return !state.isWriting
         }
-        if begins { environment.pool.run { self.flushBuffer() } }
+        if startsFlush { environment.pool.run { self.flushBuffer() } }
     }
 
     /// Reopens the path on the next write, to support external log rotation.
@@ -58,7 +58,7 @@ final class AuditFile: Sendable {
         let reopenCount = state.withLock(\.reopenCount)
         let file = try environment.fileSystem.open(path, mode: .create)
         state.withLock { state in
-            // The file may have been moved away since it was opened.
+            // Cache the handle only if the file has not been rotated since it was opened.
             if state.reopenCount == reopenCount { state.file = file }
         }
         return file
@@ -66,7 +66,7 @@ final class AuditFile: Sendable {
 
     private func flushBuffer() {
         while true {
-            let (lines, known, droppedLines) = state.withLock { state in
+            let (lines, cachedFile, droppedLines) = state.withLock { state in
                 defer {
                     state.lines = []
                     state.droppedLines = 0
@@ -77,12 +77,11 @@ final class AuditFile: Sendable {
             if droppedLines > 0 {
                 logger.warning(
                     "broker", message: "the audit log lacks lines, since its disk is slow",
-                    fields: [("file", path), ("lines", "\(droppedLines)")],
-                    atMostEvery: .seconds(60))
+                    fields: [("file", path), ("lines", "\(droppedLines)")], atMostEvery: .seconds(60))
             }
             guard !lines.isEmpty else { return }
             do throws(FileError) {
-                let file = if let known { known } else { try open() }
+                let file = if let cachedFile { cachedFile } else { try open() }
                 try file.write([ByteSlice(lines)], at: file.size())
             } catch {
                 logger.warning(

@@ -11,7 +11,7 @@ import ReplicaManagement
 import Synchronization
 
 extension Broker {
-    /// Begins to watch the log directories. Call it before the node serves.
+    /// Installs the failure handlers of the log directories. Call this before the node serves clients.
     func watchDirectories() {
         // Coordinators load when a view is published, so delayed leadership requires republishing it.
         replicas.local.onDelayedLeadership.withLock { $0 = { self.replicas.reapplyImage() } }
@@ -22,7 +22,7 @@ extension Broker {
         }
     }
 
-    /// Inside the controller's loop.
+    /// Runs on the controller loop.
     private func directoryFailed(_ directory: LogDirectory, reason: StorageError) {
         node.logger.error(
             "log", message: "log directory is offline", fields: [("folder", directory.path), ("reason", "\(reason)")])
@@ -33,7 +33,7 @@ extension Broker {
         reportOfflineDirectories()
     }
 
-    /// Reports the log directories that have failed since the registration to the controller. Inside its loop.
+    /// Tells the controller which log directories have failed since registration. Runs on the controller loop.
     func reportOfflineDirectories() {
         guard node.brokerEpoch >= 0, let lifecycle = withState({ $0.lifecycle })?.value else { return }
         let offline = Set(replicas.local.directoryIds).subtracting(replicas.local.onlineDirectoryIds).sorted()
@@ -42,10 +42,10 @@ extension Broker {
         lifecycle.sendHeartbeatNow()
     }
 
-    /// Reports the log directories that take no new replicas to the controller, if the metadata version supports this
-    /// (KIP-1066). Inside its loop.
+    /// Tells the controller which log directories accept no new replicas, if the metadata version supports cordoning
+    /// (KIP-1066). Runs on the controller loop.
     func reportCordonedDirectories(_ image: ClusterImage) {
-        guard image.knowsCordonedDirectories, let lifecycle = withState({ $0.lifecycle })?.value else { return }
+        guard image.supportsCordonedDirectories, let lifecycle = withState({ $0.lifecycle })?.value else { return }
         let cordoned = replicas.local.directoryIds(named: replicas.setting(BrokerKeys.cordonedLogDirs)).sorted()
         guard cordoned != lifecycle.cordonedDirectories ?? [] else { return }
         replicas.local.setCordoned(cordoned)
@@ -53,7 +53,7 @@ extension Broker {
         lifecycle.sendHeartbeatNow()
     }
 
-    /// Stops all activity of a node that cannot run any more. It writes no markers of a clean shutdown.
+    /// Stops the node after a fatal error, without writing clean-shutdown markers.
     func halt(_ reason: StartFailure) {
         node.withState { $0.isStopping = true }
         let isFirst = withState { state in

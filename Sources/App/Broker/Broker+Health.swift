@@ -17,7 +17,7 @@ extension Broker {
     /// How long a topic's required fsync may be overdue before the node reports not ready.
     private static let maxSyncDelay: Duration = .seconds(30)
 
-    /// Calls `completion`, on any thread, with the reason why clients should not use this node now; nil if they can.
+    /// Calls `completion`, on any thread, with the reason the node is not ready for clients, or nil if it is ready.
     package func checkReadiness(_ completion: @escaping @Sendable (String?) -> Void) {
         if node.isStopping { return completion("the node stops") }
         guard listeners.isServing, let metadata = node.metadata else {
@@ -26,12 +26,13 @@ extension Broker {
         if let problem = registrationProblem ?? storageProblem ?? catchUpProblem { return completion(problem) }
         metadata.confinement.post {
             completion(
-                metadata.value.status.isCurrent ? nil : "the node does not reach the leader of the metadata quorum")
+                metadata.value.status.isLeaderOrFollower
+                    ? nil : "the node does not reach the leader of the metadata quorum")
         }
     }
 
     /// Certificate problems that will block clients unless an operator intervenes.
-    package var warnings: [String] { networks.encrypted.compactMap { $0.warning(at: node.wallClock) } }
+    package var warnings: [String] { networks.tlsListeners.compactMap { $0.expiryWarning(at: node.wallClock) } }
 
     func logWarnings() {
         for warning in warnings {
@@ -39,7 +40,7 @@ extension Broker {
         }
     }
 
-    /// Calls `completion` on the pool with the state that metrics read.
+    /// Calls `completion` on the thread pool with a snapshot of the node's state for metrics.
     package func collectMetrics(_ completion: @escaping @Sendable (NodeSample) -> Void) {
         server.collectMetrics(completion)
     }
@@ -58,16 +59,17 @@ extension Broker {
             ? nil : "the node is catching up: \(count) of its replicas \(count == 1 ? "is" : "are") not in sync yet"
     }
 
-    /// Tracks the replicas that have not been in the ISR since the start. A replica that falls behind later does not
-    /// count, because load would otherwise take all nodes out of service together.
+    /// Tracks the replicas that have not joined the ISR since startup. A replica that falls behind later is ignored,
+    /// because high load would otherwise take all nodes out of service together.
     func trackCatchUp() {
-        let known = withState { $0.replicasCatchingUp }
-        guard known?.isEmpty != true else { return }
+        let tracked = withState { $0.replicasCatchingUp }
+        guard tracked?.isEmpty != true else { return }
         let view = replicas.view
         guard view.image.isUnfenced(node.nodeId),
             view.image.brokers[node.nodeId]?.epoch == node.brokerEpoch
         else { return }
-        let behind = (known ?? view.replicas.map { TopicIdPartition($0.topicId, partition: $0.id.partition) }).filter {
+        let behind = (tracked ?? view.replicas.map { TopicIdPartition($0.topicId, partition: $0.id.partition) }).filter
+        {
             id in
             guard let topic = view.topic(id.topicId), let partition = topic.image.partitions[id.partition],
                 topic.replicas[id.partition]?.directory.isOffline == false

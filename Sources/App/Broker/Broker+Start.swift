@@ -1,5 +1,5 @@
-// Starts a node: opens the log directories, loads the metadata, opens the logs, listens, joins the quorum, registers,
-// serves clients. A stop during the start waits for its end (`Broker+Stop`).
+// Node startup: opens the log directories, loads the metadata, opens the logs and listeners, joins the quorum,
+// registers and then serves clients. A stop requested during startup is deferred until startup ends.
 
 import Acl
 import Amqp
@@ -21,10 +21,11 @@ import ReplicaManagement
 import Security
 
 extension Broker {
-    /// Opens the log directories and listeners of a node. `completion` runs on loop 0 when the node serves clients, or
-    /// when the start has failed. Blocks while the logs are opened, so call it before the loops have other work.
-    /// `onOpen` runs on loop 0 before the node listens, and perhaps before this function returns. `onHalt` runs if the
-    /// node cannot continue later: end the process then, without `stop`.
+    /// Starts a node. Blocks while the logs are opened, so call it before the event loops have other work.
+    ///
+    /// - `onOpen` runs on loop 0 before the node listens, possibly before this function returns.
+    /// - `completion` runs on loop 0 once the node serves clients or startup has failed.
+    /// - `onHalt` runs after a later fatal error. The caller must then exit the process without calling `stop`.
     @discardableResult
     package static func start(
         _ environment: Environment, configuration: NodeConfiguration, logger: Logger,
@@ -47,17 +48,16 @@ extension Broker {
         let replicas = ReplicaService(node: node, local: opened.replicas, image: opened.metadata.controller.image)
         let listeners = Listeners(replicas)
         let server = Server(
-            replicas, listeners: listeners, apis: .complete, saslRules: try logins(node, replicas: replicas),
+            replicas, listeners: listeners, apis: .complete, saslRules: try saslSettings(node, replicas: replicas),
             bucket: bucket)
         let broker = Broker(
             node: node, replicas: replicas, listeners: listeners, server: server, networks: networks,
-            auditFile: auditFile,
-            onHalt: onHalt)
+            auditFile: auditFile, onHalt: onHalt)
         broker.watchDirectories()
-        let starting = Handover(opened.metadata)
+        let loadedMetadata = Handover(opened.metadata)
         server.makeShards(configureQueueLoop: AmqpServer.install) {
             onOpen(broker)
-            broker.startMetadata(starting.take()) { failure in
+            broker.startMetadata(loadedMetadata.take()) { failure in
                 completion(failure)
                 broker.finishStart()
             }
@@ -66,21 +66,22 @@ extension Broker {
     }
 
     /// Returns the authentication rules for each SASL listener.
-    private static func logins(
+    private static func saslSettings(
         _ node: NodeContext, replicas: ReplicaService
     ) throws(StartFailure) -> [String: SaslListenerSettings] {
-        var logins: [String: SaslListenerSettings] = [:]
+        var saslSettings: [String: SaslListenerSettings] = [:]
         for listener in node.configuration.listeners where node.configuration.saslListeners.contains(listener.name) {
             do throws(SecurityError) {
-                logins[listener.name] = try SaslListenerSettings(node, replicas: replicas, listener: listener.name)
+                saslSettings[listener.name] = try SaslListenerSettings(
+                    node, replicas: replicas, listener: listener.name)
             } catch {
                 throw .refused("the listener \(listener.name) cannot have logins: \(error)")
             }
         }
-        return logins
+        return saslSettings
     }
 
-    /// Joins the quorum and registers the node. Inside the controller's loop, once all shards exist.
+    /// Joins the quorum and registers the node. Runs on the controller loop, once all shards exist.
     private func startMetadata(_ metadata: LoadedMetadata, completion: @escaping @Sendable (StartFailure?) -> Void) {
         let endpoints: [RegisterBrokerRecord.BrokerEndpoint]
         do {
@@ -94,11 +95,11 @@ extension Broker {
         let controllerClient = ControllerClient(driver: driver, peers: driver.peers, random: node.environment.random)
         let lifecycle = NodeLifecycle(
             controllerClient: controllerClient, loop: loop, node: node.configuration,
-            description: makeRegistrationInfo(endpoints),
+            registrationInfo: makeRegistrationInfo(endpoints),
             logger: node.logger)
         lifecycle.onEpoch = { [node] epoch in node.withState { $0.brokerEpoch = epoch } }
-        lifecycle.onSession = { [node] end in node.withState { $0.sessionEnd = end } }
-        lifecycle.replicaLimit = { [replicas] in replicas.local.limit }
+        lifecycle.onSessionEndChanged = { [node] end in node.withState { $0.sessionEnd = end } }
+        lifecycle.replicaLimit = { [replicas] in replicas.local.replicaLimit }
         node.withState { state in
             state.metadata = Confined(driver, to: loop)
             state.controllerClient = Confined(controllerClient, to: loop)
@@ -117,7 +118,7 @@ extension Broker {
         }
         driver.start()
         listeners.serve(clients: false)
-        // `stop` may have been called before there was a start to abort.
+        // `stop` may have been called before the lifecycle existed, when there was nothing to abort.
         abortStart()
     }
 
@@ -127,7 +128,7 @@ extension Broker {
             logger: node.logger)
         let callbacks = MetadataDriver.Callbacks(
             publish: { image, touched, done in
-                self.replicas.publish(image, touched: touched) {
+                self.replicas.publish(image, changedTopics: touched) {
                     self.updateKraftVersion()
                     done()
                     let (lifecycle, membership) = self.withState { ($0.lifecycle, $0.membership) }
@@ -136,7 +137,7 @@ extension Broker {
                     self.withState { $0.versionDetector }?.value.apply(image)
                     self.updateBalance(image)
                     self.trackCatchUp()
-                    lifecycle?.value.imageVisible(image)
+                    lifecycle?.value.imageApplied(image)
                     membership?.value.updateVoterSet()
                 }
             },
@@ -150,7 +151,7 @@ extension Broker {
             },
             failed: { failure in self.metadataFailed(failure) },
             checkpoint: { () throws(StorageError) in try self.replicas.local.writeMetadataCheckpoints() },
-            replicaLimit: { self.replicas.local.limit })
+            replicaLimit: { self.replicas.local.replicaLimit })
         return MetadataDriver(
             loop: node.controllerLoop, environment: node.environment, node: node.configuration, loaded: metadata,
             snapshots: snapshots,
@@ -159,27 +160,25 @@ extension Broker {
                 network: node.network(of: node.configuration.controllerListenerNames.first ?? ""),
                 clientId: "node-\(node.nodeId)"),
             senderInfo: QuorumSenderInfo(
-                clusterId: node.identity.clusterId, endpoints: node.configuration.ownQuorumEndpoints,
+                clusterId: node.identity.clusterId, endpoints: node.configuration.localQuorumEndpoints,
                 maxFetchBytes: node.configuration[BrokerKeys.controllerQuorumFetchMaxBytes],
                 maxSnapshotBytes: node.configuration[BrokerKeys.controllerQuorumFetchSnapshotMaxBytes]),
             incarnation: replicas.local.incarnation, logger: node.logger, access: node.access,
-            forwarded: ApiTable.complete.forwarded,
-            callbacks: callbacks)
+            forwardableRequests: ApiTable.complete.forwarded, callbacks: callbacks)
     }
 
-    /// Logs that the access rules in the metadata have no effect, as when a node with an authorizer is started again
-    /// without one.
+    /// Warns if the metadata contains ACLs that are not enforced, as when a node is restarted without its authorizer.
     func logUnenforcedAcls(_ image: ClusterImage) {
-        guard node.access == nil, !image.accessRules.isEmpty else { return }
+        guard node.access == nil, !image.acls.isEmpty else { return }
         node.logger.warning(
             "broker",
             message:
                 "access rules exist and are not in force: set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            fields: [("rules", "\(image.accessRules.count)")], bypassRateLimit: true)
+            fields: [("rules", "\(image.acls.count)")], bypassRateLimit: true)
     }
 
-    /// Logs features and configuration keys in the metadata that this release does not know. They stay in the metadata
-    /// and have no effect.
+    /// Warns about features and topic settings that this release does not recognize. They stay in the metadata and have
+    /// no effect.
     func logUnknownFeatures(_ image: ClusterImage) {
         let known = Set(SupportedFeatures.all.map(\.name))
         for (name, level) in image.features.sorted(by: { $0.key < $1.key }) where !known.contains(name) {
@@ -194,18 +193,17 @@ extension Broker {
         for (topic, key) in unknown.sorted(by: <) {
             node.logger.warning(
                 "metadata", message: "ignored a topic configuration that this release does not know",
-                fields: [("topic", topic), ("key", key)],
-                bypassRateLimit: true)
+                fields: [("topic", topic), ("key", key)], bypassRateLimit: true)
         }
     }
 
-    /// Records the level of kraft.version that clients learn.
+    /// Updates the `kraft.version` level that is reported to clients.
     private func updateKraftVersion() {
         guard let level = node.metadata?.value.kraftVersion else { return }
         node.withState { $0.kraftVersion = level }
     }
 
-    /// Ends the start or the running node, since neither works without the metadata log.
+    /// Fails startup or halts the running node, since neither can continue without the metadata log.
     private func metadataFailed(_ failure: MetadataFailure) {
         node.logger.error(
             "metadata", message: "the metadata log has failed; the node stops", fields: [("reason", "\(failure)")])
@@ -216,21 +214,22 @@ extension Broker {
     private func makeRegistrationInfo(_ endpoints: [RegisterBrokerRecord.BrokerEndpoint])
         -> NodeLifecycle.RegistrationInfo
     {
-        let own = node.configuration.controllerEndpoint
+        let controllerEndpoint = node.configuration.controllerEndpoint
         return NodeLifecycle.RegistrationInfo(
             id: node.nodeId, clusterId: node.identity.clusterId, incarnation: replicas.local.incarnation,
             endpoints: endpoints.map { BrokerRegistrationRequest.Listener($0) },
             rack: node.configuration[BrokerKeys.brokerRack],
             directories: replicas.local.onlineDirectoryIds,
-            previousEpoch: replicas.local.recovery.claimedEpoch(),
+            previousEpoch: replicas.local.recovery.previousEpochForRegistration(),
             controllerEndpoints: [
                 ControllerRegistrationRequest.Listener(
-                    name: own?.name ?? "CONTROLLER", host: own?.host ?? "127.0.0.1",
-                    port: own?.port ?? OpenedDirectories.unboundControllerPort, securityProtocol: own?.protocolId ?? 0)
+                    name: controllerEndpoint?.name ?? "CONTROLLER", host: controllerEndpoint?.host ?? "127.0.0.1",
+                    port: controllerEndpoint?.port ?? OpenedDirectories.unboundControllerPort,
+                    securityProtocol: controllerEndpoint?.protocolId ?? 0)
             ])
     }
 
-    /// Begins to serve clients. `epoch` is the broker epoch, -1 on a node without a broker.
+    /// Starts serving clients. `epoch` is the broker epoch, or -1 on a controller-only node.
     private func startServing(_ epoch: Int64, completion: @escaping @Sendable (StartFailure?) -> Void) {
         node.withState { $0.brokerEpoch = epoch }
         listeners.serve(clients: true)
@@ -243,11 +242,11 @@ extension Broker {
     }
 
     /// Closes idle connections and returns unused memory to the operating system.
-    private func freeUnused() {
+    private func releaseIdleResources() {
         listeners.closeIdle()
         let returnFreedMemory = node.environment.returnFreedMemory
         node.environment.pool.run {
-            CompressionType.freeUnneededContexts()
+            CompressionType.freeIdleContexts()
             returnFreedMemory()
         }
     }
@@ -277,10 +276,10 @@ extension Broker {
             "broker", message: "started",
             fields: [("node", "\(node.nodeId)"), ("cluster", node.identity.clusterId), ("listeners", open)])
         logWarnings()
-        if !networks.encrypted.isEmpty { node.every(.seconds(86_400)) { self.logWarnings() } }
+        if !networks.tlsListeners.isEmpty { node.every(.seconds(86_400)) { self.logWarnings() } }
         replicas.start()
-        node.every(Listeners.idleCheckInterval) { self.freeUnused() }
-        node.metadata?.value.startElections(of: node)
+        node.every(Listeners.idleCheckInterval) { self.releaseIdleResources() }
+        node.metadata?.value.startPeriodicElections(of: node)
         node.metadata?.value.startTokenExpiry(of: node)
     }
 }

@@ -24,13 +24,14 @@ extension Broker {
         node.controllerLoop.post { self.abortStart() }
     }
 
-    /// Ends a start that waits for a quorum or for free space, if `stop` was called. Inside the controller's loop.
+    /// If `stop` was called, aborts a startup that is waiting for a quorum or for disk space. Runs on the controller
+    /// loop.
     func abortStart() {
         let (lifecycle, start) = withState { ($0.lifecycle, $0.start) }
         if case .running(.some) = start { lifecycle?.value.fail(.stopped) }
     }
 
-    /// The start has succeeded or failed; runs the stop that waited for its end.
+    /// Marks startup as complete, whether or not it succeeded, and runs any deferred stop.
     func finishStart() {
         let start = withState { state in
             defer { state.start = .complete }
@@ -39,7 +40,7 @@ extension Broker {
         if case .running(let stop?) = start { stop() }
     }
 
-    /// Other brokers become leaders while this node still serves, so that clients learn of them here.
+    /// Moves leadership to other brokers while this node still serves, so its clients can discover the new leaders.
     private func startControlledShutdown(_ completion: @escaping @Sendable (StartFailure?) -> Void) {
         let wasStopping = node.withState { state in
             defer { state.isStopping = true }
@@ -52,8 +53,8 @@ extension Broker {
         }
     }
 
-    /// Lets AMQP queues store which messages they have delivered. If that takes too long, a few more are marked as
-    /// redelivered.
+    /// Lets AMQP queues persist which messages they have delivered. If this times out, a few extra messages are flagged
+    /// as redelivered.
     private func prepareQueueHandover(completion: @escaping () -> Void) {
         guard listeners.isServing else { return completion() }
         let loop = node.controllerLoop
@@ -76,7 +77,7 @@ extension Broker {
             return completion(nil)
         }
         leaveQuorum(driver) {
-            driver.stopBackground()
+            driver.stopBackgroundTasks()
             controllerClient.close()
             self.replicas.close()
             driver.peers.close()
@@ -84,7 +85,7 @@ extension Broker {
         }
     }
 
-    /// The leader of a quorum with other voters resigns, so that they need not wait for an election timeout.
+    /// Resigns quorum leadership so the other voters need not wait for an election timeout.
     private func leaveQuorum(_ driver: MetadataDriver, completion: @escaping () -> Void) {
         guard driver.isActive, driver.quorum.voters.voters.count > 1 else { return completion() }
         driver.resign(completion)
@@ -95,13 +96,13 @@ extension Broker {
     ) {
         let loop = node.controllerLoop
         node.environment.pool.run {
-            let logs = self.failure { () throws(StorageError) in try self.replicas.local.closeLogs() }
+            let logs = self.captureError { () throws(StorageError) in try self.replicas.local.closeLogs() }
             loop.post {
-                let metadata = self.failure { () throws(StorageError) in try driver.value.close() }
+                let metadata = self.captureError { () throws(StorageError) in try driver.value.close() }
                 var failures = [logs, metadata].compactMap(\.self)
                 if failures.isEmpty {
-                    let marker = self.failure { () throws(StorageError) in
-                        // Without a new registration, the former epoch is still valid.
+                    let marker = self.captureError { () throws(StorageError) in
+                        // If this process never registered, the previous broker epoch is still valid.
                         let epoch = self.brokerEpoch
                         try self.replicas.local.writeCleanShutdownMarkers(
                             brokerEpoch: epoch >= 0 ? epoch : self.replicas.local.previousBrokerEpoch)
@@ -113,7 +114,7 @@ extension Broker {
         }
     }
 
-    private func failure(_ body: () throws(StorageError) -> Void) -> StorageError? {
+    private func captureError(_ body: () throws(StorageError) -> Void) -> StorageError? {
         do throws(StorageError) {
             try body()
             return nil
@@ -122,8 +123,8 @@ extension Broker {
         }
     }
 
-    /// Reports the end of the stop. A full disk is only a warning: all records are on disk, but the next start has to
-    /// check the logs.
+    /// Reports the result of the shutdown. A full disk is only a warning: all records are on disk, but the next startup
+    /// must run log recovery.
     private func finishStop(_ failures: [StorageError], completion: (StartFailure?) -> Void) {
         if let failure = failures.first(where: { !$0.isOutOfResources }) { return completion(.storage(failure)) }
         let field = ("node", "\(node.nodeId)")

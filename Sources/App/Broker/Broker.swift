@@ -30,7 +30,7 @@ package final class Broker: Sendable {
     let server: Server
     let networks: ListenerNetworks
     private let auditFile: AuditFile?
-    /// Called once, on any thread, when the node cannot continue: its process must end.
+    /// Called once, on any thread, after a fatal error. The process must then exit.
     let onHalt: @Sendable (StartFailure) -> Void
     private let state = Mutex(State())
 
@@ -38,24 +38,23 @@ package final class Broker: Sendable {
         var lifecycle: Confined<NodeLifecycle>?
         var membership: Confined<QuorumMembership>?
         var versionDetector: Confined<NodeVersionDetector>?
-        /// Replicas that have not been in sync since the start; nil until the broker is unfenced.
+        /// Replicas that have not joined the ISR since startup. Nil until the broker is unfenced.
         var replicasCatchingUp: [TopicIdPartition]?
         var loadReporter: Confined<LoadReporter>?
-        var start = Start.running()
+        var start = StartupPhase.running()
         var hasHalted = false
     }
 
     /// Progress of `Broker.start`.
-    enum Start: Sendable {
-        /// `stop` is set if `Broker.stop` was called meanwhile, and runs at the end of the start.
+    enum StartupPhase: Sendable {
+        /// `stop` is set if `Broker.stop` was called during startup, and runs when startup ends.
         case running(stop: (@Sendable () -> Void)? = nil)
         case complete
     }
 
     init(
         node: NodeContext, replicas: ReplicaService, listeners: Listeners, server: Server, networks: ListenerNetworks,
-        auditFile: AuditFile?,
-        onHalt: @escaping @Sendable (StartFailure) -> Void
+        auditFile: AuditFile?, onHalt: @escaping @Sendable (StartFailure) -> Void
     ) {
         self.networks = networks
         self.auditFile = auditFile
@@ -77,23 +76,23 @@ package final class Broker: Sendable {
     // MARK: For tools and tests
 
     package var brokerEpoch: Int64 { node.brokerEpoch }
-    /// Whether this node has the active controller.
+    /// Whether this node is the active controller.
     package var isActiveController: Bool { node.isActiveController }
-    /// The newest committed image. All loops have it or get it soon.
+    /// The latest committed metadata image. Some event loops may not have applied it yet.
     package var image: ClusterImage { replicas.image }
-    /// Addresses of the open listeners, with their real ports.
+    /// The bound addresses of the open listeners.
     package var addresses: [SocketAddress] { server.addresses }
-    /// The address of an open listener for clients, with its real port.
+    /// The bound address of a client listener, or nil if it is not open.
     package func address(of listener: String) -> SocketAddress? {
         let listeners = node.configuration.brokerListeners
         let open = addresses.suffix(listeners.count)
         guard open.count == listeners.count else { return nil }
         return zip(listeners, open).first { $0.0.name == listener }?.1
     }
-    /// What a client in this process needs for an encrypted listener; nil if it is not encrypted. Reads the
-    /// certificates.
-    package func clientEncryption(of listener: String) throws(SecurityError) -> TlsContext? {
-        try networks.clientEncryption(of: listener)
+    /// The TLS context that an in-process client needs for `listener`, or nil for a plaintext listener. Reads the
+    /// certificate files.
+    package func clientTlsContext(of listener: String) throws(SecurityError) -> TlsContext? {
+        try networks.clientTlsContext(of: listener)
     }
     /// Nil until the node serves clients.
     package var amqp: AmqpServer? { listeners.isServing ? AmqpServer(replicas, queues: server.queueGroups) : nil }
@@ -105,6 +104,6 @@ package final class Broker: Sendable {
     /// The replicas of this node, sorted.
     package var partitions: [Partition] { replicas.partitions }
     package var replicaStatus: [ReplicaStatus] { replicas.replicaStatus }
-    /// The log of the cluster's metadata.
+    /// The cluster metadata log.
     package var metadataLog: PartitionLog { replicas.metadataLog }
 }

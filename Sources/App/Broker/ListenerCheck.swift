@@ -1,5 +1,5 @@
-// Checks the listeners of a node before it formats a directory or opens a log, so that a node that cannot serve changes
-// nothing.
+// Checks that the listener addresses can be bound before any directory is formatted or log opened, so a node that
+// cannot serve leaves its disk unchanged.
 
 import Configuration
 import Environment
@@ -8,8 +8,8 @@ import Listeners
 import MetadataService
 
 extension OpenedDirectories {
-    /// Throws if another process uses a port of the node, or if the machine does not have one of its addresses.
-    static func requireListeners(_ environment: Environment, node: NodeConfiguration) throws(StartFailure) {
+    /// Throws if a listener's port is in use or its address does not belong to this machine.
+    static func checkListenersAvailable(_ environment: Environment, node: NodeConfiguration) throws(StartFailure) {
         for listener in node.listeners + (node.needsAmqpListeners ? node.amqpListeners : []) where listener.port != 0 {
             do throws(NetworkError) {
                 try environment.network.checkAvailable(node.address(of: listener))

@@ -21,12 +21,12 @@ import ReplicaManagement
 import Synchronization
 
 final class LoadReporter {
-    /// The longest time from the first sample to the first report, which needs two.
+    /// The maximum delay before the second sample. The first report needs two samples.
     private static let firstDelay: Duration = .seconds(5)
 
     private let replicas: ReplicaService
     private let send: (BalanceLoads.Load) -> Void
-    private var last: LoadSample?
+    private var lastSample: LoadSample?
     private var isMeasuring = false
     private var isClosed = false
     private lazy var timer = EarliestTimer(on: loop) { [weak self] in self?.measure() }
@@ -45,28 +45,28 @@ final class LoadReporter {
         timer.cancel()
     }
 
-    /// The interval may be shorter now.
+    /// Reschedules the next sample, because the configured interval may have become shorter.
     func imageChanged() {
-        if let last, !isMeasuring { timer.set(last.time + interval) }
+        if let lastSample, !isMeasuring { timer.set(lastSample.time + interval) }
     }
 
     private func measure() {
         guard !isClosed, !replicas.node.isStopping else { return }
         isMeasuring = true
         let replicas = replicas
-        let last = last
+        let lastSample = lastSample
         let loop = loop
         let reporter = Confined(self, to: loop)
         replicas.node.environment.pool.run {
             let sample = LoadSample(replicas)
-            let load = last.map { sample.load(since: $0, service: replicas) }
+            let load = lastSample.map { sample.load(since: $0, service: replicas) }
             loop.post { reporter.value.report(load, sample: sample) }
         }
     }
 
     private func report(_ load: BalanceLoads.Load?, sample: LoadSample) {
         guard !isClosed else { return }
-        last = sample
+        lastSample = sample
         isMeasuring = false
         if let load { send(load) }
         timer.set(loop.now + (load == nil ? min(LoadReporter.firstDelay, interval) : interval))
@@ -78,14 +78,14 @@ private struct LoadSample: Sendable {
     private struct Replica {
         var id: TopicIdPartition
         var size: Int
-        /// The counts that it shares with the other partitions of its topic.
+        /// Identifies the traffic counters shared by all partitions of the topic.
         var counts: ObjectIdentifier
     }
 
     let time: Instant
     private var replicas: [Replica] = []
-    /// The log end offsets of the replicas that lead.
-    private var ends: [TopicIdPartition: Offset] = [:]
+    /// The log end offsets of the leader replicas.
+    private var endOffsets: [TopicIdPartition: Offset] = [:]
     /// Bytes produced and consumed by clients, per topic.
     private var clientBytes: [ObjectIdentifier: Int] = [:]
 
@@ -96,38 +96,40 @@ private struct LoadSample: Sendable {
             let counts = partition.traffic.counts
             replicas.append(Replica(id: id, size: partition.log.size, counts: ObjectIdentifier(partition.traffic)))
             clientBytes[ObjectIdentifier(partition.traffic)] = counts.receivedBytes + counts.sentBytes
-            if partition.leaderEpoch != nil { ends[id] = partition.log.endOffset }
+            if partition.leaderEpoch != nil { endOffsets[id] = partition.log.endOffset }
         }
     }
 
-    /// Returns the bytes a second of the replicas that lead in both samples.
-    private func traffic(since former: LoadSample) -> [TopicIdPartition: Int64] {
-        let seconds = max(0.001, (time - former.time) / .seconds(1))
+    /// Returns the bytes per second of each replica that is the leader in both samples.
+    private func traffic(since previous: LoadSample) -> [TopicIdPartition: Int64] {
+        let seconds = max(0.001, (time - previous.time) / .seconds(1))
         var traffic: [TopicIdPartition: Int64] = [:]
-        for (counts, members) in Dictionary(grouping: replicas.filter { ends[$0.id] != nil }, by: \.counts) {
-            let bytes = Double(clientBytes[counts, default: 0] - former.clientBytes[counts, default: 0])
+        for (counts, members) in Dictionary(grouping: replicas.filter { endOffsets[$0.id] != nil }, by: \.counts) {
+            let bytes = Double(clientBytes[counts, default: 0] - previous.clientBytes[counts, default: 0])
             let growth = members.compactMap { replica in
-                former.ends[replica.id].map { (id: replica.id, records: max(0, ends[replica.id, default: $0] - $0)) }
+                previous.endOffsets[replica.id].map {
+                    (id: replica.id, records: max(0, endOffsets[replica.id, default: $0] - $0))
+                }
             }
             let records = growth.reduce(0) { $0 + $1.records }
-            for (id, own) in growth {
-                // Without new records, what consumers read is divided evenly.
-                let share = records > 0 ? Double(own) / Double(records) : 1 / Double(growth.count)
+            for (id, appended) in growth {
+                // If no records were appended, split the consumer traffic evenly.
+                let share = records > 0 ? Double(appended) / Double(records) : 1 / Double(growth.count)
                 traffic[id] = Int64(bytes * share / seconds)
             }
         }
         return traffic
     }
 
-    func load(since former: LoadSample, service: ReplicaService) -> BalanceLoads.Load {
-        let traffic = traffic(since: former)
+    func load(since previous: LoadSample, service: ReplicaService) -> BalanceLoads.Load {
+        let traffic = traffic(since: previous)
         let disks = service.local.directories.map(\.health).filter { !$0.isOffline }.map {
             (total: $0.diskBytes.load(ordering: .relaxed), free: $0.freeBytes.load(ordering: .relaxed))
         }
         let configured = service.setting(BrokerKeys.balanceCapacityBytes)
         let capacity = configured > 0 ? configured : disks.reduce(0) { $0 + $1.total }
-        // A new replica may get any log directory, and gets none while one is offline.
-        let isAllOnline = disks.count == service.local.directories.count && service.local.unopened.isEmpty
+        // A new replica may be placed in any log directory, and cannot be placed while one is offline.
+        let isAllOnline = disks.count == service.local.directories.count && service.local.unopenedDirectories.isEmpty
         let freeBytesPerDisk = isAllOnline ? disks.map { max(0, min($0.free, $0.total)) }.min() ?? 0 : 0
         let usable = replicas.reduce(0) { $0 + $1.size } + freeBytesPerDisk * disks.count
         let largest = replicas.sorted { ($1.size, $0.id) < ($0.size, $1.id) }.prefix(BalanceLoads.maxReplicas)
@@ -150,20 +152,20 @@ private struct LoadSample: Sendable {
 extension Broker {
     /// Starts or stops the balancer and load reporting according to `image`. Runs on the controller's loop.
     func updateBalance(_ image: ClusterImage) {
-        node.metadata?.value.updateBalance()
+        node.metadata?.value.updateBalancer()
         let reporter = withState { $0.loadReporter }?.value
         guard node.configuration.isBroker, image.balanceMode(node.configuration) != .off else {
             reporter?.close()
             return withState { $0.loadReporter = nil }
         }
         if let reporter { return reporter.imageChanged() }
-        let made = Confined(LoadReporter(replicas) { self.report($0) }, to: node.controllerLoop)
-        withState { $0.loadReporter = made }
+        let newReporter = Confined(LoadReporter(replicas) { self.report($0) }, to: node.controllerLoop)
+        withState { $0.loadReporter = newReporter }
     }
 
     private func report(_ load: BalanceLoads.Load) {
         guard let driver = node.metadata?.value else { return }
-        // A broker sends no heartbeats to the controller of its own process.
+        // A broker sends no heartbeats to an active controller in its own process.
         guard !driver.isActive else { return driver.recordLoad(load, of: node.nodeId) }
         withState { $0.lifecycle }?.value.report(load)
     }

@@ -1,9 +1,10 @@
-// Registration, heartbeats and controlled shutdown (KIP-631): the node registers its controller and its broker, waits
-// until its own metadata shows the registration, and sends heartbeats. It serves clients when the controller has
-// unfenced it and its own metadata shows that. Before it stops, it asks the controller for a controlled shutdown, and
-// waits until the other brokers know the new leaders.
+// Registration, heartbeats and controlled shutdown (KIP-631).
 //
-// Owner: the controller's loop.
+// The node registers its controller and broker roles, waits until its local metadata contains the registration, and
+// then sends heartbeats. It serves clients once the controller has unfenced it and its local metadata reflects that.
+// Before stopping, it requests a controlled shutdown and waits until the other brokers know the new leaders.
+//
+// Owner: the controller loop.
 
 import Basics
 import ClusterImage
@@ -15,7 +16,7 @@ import Log
 import MetadataService
 
 final class NodeLifecycle {
-    /// The node in its registration.
+    /// The node's details, as sent in its registration requests.
     struct RegistrationInfo {
         var id: NodeId
         var clusterId: String
@@ -23,91 +24,92 @@ final class NodeLifecycle {
         var endpoints: [BrokerRegistrationRequest.Listener]
         var rack: String?
         var directories: [Uuid]
-        /// Broker epoch that the last clean shutdown recorded; -1 after any other end.
+        /// The broker epoch recorded by the last clean shutdown, or -1 after an unclean one.
         var previousEpoch: Int64
         var controllerEndpoints: [ControllerRegistrationRequest.Listener]
     }
 
     private enum State {
-        /// The node is no broker, or has not begun to register.
+        /// The node is controller-only, or has not started registering.
         case unregistered
-        /// A registration is in flight, or waits for its retry delay.
+        /// A registration request is in flight or waiting to be retried.
         case registering
         case registered(Registration)
-        /// The node stops: it neither registers again nor sends other heartbeats than those that ask for the shutdown.
+        /// The node is shutting down. It does not register again, and only sends heartbeats that request the shutdown.
         case stopping
     }
 
     private struct Registration {
         /// The broker epoch.
         let epoch: Int64
-        /// From the last response to a heartbeat.
+        /// Taken from the latest heartbeat response.
         var isFenced = true
         var heartbeat = HeartbeatState.idle
     }
 
     private enum HeartbeatState {
-        /// No heartbeat yet: the node's metadata does not show its registration.
+        /// No heartbeat is in flight or scheduled, for example because the local metadata lacks the registration.
         case idle
-        /// `isNextDue`: the controller must learn something new, so the next heartbeat follows the response at once.
+        /// `isNextDue` means there is a change to report, so the next heartbeat is sent as soon as the response
+        /// arrives.
         case inFlight(isNextDue: Bool)
         case scheduled(TimerToken)
     }
 
-    /// Delay before a rejected registration is tried again.
+    /// The delay before a rejected registration is retried.
     private static let registrationRetryDelay: Duration = .milliseconds(500)
-    /// How long a stopping node waits for a response of any controller.
+    /// How long a stopping node waits for any controller to respond.
     private static let shutdownRequestTimeout: Duration = .seconds(5)
     /// How long a stopping node waits for the controller to allow the shutdown.
     private static let shutdownTimeout: Duration = .seconds(30)
-    /// Delay before a stopping node asks again whether it may shut down.
+    /// The delay between controlled shutdown requests.
     private static let shutdownRetryDelay: Duration = .milliseconds(50)
 
     private let loop: any EventLoop
     private let controllerClient: ControllerClient
     private let node: NodeConfiguration
-    private let description: RegistrationInfo
+    private let registrationInfo: RegistrationInfo
     private let logger: Logger
     private var state = State.unregistered
-    /// End of the metadata that all loops have applied.
+    /// The end offset of the metadata that all event loops have applied.
     private var metadataEnd = Offset.none
-    /// Broker epoch of this broker in that metadata; nil while they show it fenced.
+    /// This broker's epoch in the applied metadata, or nil while that metadata shows it as fenced.
     private var visibleUnfencedEpoch: Int64?
-    /// Brokers in controlled shutdown, which wait until all others have applied the new leaders.
+    /// Other brokers in controlled shutdown. They wait until every broker has applied the new leaders.
     private var shuttingDown: Set<NodeId> = []
     private var startDeadline = Instant.distantFuture
-    /// Completion of `start`; nil after its call.
+    /// The completion handler of `start`. Nil once it has been called.
     private var startCompletion: ((Result<Int64, StartFailure>) -> Void)?
-    /// Called with the broker epoch of each registration. A broker that serves registers again when the controller has
-    /// lost it.
+    /// Called with the broker epoch after each registration. A running broker registers again if the controller no
+    /// longer recognizes it.
     var onEpoch: (Int64) -> Void = { _ in }
-    /// Called with the end of the broker's session after each heartbeat that the controller has accepted. A fenced
-    /// broker has none.
-    var onSession: (Instant) -> Void = { _ in }
-    /// Log directories that have failed since the registration, for the next heartbeat.
+    /// Called with the session expiry time after each accepted heartbeat. A fenced broker has no session.
+    var onSessionEndChanged: (Instant) -> Void = { _ in }
+    /// Log directories that have failed since registration. Sent with heartbeats.
     var offlineDirectories: [Uuid] = []
-    /// Log directories that take no new replicas, for the next heartbeat; nil if there never was one.
+    /// Log directories that accept no new replicas, or nil if none was ever cordoned. Sent with heartbeats.
     var cordonedDirectories: [Uuid]?
     /// Returns how many replicas the open-file limit allows; nil if unknown.
     var replicaLimit: () -> Int? = { nil }
-    /// For the next heartbeat alone.
+    /// The load report to send with the next heartbeat only.
     private var load: BalanceLoads.Load?
     private var lastRegistrationError: String?
-    private var lease = SessionLease() { didSet { onSession(lease.end) } }
+    private var lease = SessionLease() { didSet { onSessionEndChanged(lease.end) } }
 
     init(
-        controllerClient: ControllerClient, loop: any EventLoop, node: NodeConfiguration, description: RegistrationInfo,
+        controllerClient: ControllerClient, loop: any EventLoop, node: NodeConfiguration,
+        registrationInfo: RegistrationInfo,
         logger: Logger
     ) {
         self.controllerClient = controllerClient
         self.loop = loop
         self.node = node
-        self.description = description
+        self.registrationInfo = registrationInfo
         self.logger = logger
     }
 
-    /// Registers the node. `completion` gets the broker epoch when the broker may serve clients, and -1 on a node
-    /// without a broker.
+    /// Registers the node. `completion` receives the broker epoch once the broker may serve clients, or -1 on a
+    /// controller-only node.
     func start(_ completion: @escaping (Result<Int64, StartFailure>) -> Void) {
         startDeadline = loop.now + .milliseconds(node[BrokerKeys.initialBrokerRegistrationTimeoutMs])
         if node.isController { registerController() }
@@ -124,7 +126,7 @@ final class NodeLifecycle {
         return true
     }
 
-    /// Completes the start with `failure`; false if the start is already complete.
+    /// Fails startup. Returns false if startup has already completed.
     @discardableResult
     func fail(_ failure: StartFailure) -> Bool { completeStart(.failure(failure)) }
 
@@ -135,9 +137,9 @@ final class NodeLifecycle {
 
     private func registerController() {
         let request = ControllerRegistrationRequest {
-            $0.controllerId = description.id.rawValue
-            $0.incarnationId = description.incarnation
-            $0.listeners = description.controllerEndpoints
+            $0.controllerId = registrationInfo.id.rawValue
+            $0.incarnationId = registrationInfo.incarnation
+            $0.listeners = registrationInfo.controllerEndpoints
             $0.features = SupportedFeatures.registered()
         }
         controllerClient.send(request, deadline: loop.now + .seconds(60)) { result in
@@ -156,13 +158,13 @@ final class NodeLifecycle {
     private func register() {
         state = .registering
         let request = BrokerRegistrationRequest {
-            $0.brokerId = description.id.rawValue
-            $0.clusterId = description.clusterId
-            $0.incarnationId = description.incarnation
-            $0.listeners = description.endpoints
-            $0.rack = description.rack
-            $0.logDirs = description.directories
-            $0.previousBrokerEpoch = description.previousEpoch
+            $0.brokerId = registrationInfo.id.rawValue
+            $0.clusterId = registrationInfo.clusterId
+            $0.incarnationId = registrationInfo.incarnation
+            $0.listeners = registrationInfo.endpoints
+            $0.rack = registrationInfo.rack
+            $0.logDirs = registrationInfo.directories
+            $0.previousBrokerEpoch = registrationInfo.previousEpoch
             $0.features = SupportedFeatures.registered(hasBucket: node.hasBucket)
         }
         controllerClient.send(request, deadline: max(startDeadline, loop.now + .seconds(1))) { result in
@@ -203,7 +205,7 @@ final class NodeLifecycle {
         }
     }
 
-    /// Logs why the registration failed, once for each reason, since the node tries again and again.
+    /// Logs why registration failed. The node keeps retrying, so an unchanged reason is not logged again.
     private func logRegistrationError(_ result: Result<BrokerRegistrationResponse, ControllerClientError>) {
         let reason =
             switch result {
@@ -220,31 +222,31 @@ final class NodeLifecycle {
 
     // MARK: Heartbeats
 
-    /// All loops have applied `image`.
-    func imageVisible(_ image: ClusterImage) {
+    /// Called once all event loops have applied `image`.
+    func imageApplied(_ image: ClusterImage) {
         metadataEnd = max(metadataEnd, image.endOffset)
         lease.applied(upTo: metadataEnd)
-        visibleUnfencedEpoch = image.brokers[description.id].flatMap { $0.isFenced ? nil : $0.epoch }
-        serveIfVisible()
-        let known = shuttingDown
+        visibleUnfencedEpoch = image.brokers[registrationInfo.id].flatMap { $0.isFenced ? nil : $0.epoch }
+        completeStartIfUnfenced()
+        let previouslyShuttingDown = shuttingDown
         shuttingDown = Set(
-            image.brokers.values.filter { $0.isShuttingDown && !$0.isFenced && $0.id != description.id }.map(\.id))
+            image.brokers.values.filter { $0.isShuttingDown && !$0.isFenced && $0.id != registrationInfo.id }.map(\.id))
         guard case .registered(let registration) = state else { return }
         if registration.isFenced {
             sendFirstHeartbeat()
-        } else if !shuttingDown.isSubset(of: known) {
+        } else if !shuttingDown.isSubset(of: previouslyShuttingDown) {
             sendHeartbeatNow()
         }
     }
 
-    /// Completes the start when the controller and the node's own metadata have this broker as unfenced. A client that
-    /// asked before might learn of no broker at all, and some clients never ask again.
-    private func serveIfVisible() {
+    /// Completes startup once both the controller and the local metadata show this broker as unfenced. An earlier
+    /// Metadata response could list no brokers, and some clients never retry after that.
+    private func completeStartIfUnfenced() {
         guard case .registered(let registration) = state, !registration.isFenced else { return }
         if registration.epoch == visibleUnfencedEpoch { completeStart(.success(registration.epoch)) }
     }
 
-    /// Asks the controller to unfence the broker, once the node's metadata show the registration.
+    /// Asks the controller to unfence the broker, once the local metadata contains the registration.
     private func sendFirstHeartbeat() {
         guard case .registered(let registration) = state, registration.isFenced,
             metadataEnd.rawValue > registration.epoch
@@ -255,13 +257,13 @@ final class NodeLifecycle {
         sendHeartbeat()
     }
 
-    /// Sends a heartbeat with what has changed; if one is in flight, the next follows its response at once.
+    /// Sends a heartbeat immediately or, if one is in flight, as soon as its response arrives.
     func sendHeartbeatNow() {
         guard case .registered(let registration) = state else { return }
         if case .inFlight = registration.heartbeat { setHeartbeat(.inFlight(isNextDue: true)) } else { sendHeartbeat() }
     }
 
-    /// Sends the load of this broker with a heartbeat, if the broker serves.
+    /// Sends this broker's load in a heartbeat, unless the broker is fenced.
     func report(_ load: BalanceLoads.Load) {
         guard case .registered(let registration) = state, !registration.isFenced else { return }
         self.load = load
@@ -279,11 +281,11 @@ final class NodeLifecycle {
         if case .scheduled(let timer) = registration.heartbeat { loop.cancel(timer) }
         setHeartbeat(.inFlight(isNextDue: false))
         let interval = Duration.milliseconds(node[BrokerKeys.brokerHeartbeatIntervalMs])
-        let sent = loop.now
+        let sentAt = loop.now
         var request = heartbeat(registration.epoch, wantsShutdown: false)
         request.load = load.take()
-        request.isSessionExpired = lease.hasExpired(at: sent)
-        controllerClient.send(request, deadline: sent + sessionTimeout) { result in
+        request.isSessionExpired = lease.hasExpired(at: sentAt)
+        controllerClient.send(request, deadline: sentAt + sessionTimeout) { result in
             guard case .registered(let registration) = self.state,
                 case .inFlight(let isNextDue) = registration.heartbeat
             else {
@@ -297,22 +299,22 @@ final class NodeLifecycle {
                 if response.isFenced {
                     self.lease.revoke(at: self.loop.now)
                 } else {
-                    self.renewSession(until: sent + self.sessionTimeout, metadataEnd: required)
+                    self.renewSession(until: sentAt + self.sessionTimeout, metadataEnd: required)
                 }
             }
             self.handleHeartbeatResponse(result)
-            // The response may have ended the registration, or a broker that serves from now on may have sent a
+            // Handling the response may have restarted registration, or completed startup and thereby sent another
             // heartbeat.
             guard case .registered(let registration) = self.state, case .idle = registration.heartbeat else { return }
             if isNextDue { return self.sendHeartbeat() }
-            self.scheduleHeartbeat(at: max(self.loop.now, sent + interval), every: interval)
+            self.scheduleHeartbeat(at: max(self.loop.now, sentAt + interval), every: interval)
         }
     }
 
     private var sessionTimeout: Duration { .milliseconds(node[BrokerKeys.brokerSessionTimeoutMs]) }
 
     private func renewSession(until end: Instant, metadataEnd required: Offset) {
-        // The only controller never fences its own broker, however long the process stalls.
+        // A sole controller never fences its co-located broker, however long the process stalls.
         lease.renew(
             until: controllerClient.isOnlyVoter ? .distantFuture : end, metadataEnd: required < .zero ? nil : required,
             timeout: sessionTimeout, at: loop.now)
@@ -325,17 +327,18 @@ final class NodeLifecycle {
         max(sessionTimeout - .milliseconds(node[BrokerKeys.controllerQuorumFetchTimeoutMs]) * 3 / 2, interval * 2)
     }
 
-    /// A broker whose own process has the active controller sends no regular heartbeats: both end together.
+    /// Schedules the next heartbeat. A broker co-located with the active controller renews its session locally instead,
+    /// because the two share a process and fail together.
     private func scheduleHeartbeat(at instant: Instant, every interval: Duration) {
         let timer = loop.schedule(at: instant) {
             guard case .registered(let registration) = self.state else { return }
             self.setHeartbeat(.idle)
             if !registration.isFenced, !self.lease.hasExpired(at: self.loop.now),
-                self.controllerClient.hasUnfenced(self.description.id)
+                self.controllerClient.hasUnfenced(self.registrationInfo.id)
             {
                 self.renewSession(
                     until: self.loop.now + self.localSessionDuration(interval),
-                    metadataEnd: self.controllerClient.committedEnd)
+                    metadataEnd: self.controllerClient.committedEndOffset)
                 self.scheduleHeartbeat(at: self.loop.now + interval, every: interval)
             } else {
                 self.sendHeartbeat()
@@ -346,7 +349,7 @@ final class NodeLifecycle {
 
     private func heartbeat(_ epoch: Int64, wantsShutdown: Bool) -> BrokerHeartbeatRequest {
         BrokerHeartbeatRequest {
-            $0.brokerId = description.id.rawValue
+            $0.brokerId = registrationInfo.id.rawValue
             $0.brokerEpoch = epoch
             $0.currentMetadataOffset = metadataEnd.rawValue - 1
             $0.wantShutDown = wantsShutdown
@@ -379,7 +382,7 @@ final class NodeLifecycle {
         let wasFenced = registration.isFenced
         registration.isFenced = isFenced
         state = .registered(registration)
-        serveIfVisible()
+        completeStartIfUnfenced()
         if isStarting, !isFenced, loop.now >= startDeadline {
             logger.warning(
                 "broker", message: "not serving clients yet: the log directories have not applied the metadata")
@@ -395,9 +398,9 @@ final class NodeLifecycle {
     /// Asks the controller to move all leaderships away; `completion` runs when it allows the shutdown, or after a
     /// timeout.
     func shutDown(_ completion: @escaping () -> Void) {
-        let before = state
+        let previousState = state
         state = .stopping
-        guard case .registered(let registration) = before else { return completion() }
+        guard case .registered(let registration) = previousState else { return completion() }
         if case .scheduled(let timer) = registration.heartbeat { loop.cancel(timer) }
         requestShutdown(registration.epoch, until: loop.now + NodeLifecycle.shutdownTimeout, completion: completion)
     }
@@ -421,7 +424,7 @@ final class NodeLifecycle {
                 }
             case .success(let response) where !response.errorCode.isError: completion()
             case .failure(.timedOut):
-                // All nodes stop together, or this one cannot reach the others. Its logs are closed all the same.
+                // The whole cluster is stopping, or this node is isolated. Close the logs anyway.
                 self.logger.warning(
                     "broker",
                     message:
@@ -429,8 +432,7 @@ final class NodeLifecycle {
                 )
                 completion()
             case .success, .failure:
-                // The logs are closed even if the metadata log takes no records, so that the next start need not check
-                // them.
+                // Close the logs even if the metadata log rejects appends, so the next startup can skip log recovery.
                 self.logger.error(
                     "broker", message: "the controlled shutdown failed; new leaders wait for the session to expire",
                     fields: [("reason", result.reason(\.errorCode))])

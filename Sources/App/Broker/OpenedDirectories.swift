@@ -1,5 +1,5 @@
-// Opens the log directories when a node starts: locks them, compares their identities, formats them if all are empty,
-// and loads the metadata and the logs.
+// Opens the log directories at startup: locks them, validates their identities (`meta.properties`), formats them if all
+// are empty, and loads the metadata and the partition logs.
 
 import Basics
 import ClusterImage
@@ -13,62 +13,64 @@ import Raft
 import ReplicaManagement
 import Synchronization
 
-/// The log directories of a starting node, with all that was loaded from them.
+/// The state loaded from the log directories of a starting node.
 struct OpenedDirectories {
     let identity: MetaProperties
     let metadata: LoadedMetadata
     let replicas: LocalReplicas
 
-    /// Port in the voter's endpoint of a lone node without a listener for controllers. Nothing listens there.
+    /// A placeholder port for the voter endpoint of a standalone node that has no controller listener. It is never
+    /// bound.
     static let unboundControllerPort: UInt16 = 9093
 
     init(
         _ environment: Environment, node: NodeConfiguration, logger: Logger, progress: RecoveryProgress
     ) throws(StartFailure) {
         let (found, failed) = try OpenedDirectories.open(environment, node: node)
-        try OpenedDirectories.requireListeners(environment, node: node)
+        try OpenedDirectories.checkListenersAvailable(environment, node: node)
         for failure in failed {
             logger.error(
                 "log", message: "log directory is offline",
                 fields: [("folder", failure.path), ("reason", "\(failure.reason)")])
         }
-        let directories = found.map(\.folder)
+        let directories = found.map(\.directory)
         var identities = found.map(\.identity)
-        // A node cannot start without the metadata log, or without any identity.
+        // An offline directory is fatal if it holds the metadata log, or if no other directory is formatted.
         if let failure = failed.first(where: { $0.path == OpenedDirectories.metadataPath(node) }) ?? failed.first,
             failure.path == OpenedDirectories.metadataPath(node) || identities.allSatisfy({ $0 == nil })
         {
             throw .directoryFailed(failure.path, failure.reason)
         }
         let metadataIndex = directories.firstIndex { $0.path == OpenedDirectories.metadataPath(node) } ?? 0
-        // Formatting writes the identity of the metadata's directory last, so without it formatting was interrupted.
+        // The metadata directory's identity is written last, so a missing one can mean that formatting was interrupted.
         if identities[metadataIndex] == nil {
             let wasInterrupted = try OpenedDirectories.areUnused(directories)
             if wasInterrupted || identities.allSatisfy({ $0 == nil }) {
                 try OpenedDirectories.requireUnused(directories)
                 identities = try OpenedDirectories.format(
-                    directories, begun: identities, environment: environment, node: node, logger: logger)
+                    directories, existingIdentities: identities, environment: environment, node: node, logger: logger)
             }
         }
-        let known = try OpenedDirectories.check(identities, directories: directories, node: node)
-        identity = known[0]
+        let validated = try OpenedDirectories.validateIdentities(identities, directories: directories, node: node)
+        identity = validated[0]
         let loader = MetadataLoader(
-            directory: directories[metadataIndex], identity: known[metadataIndex], node: node, logger: logger)
+            directory: directories[metadataIndex], identity: validated[metadataIndex], node: node, logger: logger)
         do throws(StorageError) {
-            let surveys: [DirectoryScan]
-            (metadata, surveys) = try OpenedDirectories.read(loader, beside: directories, environment: environment)
+            let scans: [DirectoryScan]
+            (metadata, scans) = try OpenedDirectories.loadAndScan(loader, beside: directories, environment: environment)
             replicas = LocalReplicas(
-                directories: directories, directoryIds: known.map(\.directoryId), unopened: failed.map(\.path),
-                metadata: metadata.log, node: node, environment: environment, logger: logger, progress: progress)
-            try replicas.loadAll(metadata.controller.image, surveys: surveys)
+                directories: directories, directoryIds: validated.map(\.directoryId),
+                unopenedDirectories: failed.map(\.path),
+                metadataLog: metadata.log, node: node, environment: environment, logger: logger, progress: progress)
+            try replicas.loadAll(metadata.controller.image, scans: scans)
             try replicas.clearCleanShutdownMarkers()
         } catch {
             throw .storage(error)
         }
     }
 
-    /// Loads the metadata, and surveys the log directories on another thread meanwhile.
-    private static func read(
+    /// Loads the metadata and scans the log directories in parallel.
+    private static func loadAndScan(
         _ loader: MetadataLoader, beside directories: [LogDirectory], environment: Environment
     ) throws(StorageError) -> (LoadedMetadata, [DirectoryScan]) {
         let seed = environment.random.next()
@@ -79,14 +81,14 @@ struct OpenedDirectories {
                 let loaded = Result { () throws(StorageError) in try loader.load(seed: seed) }
                 results.withLock { $0.metadata = loaded }
             } else {
-                let surveys = directories.map { DirectoryScan($0) }
-                results.withLock { $0.surveys = surveys }
+                let scans = directories.map { DirectoryScan($0) }
+                results.withLock { $0.surveys = scans }
             }
         }
-        guard case (let metadata?, let surveys) = results.withLock({ $0 }) else {
+        guard case (let metadata?, let scans) = results.withLock({ $0 }) else {
             preconditionFailure("both parts have run")
         }
-        return (try metadata.get(), surveys)
+        return (try metadata.get(), scans)
     }
 
     /// Opens and locks all log directories and reads their identities. Directories that the file system cannot open are
@@ -94,14 +96,16 @@ struct OpenedDirectories {
     static func open(
         _ environment: Environment, node: NodeConfiguration
     ) throws(StartFailure) -> (
-        found: [(folder: LogDirectory, identity: MetaProperties?)], failed: [(path: String, reason: StorageError)]
+        found: [(directory: LogDirectory, identity: MetaProperties?)], failed: [(path: String, reason: StorageError)]
     ) {
         var paths = node.logDirectories
-        if let own = node[BrokerKeys.metadataLogDir], !paths.contains(own) { paths.append(own) }
-        var found: [(folder: LogDirectory, identity: MetaProperties?)] = []
+        if let metadataDirectory = node[BrokerKeys.metadataLogDir], !paths.contains(metadataDirectory) {
+            paths.append(metadataDirectory)
+        }
+        var found: [(directory: LogDirectory, identity: MetaProperties?)] = []
         var failed: [(path: String, reason: StorageError)] = []
         for path in paths {
-            try requireDistinctDirectory(path, than: found.map(\.folder.path), fileSystem: environment.fileSystem)
+            try requireDistinctDirectory(path, than: found.map(\.directory.path), fileSystem: environment.fileSystem)
             do throws(StorageError) {
                 let directory = try LogDirectory(path, fileSystem: environment.fileSystem)
                 found.append((directory, try MetaProperties(reading: path, fileSystem: directory.fileSystem)))
@@ -111,29 +115,30 @@ struct OpenedDirectories {
                 throw .storage(error)
             }
         }
-        try requireMetadata(in: metadataPath(node), directories: found.map(\.folder))
+        try requireMetadata(in: metadataPath(node), directories: found.map(\.directory))
         return (found, failed)
     }
 
-    /// Throws if `path` is the same directory as one of `others`, such as by a symbolic link. Its lock would be taken
-    /// already, and the message would blame another process.
+    /// Throws if `path` is an alias of one of `others`, for example through a symbolic link. Otherwise locking it would
+    /// fail with an error that wrongly blames another process.
     private static func requireDistinctDirectory(
         _ path: String, than others: [String], fileSystem: any FileSystem
     ) throws(StartFailure) {
         let identity = { (path: String) in (try? fileSystem.attributes(path))?.identity }
-        guard let own = identity(path), let other = others.first(where: { identity($0) == own }) else { return }
+        guard let fileIdentity = identity(path), let other = others.first(where: { identity($0) == fileIdentity })
+        else { return }
         throw .refused(
             "\(other) and \(path) are the same directory: name each directory only once in log.dirs and metadata.log.dir"
         )
     }
 
-    /// The log directory that has the metadata log.
+    /// The directory that holds the metadata log.
     private static func metadataPath(_ node: NodeConfiguration) -> String {
         node[BrokerKeys.metadataLogDir] ?? node.logDirectories[0]
     }
 
-    /// Throws if another directory than `path` has the metadata log. The configuration has changed then, and a new log
-    /// would begin another cluster, without the partitions on this node.
+    /// Throws if the metadata log is in a directory other than `path`, which means the configuration has changed.
+    /// Creating a new metadata log would start a new cluster that lacks this node's partitions.
     private static func requireMetadata(in path: String, directories: [LogDirectory]) throws(StartFailure) {
         for directory in directories where directory.path != path {
             let log = directory.path + "/" + MetadataStore.partition.description
@@ -152,13 +157,13 @@ struct OpenedDirectories {
         }
     }
 
-    /// Whether the directories have only files that formatting writes.
+    /// Whether the directories contain nothing but the files written by formatting.
     private static func areUnused(_ directories: [LogDirectory]) throws(StartFailure) -> Bool {
         do throws(StorageError) {
             for directory in directories {
                 let store = MetadataStore(logDirectory: directory.path, fileSystem: directory.fileSystem)
                 guard
-                    try directory.holdsOnly(
+                    try directory.containsOnly(
                         [MetaProperties.fileName], directories: [MetadataStore.partition.description]),
                     try store.isUnused()
                 else { return false }
@@ -169,14 +174,15 @@ struct OpenedDirectories {
         }
     }
 
-    /// Package installation starts a standalone node before the operator configures it.
-    private static let remedyForTrial =
+    /// Appended to ID mismatch errors, because installing the package starts a standalone node before it is configured.
+    private static let standaloneDataHint =
         ". If a node ran here alone and nobody needs its topics, stop it and empty the directory"
 
-    private static func check(
+    /// Returns the identities after checking that every directory is formatted for this node and the same cluster.
+    private static func validateIdentities(
         _ identities: [MetaProperties?], directories: [LogDirectory], node: NodeConfiguration
     ) throws(StartFailure) -> [MetaProperties] {
-        var known: [MetaProperties] = []
+        var validated: [MetaProperties] = []
         for (identity, directory) in zip(identities, directories) {
             guard let identity else {
                 throw .refused(
@@ -186,36 +192,37 @@ struct OpenedDirectories {
             }
             if identity.nodeId.rawValue != node.nodeId {
                 throw .refused(
-                    "\(directory.path) belongs to node \(identity.nodeId), but node.id is \(node.nodeId)\(remedyForTrial)"
+                    "\(directory.path) belongs to node \(identity.nodeId), but node.id is \(node.nodeId)\(standaloneDataHint)"
                 )
             }
             if let cluster = node[BrokerKeys.clusterId], cluster != identity.clusterId {
                 throw .refused(
-                    "\(directory.path) belongs to cluster \(identity.clusterId), but cluster.id is \(cluster)\(remedyForTrial)"
+                    "\(directory.path) belongs to cluster \(identity.clusterId), but cluster.id is \(cluster)\(standaloneDataHint)"
                 )
             }
-            if let first = known.first, first.clusterId != identity.clusterId {
+            if let first = validated.first, first.clusterId != identity.clusterId {
                 throw .refused(
                     "\(directory.path) belongs to cluster \(identity.clusterId), and \(directories[0].path) to"
                         + " \(first.clusterId)")
             }
-            known.append(identity)
+            validated.append(identity)
         }
-        return known
+        return validated
     }
 
     // MARK: Formatting
 
     private static func format(
-        _ directories: [LogDirectory], begun: [MetaProperties?], environment: Environment, node: NodeConfiguration,
+        _ directories: [LogDirectory], existingIdentities: [MetaProperties?], environment: Environment,
+        node: NodeConfiguration,
         logger: Logger
     ) throws(StartFailure) -> [MetaProperties?] {
         var random = RandomSourceGenerator(environment.random)
-        let formation = try FormatOptions.automatic(node)
-        let known = node[BrokerKeys.clusterId] ?? begun.compactMap(\.self).first?.clusterId
-        let cluster = known ?? Uuid.random(using: &random).description
+        let options = try FormatOptions.automatic(node)
+        let existingClusterId = node[BrokerKeys.clusterId] ?? existingIdentities.compactMap(\.self).first?.clusterId
+        let cluster = existingClusterId ?? Uuid.random(using: &random).description
         let identities = try format(
-            directories, environment: environment, node: node, cluster: cluster, formation: formation)
+            directories, environment: environment, node: node, cluster: cluster, options: options)
         logger.info(
             "broker", message: "formatted",
             fields: [("cluster", cluster), ("folders", directories.map(\.path).joined(separator: ","))])
@@ -224,28 +231,29 @@ struct OpenedDirectories {
 
     static func format(
         _ directories: [LogDirectory], environment: Environment, node: NodeConfiguration, cluster: String,
-        formation: FormatOptions
+        options: FormatOptions
     ) throws(StartFailure) -> [MetaProperties] {
         var random = RandomSourceGenerator(environment.random)
         let index = node[BrokerKeys.metadataLogDir].flatMap { path in directories.firstIndex { $0.path == path } } ?? 0
-        let named = try formation.directory(of: NodeId(node.nodeId))
+        let configuredId = try options.directory(of: NodeId(node.nodeId))
         let identities = directories.indices.map { position in
-            let made = Uuid.random(using: &random)
+            let generatedId = Uuid.random(using: &random)
             return MetaProperties(
                 clusterId: cluster, nodeId: NodeId(node.nodeId),
-                directoryId: position == index ? named ?? made : made)
+                directoryId: position == index ? configuredId ?? generatedId : generatedId)
         }
         let endpoint = node.controllerEndpoint
-        let isAny = endpoint.map { $0.host.isEmpty || $0.host == "0.0.0.0" } ?? false
-        let own = Voter(
+        let isWildcard = endpoint.map { $0.host.isEmpty || $0.host == "0.0.0.0" } ?? false
+        let localVoter = Voter(
             key: ReplicaKey(id: NodeId(node.nodeId), directory: identities[index].directoryId),
             endpoints: [
                 Voter.Endpoint(
-                    name: endpoint?.name ?? "CONTROLLER", host: isAny ? "localhost" : endpoint?.host ?? "127.0.0.1",
+                    name: endpoint?.name ?? "CONTROLLER",
+                    host: isWildcard ? "localhost" : endpoint?.host ?? "127.0.0.1",
                     port: endpoint?.port ?? unboundControllerPort)
             ])
-        let voters = try formation.record(own: own, node: node)
-        let records = try formation.records()
+        let voters = try options.record(localVoter: localVoter, node: node)
+        let records = try options.records()
         do throws(StorageError) {
             try write(
                 identities, to: directories, metadata: index, voters: voters, records: records,
@@ -256,18 +264,21 @@ struct OpenedDirectories {
         return identities
     }
 
-    /// Gives new identities to the directories without one, and returns their paths. The directory of the metadata log
-    /// must have its identity: a new one would lack the metadata and the votes of this node.
-    static func formatOthers(
-        _ found: [(folder: LogDirectory, identity: MetaProperties?)], environment: Environment, node: NodeConfiguration,
+    /// Formats the unformatted directories and returns their paths. The metadata directory must already be formatted,
+    /// because a new one would lack this node's metadata and Raft votes.
+    static func formatRemaining(
+        _ found: [(directory: LogDirectory, identity: MetaProperties?)], environment: Environment,
+        node: NodeConfiguration,
         cluster: String
     ) throws(StartFailure) -> [String] {
         let formatted = found.filter { $0.identity != nil }
-        let known = try check(formatted.map(\.identity), directories: formatted.map(\.folder), node: node)
-        if known[0].clusterId != cluster {
-            throw .refused("\(formatted[0].folder.path) belongs to cluster \(known[0].clusterId), not to \(cluster)")
+        let validated = try validateIdentities(
+            formatted.map(\.identity), directories: formatted.map(\.directory), node: node)
+        if validated[0].clusterId != cluster {
+            throw .refused(
+                "\(formatted[0].directory.path) belongs to cluster \(validated[0].clusterId), not to \(cluster)")
         }
-        let empty = found.filter { $0.identity == nil }.map(\.folder)
+        let empty = found.filter { $0.identity == nil }.map(\.directory)
         if let lost = empty.first(where: { $0.path == metadataPath(node) }) {
             throw .refused(
                 "\(lost.path), the directory of the metadata log, is not formatted, but others are; nothing was changed"
@@ -277,7 +288,7 @@ struct OpenedDirectories {
         var random = RandomSourceGenerator(environment.random)
         do throws(StorageError) {
             for directory in empty {
-                try directory.syncName()
+                try directory.syncParent()
                 let identity = MetaProperties(
                     clusterId: cluster, nodeId: NodeId(node.nodeId), directoryId: Uuid.random(using: &random))
                 try identity.write(to: directory.path, fileSystem: directory.fileSystem)
@@ -292,7 +303,7 @@ struct OpenedDirectories {
         _ identities: [MetaProperties], to directories: [LogDirectory], metadata index: Int, voters: VotersRecord?,
         records: [VersionedRecord], at time: Timestamp
     ) throws(StorageError) {
-        for directory in directories { try directory.syncName() }
+        for directory in directories { try directory.syncParent() }
         let store = MetadataStore(logDirectory: directories[index].path, fileSystem: directories[index].fileSystem)
         try store.format(voters: voters, records: records, at: time)
         for other in directories.indices where other != index {

@@ -1,9 +1,9 @@
-// The time until which a broker may rely on its metadata.
+// Tracks how long a broker may rely on its metadata being current.
 //
-// A heartbeat response alone is not enough. The broker may have been fenced and unfenced by that very heartbeat, or its
-// metadata fetches may be failing. It would then lead partitions that others have taken over, and route by outdated
-// bindings. So a renewal takes effect only when the broker has applied the metadata that the controller had committed
-// at the time.
+// A heartbeat response alone is not enough: the broker may have been fenced and then unfenced by that same heartbeat,
+// or its metadata fetches may be failing. It would then lead partitions that other brokers have taken over, and route
+// AMQP messages by stale bindings. A renewal therefore takes effect only once the broker has applied the metadata that
+// the controller had committed at the time.
 
 package import Basics
 
@@ -11,11 +11,11 @@ package struct SessionLease {
     private static let never = Instant(nanoseconds: .min)
 
     package private(set) var end = SessionLease.never
-    /// The end of the last session that a controller has granted; nil before the first.
+    /// The expiry time of the latest session granted by a controller. Nil before the first one.
     private var grantedEnd: Instant?
-    /// Renewals that wait for metadata, oldest first.
+    /// Renewals whose metadata has not been applied yet, oldest first.
     private var pending: [(end: Instant, metadataEnd: Offset)] = []
-    /// Renewals without an offset are ignored until then.
+    /// Until this time, renewals that carry no metadata offset are ignored.
     private var catchUpEnd = SessionLease.never
 
     package init() {}
@@ -23,8 +23,8 @@ package struct SessionLease {
     /// Whether the controller may have fenced the broker since the last renewal.
     func hasExpired(at now: Instant) -> Bool { grantedEnd.map { $0 <= now } ?? false }
 
-    /// Apache Kafka and older releases send no `metadataEnd`. After an expired session, the broker then allows itself
-    /// `timeout` to catch up.
+    /// Records an accepted heartbeat. Apache Kafka and older Martlet releases send no `metadataEnd`; in that case, a
+    /// broker whose session has expired waits for `timeout` to let its metadata catch up.
     package mutating func renew(until newEnd: Instant, metadataEnd: Offset?, timeout: Duration, at now: Instant) {
         if hasExpired(at: now) { catchUpEnd = now + timeout }
         grantedEnd = newEnd
@@ -41,7 +41,7 @@ package struct SessionLease {
         while let first = pending.first, first.metadataEnd <= metadataEnd { end = pending.removeFirst().end }
     }
 
-    /// The controller has fenced the broker.
+    /// Ends the lease because the controller has fenced the broker.
     mutating func revoke(at now: Instant) {
         if grantedEnd != nil { grantedEnd = now }
         pending = []

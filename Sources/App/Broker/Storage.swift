@@ -1,18 +1,19 @@
-// Formats the log directories of a node without starting it, for `martlet storage format`. `OpenedDirectories` does the
-// work, also at the first start of a node.
+// Formats and inspects a node's log directories without starting it, for `martlet storage`. The formatting code is in
+// `OpenedDirectories`, which also runs it on a node's first startup.
 
 package import Configuration
 package import Environment
 package import Log
 package import MetadataService
 
-/// The storage of a node that does not run.
+/// Offline operations on a node's log directories.
 package enum Storage {
-    /// Formats the empty log directories of `node` for the cluster `clusterId` and returns their paths. Throws if one
-    /// is formatted already; with `ignoresFormatted` the others are formatted then, such as after the loss of a disk.
-    /// Throws if one without identity is not empty, or if another process uses it.
+    /// Formats the empty log directories of `node` for the cluster `clusterId` and returns their paths.
+    ///
+    /// Throws if a directory is already formatted, unless `ignoresFormatted` is set, which is useful after replacing a
+    /// disk. Also throws if an unformatted directory is not empty, or if another process has locked a directory.
     package static func format(
-        _ environment: Environment, node: NodeConfiguration, clusterId: String, formation: FormatOptions,
+        _ environment: Environment, node: NodeConfiguration, clusterId: String, options: FormatOptions,
         ignoresFormatted: Bool
     ) throws(StartFailure) -> [String] {
         if let configured = node[BrokerKeys.clusterId], configured != clusterId {
@@ -20,7 +21,7 @@ package enum Storage {
         }
         let (found, failed) = try OpenedDirectories.open(environment, node: node)
         if let failure = failed.first { throw .storage(failure.reason) }
-        let directories = found.map(\.folder)
+        let directories = found.map(\.directory)
         let identities = found.map(\.identity)
         if let index = identities.firstIndex(where: { $0 != nil }) {
             guard ignoresFormatted else {
@@ -28,11 +29,12 @@ package enum Storage {
                     "\(directories[index].path) is formatted already; with --ignore-formatted only the others are formatted"
                 )
             }
-            return try OpenedDirectories.formatOthers(found, environment: environment, node: node, cluster: clusterId)
+            return try OpenedDirectories.formatRemaining(
+                found, environment: environment, node: node, cluster: clusterId)
         }
         try OpenedDirectories.requireUnused(directories)
         _ = try OpenedDirectories.format(
-            directories, environment: environment, node: node, cluster: clusterId, formation: formation)
+            directories, environment: environment, node: node, cluster: clusterId, options: options)
         return directories.map(\.path)
     }
 
@@ -45,10 +47,12 @@ package enum Storage {
         package var problem: String?
     }
 
-    /// Returns the log directories of `node`, also while a broker uses them.
+    /// Lists the log directories of `node`. Works while the broker is running.
     package static func directories(_ environment: Environment, node: NodeConfiguration) -> [Directory] {
         var paths = node.logDirectories
-        if let own = node[BrokerKeys.metadataLogDir], !paths.contains(own) { paths.append(own) }
+        if let metadataDirectory = node[BrokerKeys.metadataLogDir], !paths.contains(metadataDirectory) {
+            paths.append(metadataDirectory)
+        }
         return paths.map { path in
             do throws(StorageError) {
                 return Directory(

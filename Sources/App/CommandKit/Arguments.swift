@@ -1,4 +1,4 @@
-// Parses a command line according to the spec of its command.
+// Parses a command line against a `CommandSpec` and provides typed access to its options.
 
 import Basics
 
@@ -9,7 +9,7 @@ package struct UsageError: Error, CustomStringConvertible {
     package init(description: String) { self.description = description }
 }
 
-/// The options and arguments of a command.
+/// The parsed options and positional arguments of a command.
 package struct Arguments: Sendable {
     package let command: CommandSpec
     /// The names of the command and its subcommand, such as `topic create`.
@@ -21,38 +21,38 @@ package struct Arguments: Sendable {
     package init(_ command: CommandSpec, path: [String], tokens: ArraySlice<String>) throws(UsageError) {
         self.command = command
         self.path = path
-        var rest = tokens
-        while let word = rest.popFirst() {
-            if word == "--" {
-                positional += rest
+        var remaining = tokens
+        while let token = remaining.popFirst() {
+            if token == "--" {
+                positional += remaining
                 return
             }
-            if word.hasPrefix("--") {
-                try parseLong(word, rest: &rest)
-            } else if word.hasPrefix("-"), word != "-" {
-                try parseShort(word, rest: &rest)
+            if token.hasPrefix("--") {
+                try parseLong(token, remaining: &remaining)
+            } else if token.hasPrefix("-"), token != "-" {
+                try parseShort(token, remaining: &remaining)
             } else {
-                positional.append(word)
+                positional.append(token)
             }
         }
     }
 
-    private mutating func parseLong(_ word: String, rest: inout ArraySlice<String>) throws(UsageError) {
-        let parts = word.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
+    private mutating func parseLong(_ token: String, remaining: inout ArraySlice<String>) throws(UsageError) {
+        let parts = token.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
         let option = try find(parts[0])
         if option.value == nil {
             guard parts.count == 1 else { throw UsageError(description: "\(parts[0]) takes no value") }
             record(option, value: "")
         } else {
-            let text = parts.count == 2 ? parts[1] : try value(of: word, rest: &rest)
-            // Kafka's tools have options whose names contain the unit.
+            let text = parts.count == 2 ? parts[1] : try value(of: token, remaining: &remaining)
+            // In Kafka's tools the unit is part of the option name, as in `--timeout-ms 500`.
             record(option, value: parts[0].hasSuffix("-ms") && Int(text) != nil ? text + "ms" : text)
         }
     }
 
     /// Parses `-n 5`, `-n5`, and combined switches such as `-qe`.
-    private mutating func parseShort(_ word: String, rest: inout ArraySlice<String>) throws(UsageError) {
-        var letters = word.dropFirst()
+    private mutating func parseShort(_ token: String, remaining: inout ArraySlice<String>) throws(UsageError) {
+        var letters = token.dropFirst()
         while let letter = letters.popFirst() {
             let option = try find("-\(letter)")
             if option.value == nil {
@@ -61,7 +61,8 @@ package struct Arguments: Sendable {
             }
             // `-n=5` means `-n 5`, but in kcat's `-K=` the equals sign is the value.
             if letters.first == "=", letters.count > 1 { letters.removeFirst() }
-            record(option, value: letters.isEmpty ? try value(of: "-\(letter)", rest: &rest) : String(letters))
+            record(
+                option, value: letters.isEmpty ? try value(of: "-\(letter)", remaining: &remaining) : String(letters))
             return
         }
     }
@@ -76,18 +77,18 @@ package struct Arguments: Sendable {
         throw UsageError(description: "unknown option \(name)\(hint)")
     }
 
-    /// Modes of kcat and the commands that replace them.
+    /// Maps kcat's mode flags to the equivalent `martlet` commands.
     package static let kcatModes = ["-C": "consume", "-P": "produce", "-L": "topic list", "-Q": "offsets"]
 
-    private func value(of name: String, rest: inout ArraySlice<String>) throws(UsageError) -> String {
-        guard let value = rest.popFirst() else { throw UsageError(description: "\(name) needs a value") }
+    private func value(of name: String, remaining: inout ArraySlice<String>) throws(UsageError) -> String {
+        guard let value = remaining.popFirst() else { throw UsageError(description: "\(name) needs a value") }
         return value
     }
 
     private mutating func record(_ option: OptionSpec, value: String) {
         if option.names.contains("--help") { wantsHelp = true }
-        // rpk asks for JSON with `--format json`. As a template, that would consume the records and print only the
-        // word.
+        // Accept rpk's `--format json` as `--output json`. Treating it as a template would consume the records and
+        // print only the word "json" for each.
         if option.names.contains("--format"), ["json", "ndjson"].contains(value.lowercased()),
             let output = command.option("--output")
         {
@@ -102,7 +103,7 @@ package struct Arguments: Sendable {
     /// Whether the option was given. `name` is any of its names.
     package func has(_ name: String) -> Bool { !all(name).isEmpty }
 
-    /// Whether a command that prints a plan must also carry it out.
+    /// Whether a command that prints a plan should also execute it.
     package var shouldExecute: Bool { has("--execute") && !has("--dry-run") }
 
     /// The last value of an option.
@@ -158,7 +159,7 @@ package struct Arguments: Sendable {
         return names.enumerated().filter { names.firstIndex(of: $0.element) == $0.offset }.map(\.element)
     }
 
-    /// Returns argument `index`. `name` is its name in the error message.
+    /// Returns the positional argument at `index`. `name` identifies it in the error message if it is missing.
     package func required(_ index: Int, name: String) throws(UsageError) -> String {
         guard positional.indices.contains(index) else { throw UsageError(description: "\(name) is missing") }
         return positional[index]
@@ -176,10 +177,10 @@ package struct Arguments: Sendable {
     }
 }
 
-/// Returns the most similar of the known words, if there is a similar one.
-package func closest(to word: String, known: [String]) -> String? {
-    let limit = max(2, word.utf8.count / 3)
-    let scored = known.filter { $0.utf8.count > 2 }.map { (distance: editDistance(word, $0, limit: limit), word: $0) }
+/// Returns the closest match in `known` by edit distance, for "did you mean" hints, or nil if none is close.
+package func closest(to token: String, known: [String]) -> String? {
+    let limit = max(2, token.utf8.count / 3)
+    let scored = known.filter { $0.utf8.count > 2 }.map { (distance: editDistance(token, $0, limit: limit), word: $0) }
     guard let best = scored.min(by: { $0.distance < $1.distance }), best.distance <= limit else { return nil }
     return best.word
 }

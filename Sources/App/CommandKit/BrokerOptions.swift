@@ -1,4 +1,4 @@
-// The options and the file from which a command reads a node's configuration.
+// Loads a node's configuration from its properties file, environment variables and `--set` options.
 
 import Basics
 import Bytes
@@ -7,7 +7,7 @@ import Environment
 import Log
 import Reactor
 
-/// The node's configuration according to the command line.
+/// The command-line options that determine a node's configuration.
 package struct BrokerOptions: Sendable {
     /// The configuration options of `broker`, `config check` and `storage format`.
     package static let specs = [
@@ -20,9 +20,9 @@ package struct BrokerOptions: Sendable {
     private var acceptsUnsupported = false
     /// Whether any unknown setting is an error.
     package var refusesUnknown = false
-    /// Whether the command starts a node. Others only need to know its log directories and place in the cluster.
+    /// Whether the command starts a node. Other commands only need its log directories and cluster membership settings.
     package var isForStart = true
-    /// Whether the command line contains the cluster id. Then the variable CLUSTER_ID is ignored.
+    /// Whether the cluster ID was given on the command line, in which case $CLUSTER_ID is ignored.
     package var hasClusterIdOption = false
     /// Whether the configuration comes from a file that can be reread. A pipe, recognized by its size of 0, cannot.
     package var hasFile: Bool {
@@ -47,7 +47,7 @@ package struct BrokerOptions: Sendable {
         }
     }
 
-    /// Returns the checked configuration from all sources.
+    /// Merges and validates the configuration from all sources.
     package func configuration() throws -> NodeConfiguration {
         var values = systemDefaults()
         if let file { values += try BrokerOptions.read(file) }

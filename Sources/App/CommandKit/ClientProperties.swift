@@ -8,7 +8,7 @@ import Reactor
 import Security
 
 extension Arguments {
-    /// The supported client properties, with the names of Kafka's clients and of librdkafka.
+    /// The supported client properties, named as in the Java client and librdkafka.
     private static let knownProperties: Set<String> =
         SecurityProperties.names.union([
             "acks", "allow.auto.create.topics", "auto.commit.interval.ms", "auto.offset.reset", "batch.size",
@@ -20,17 +20,16 @@ extension Arguments {
             "max.poll.interval.ms", "parse.key", "partition.assignment.strategy", "print.headers", "print.key",
             "print.offset",
             "print.partition", "print.timestamp", "print.value", "request.timeout.ms", "security.protocol",
-            "session.timeout.ms",
-            "transaction.timeout.ms", "transactional.id",
+            "session.timeout.ms", "transaction.timeout.ms", "transactional.id",
         ])
 
     /// Returns the command's client properties. The last value of a property wins. If `withDefaults` is false,
     /// $MARTLET_CONFIG and the current profile are ignored.
     package func properties(withDefaults: Bool = true) throws -> [String: String] {
-        let given = try commandLineProperties()
-        return try fileProperties(withDefaults: withDefaults, hasExplicitBrokers: given["bootstrap.servers"] != nil)
-            .merging(given) {
-                _, given in given
+        let overrides = try commandLineProperties()
+        return try fileProperties(withDefaults: withDefaults, hasExplicitBrokers: overrides["bootstrap.servers"] != nil)
+            .merging(overrides) {
+                _, overrides in overrides
             }
     }
 
@@ -40,7 +39,7 @@ extension Arguments {
     }
 
     private func commandLineProperties() throws(UsageError) -> [String: String] {
-        var found: [String: String] = [:]
+        var parsed: [String: String] = [:]
         for pair in all("-X") + all("--reader-property") + all("--formatter-property") {
             guard let equals = pair.firstIndex(of: "=") else {
                 throw UsageError(description: "-X \(Arguments.key(in: pair)): expected key=value")
@@ -53,9 +52,9 @@ extension Arguments {
                     closest(to: name, known: Arguments.knownProperties.sorted()).map { "; did you mean \($0)?" } ?? ""
                 throw UsageError(description: "-X \(name): unknown property\(hint)")
             }
-            found[name] = String(pair[pair.index(after: equals)...])
+            parsed[name] = String(pair[pair.index(after: equals)...])
         }
-        return found
+        return parsed
     }
 
     private func fileProperties(withDefaults: Bool, hasExplicitBrokers: Bool) throws -> [String: String] {
@@ -73,10 +72,10 @@ extension Arguments {
         if let path = value("--command-config") { return try Arguments.properties(ofFile: path) }
         guard withDefaults else { return [:] }
         if let path = variable("MARTLET_CONFIG") { return try Arguments.properties(ofFile: path) }
-        // The addresses may be those of another cluster, which must not get the passwords of the current profile.
+        // Explicit broker addresses may belong to another cluster, which must not receive the current profile's
+        // credentials.
         guard !hasExplicitBrokers, value("-b") == nil, variable("MARTLET_BROKERS") == nil,
-            let profiles = try? Profiles(),
-            let name = profiles.current
+            let profiles = try? Profiles(), let name = profiles.current
         else {
             return [:]
         }
@@ -84,8 +83,8 @@ extension Arguments {
         return try Arguments.properties(ofFile: profiles.path(of: name))
     }
 
-    /// Returns the supported properties of a file. Other properties are ignored, since the file may also be for a Java
-    /// client. Only an unknown property for security is an error.
+    /// Reads the supported properties from a file. Unknown properties are ignored, since the file may be shared with a
+    /// Java client, but an unknown `ssl.*` or `sasl.*` property is an error.
     package static func properties(ofFile path: String) throws -> [String: String] {
         let limit = 1 << 20
         guard let content = try InputFile.contents(of: path, limit: limit) else {
@@ -97,11 +96,11 @@ extension Arguments {
         } catch {
             throw Failure("\(path): \(error)")
         }
-        var found: [String: String] = [:]
-        // A second producer with the transactional id of an application would fence it.
+        var parsed: [String: String] = [:]
+        // Reusing an application's transactional ID would fence its producer.
         for property in parseProperties(text, file: path) where property.key != "transactional.id" {
             if Arguments.knownProperties.contains(property.key) {
-                found[property.key] = property.value
+                parsed[property.key] = property.value
             } else if let reason = SecurityProperties.refused[property.key] {
                 throw Failure("\(property.source): \(property.key): \(reason)", code: .usage)
             } else if property.key.hasPrefix("ssl.") || property.key.hasPrefix("sasl."),
@@ -113,7 +112,7 @@ extension Arguments {
                 throw Failure("\(property.source): \(property.key) is unknown\(hint)", code: .usage)
             }
         }
-        return found
+        return parsed
     }
 
     /// Returns a property as a number in `range`.

@@ -1,16 +1,16 @@
-// The description of the commands, from which parsing, help and completion are derived.
+// Declarative definitions of CLI commands and options, which drive parsing, help and shell completion.
 
-/// An option of a command.
+/// A command-line option.
 package struct OptionSpec: Sendable {
-    /// All names of the option. The preferred name is first, the names in Kafka's tools are last.
+    /// All names of the option: the preferred name first, aliases from Kafka's tools last.
     package let names: [String]
-    /// The name of the value in the help. Nil for a switch.
+    /// The value's placeholder in the help text. Nil for a flag that takes no value.
     package let value: String?
     package let help: String
-    /// Values for completion.
+    /// The values offered by shell completion.
     package let choices: [String]
 
-    /// Makes an option with a value.
+    /// Creates an option that takes a value.
     package init(_ names: String..., value: String, choices: [String] = [], help: String) {
         self.names = names
         self.value = value
@@ -18,7 +18,7 @@ package struct OptionSpec: Sendable {
         self.choices = choices
     }
 
-    /// Makes a switch from its names and its help.
+    /// Creates a flag. The last argument is the help text; the others are its names.
     package init(_ namesAndHelp: String...) {
         names = Array(namesAndHelp.dropLast())
         value = nil
@@ -27,34 +27,35 @@ package struct OptionSpec: Sendable {
     }
 }
 
-/// A command that runs or has subcommands.
+/// A runnable command, or a group of subcommands.
 package struct CommandSpec: Sendable {
     package let name: String
-    /// Names of the command in other tools.
+    /// Alternative names, matching those used by other tools.
     let aliases: [String]
     package let summary: String
     /// The positional arguments in the usage line. If empty, the command accepts none, unless `takesUnlistedArgument`
     /// is set.
     package let arguments: String
     package let takesUnlistedArgument: Bool
-    /// The text between usage and options.
+    /// The help text shown between the usage line and the options.
     let details: String
     package let options: [OptionSpec]
-    /// Example command lines with their effects.
+    /// Example command lines and their descriptions.
     package let examples: [(line: String, meaning: String)]
     package var subcommands: [CommandSpec]
-    /// Whether the command connects to a cluster and has the options for that.
+    /// Whether the command connects to a cluster and therefore accepts `clientOptions`.
     let isClient: Bool
     /// Returns the exit code. Nil for a command with subcommands.
     package let run: (@Sendable (Arguments) throws -> Int32)?
 
-    /// Pass `run` for a command that exits with 0 unless it throws, or `runForCode` for one that returns its exit code.
+    /// Pass `run` for a command that exits with 0 unless it throws, or `runReturningExitCode` for one that returns its
+    /// exit code.
     package init(
         name: String, aliases: [String] = [], summary: String, arguments: String = "",
         takesUnlistedArgument: Bool = false,
         details: String = "", options: [OptionSpec] = [], examples: [(line: String, meaning: String)] = [],
         subcommands: [CommandSpec] = [], isClient: Bool = true, run: (@Sendable (Arguments) throws -> Void)? = nil,
-        runForCode: (@Sendable (Arguments) throws -> Int32)? = nil
+        runReturningExitCode: (@Sendable (Arguments) throws -> Int32)? = nil
     ) {
         self.name = name
         self.aliases = aliases
@@ -67,7 +68,7 @@ package struct CommandSpec: Sendable {
         self.subcommands = subcommands
         self.isClient = isClient
         guard let run else {
-            self.run = runForCode
+            self.run = runReturningExitCode
             return
         }
         self.run = { arguments in
@@ -76,15 +77,16 @@ package struct CommandSpec: Sendable {
         }
     }
 
-    package func hasName(_ word: String) -> Bool { name == word || aliases.contains(word) }
+    package func hasName(_ candidate: String) -> Bool { name == candidate || aliases.contains(candidate) }
 
-    /// The command's own options plus the common ones. An own option hides a common option whose primary name it uses.
+    /// The command's options plus the common ones. A command-specific option shadows a common option whose primary name
+    /// it uses.
     package var allOptions: [OptionSpec] {
         let common = (isClient && run != nil ? CommandSpec.clientOptions : []) + CommandSpec.commonOptions
         return options + common.filter { !definesOption($0.names[0]) }
     }
 
-    /// Whether the command defines the option `name` itself. Then a common option of this name does not apply.
+    /// Whether the command defines the option `name` itself, shadowing any common option with that name.
     package func definesOption(_ name: String) -> Bool { options.contains { $0.names.contains(name) } }
 
     package func option(_ name: String) -> OptionSpec? { allOptions.first { $0.names.contains(name) } }

@@ -12,9 +12,9 @@ package struct ConnectionAdvice: Sendable {
     private let bootstrap: [SocketAddress]
 
     package init(_ properties: [String: String], bootstrap: [SocketAddress]) {
-        let name = properties["security.protocol"]?.uppercased() ?? "PLAINTEXT"
-        isEncrypted = name.hasSuffix("SSL")
-        usesSasl = name.hasPrefix("SASL")
+        let protocolName = properties["security.protocol"]?.uppercased() ?? "PLAINTEXT"
+        isEncrypted = protocolName.hasSuffix("SSL")
+        usesSasl = protocolName.hasPrefix("SASL")
         self.bootstrap = bootstrap
     }
 
@@ -29,11 +29,11 @@ package struct ConnectionAdvice: Sendable {
         case .closed where error.isAuthenticationFailure: nil
         case .unanswered(_, .apiVersions):
             isEncrypted
-                ? "the listener may have no TLS (-X security.protocol=\(Self.name(false, usesSasl: usesSasl)))"
+                ? "the listener may have no TLS (-X security.protocol=\(Self.protocolName(false, usesSasl: usesSasl)))"
                 : "the listener may want TLS (-X security.protocol="
                     + (usesSasl ? "SASL_SSL)" : "SSL, or SASL_SSL with a login)")
         case .unanswered where !usesSasl:
-            "the listener may want a login (-X security.protocol=\(Self.name(isEncrypted, usesSasl: true)), and sasl.mechanism, sasl.username "
+            "the listener may want a login (-X security.protocol=\(Self.protocolName(isEncrypted, usesSasl: true)), and sasl.mechanism, sasl.username "
                 + "and sasl.password)"
         case .timedOut(_, .apiVersions), .malformed:
             "-b needs the port of a listener, such as 9092; this one may speak another protocol, such as HTTP"
@@ -41,7 +41,7 @@ package struct ConnectionAdvice: Sendable {
         }
     }
 
-    private static func name(_ isEncrypted: Bool, usesSasl: Bool) -> String {
+    private static func protocolName(_ isEncrypted: Bool, usesSasl: Bool) -> String {
         switch (isEncrypted, usesSasl) {
         case (false, false): "PLAINTEXT"
         case (true, false): "SSL"
@@ -64,19 +64,19 @@ package struct ConnectionAdvice: Sendable {
 
     /// `reason` is an OpenSSL error message.
     private func tlsRemedy(_ address: SocketAddress, reason: String) -> String? {
-        func has(_ words: String...) -> Bool { words.contains(where: reason.contains) }
-        if has("mismatch") {
+        func mentions(_ phrases: String...) -> Bool { phrases.contains(where: reason.contains) }
+        if mentions("mismatch") {
             return bootstrap.contains(address)
                 ? "-b needs one of these names" : advertisedListenersHint("one of these names")
         }
-        if has("issuer certificate", "self-signed", "self signed", "verify the first certificate") {
+        if mentions("issuer certificate", "self-signed", "self signed", "verify the first certificate") {
             return "-X ssl.truststore.location=FILE names the certificate of the authority that the broker's is from"
         }
-        if has("certificate required", "handshake failure", "bad certificate", "unknown ca") {
+        if mentions("certificate required", "handshake failure", "bad certificate", "unknown ca") {
             return "the listener may want a certificate (-X ssl.keystore.location=FILE)"
         }
-        if has("wrong version", "packet length") {
-            return "the listener may have no TLS (-X security.protocol=\(Self.name(false, usesSasl: usesSasl)))"
+        if mentions("wrong version", "packet length") {
+            return "the listener may have no TLS (-X security.protocol=\(Self.protocolName(false, usesSasl: usesSasl)))"
         }
         return nil
     }

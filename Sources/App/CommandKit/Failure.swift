@@ -1,4 +1,4 @@
-// The exit codes of commands, and messages on standard error.
+// CLI errors, their exit codes, and diagnostic output on standard error.
 
 import Basics
 package import ClientCore
@@ -7,7 +7,7 @@ import KafkaConnection
 import KafkaProtocol
 import Reactor
 
-/// The failure of a command.
+/// A command error with a message and an exit code.
 package struct Failure: Error, CustomStringConvertible {
     /// The exit codes of all commands.
     package enum Code: Int32 {
@@ -65,7 +65,7 @@ package struct Failure: Error, CustomStringConvertible {
         }
     }
 
-    /// Returns the exit code of any error.
+    /// Maps any error to an exit code.
     package static func exitCode(of error: any Error) -> Int32 {
         switch error {
         case is UsageError: Code.usage.rawValue
@@ -78,11 +78,11 @@ package struct Failure: Error, CustomStringConvertible {
 }
 
 extension Failure {
-    /// The topic does not exist, and brokers do not create it.
+    /// The error for a topic that does not exist and is not auto-created.
     package static func noTopic(_ name: String) -> Failure {
         var failure = Failure("topic '\(name.printable)' does not exist", code: .notFound)
         failure.cause = .refused(.unknownTopicOrPartition, "")
-        failure.remedy = "create it with `martlet topic create \(name.shellWord)`"
+        failure.remedy = "create it with `martlet topic create \(name.shellQuoted)`"
         return failure
     }
 
@@ -103,7 +103,7 @@ extension Failure {
         }
     }
 
-    /// Returns a readable error for a file that cannot be read.
+    /// Converts a file read error to a user-friendly message.
     package static func reading(_ path: String, error: FileError) -> Failure {
         let name = path.printable
         // EISDIR
@@ -116,7 +116,8 @@ extension Failure {
     }
 }
 
-/// Messages on standard error. Control characters in them appear as escapes, since names may come from other users.
+/// Prints messages to standard error. Control characters are escaped, since messages may contain names chosen by other
+/// users.
 package enum Diagnostics {
     package static func print(_ text: String) {
         let lines = text.split(separator: "\n", omittingEmptySubsequences: false).map(\.printable)

@@ -1,9 +1,9 @@
-// Formats the help of the commands.
+// Formats the `--help` output.
 
 import Basics
 
 package enum Help {
-    /// Returns the help of the program.
+    /// Returns the top-level help, which lists all commands.
     package static func overview(_ commands: [CommandSpec]) -> String {
         var text = """
             martlet \(programVersion) - a partitioned, replicated log that speaks the Kafka protocol
@@ -27,7 +27,7 @@ package enum Help {
         return text
     }
 
-    /// Returns the help of a command.
+    /// Returns the help for one command.
     package static func text(_ command: CommandSpec, path: [String]) -> String {
         let name = (["martlet"] + path).joined(separator: " ")
         var text = "\(name) - \(command.summary)\n\n"

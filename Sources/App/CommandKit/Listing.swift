@@ -44,7 +44,7 @@ package struct Listing<Row> {
     }
     package init(_ rows: [Row], _ columns: Column...) { self.init(rows, columns: columns) }
 
-    /// An object for each row.
+    /// One JSON object per row.
     package var objects: [Json] {
         rows.map { row in .object(columns.compactMap { column in column.key.map { ($0, column.value(row)) } }) }
     }

@@ -1,11 +1,11 @@
-// Buffered output on standard output, and tables.
+// Buffered standard output and text tables.
 
 import Basics
 package import Bytes
 import Environment
 package import Reactor
 
-/// Collects bytes and writes about `chunkSize` bytes at once. Owner: the main thread.
+/// Buffers output and writes it in chunks of about `chunkSize` bytes. Owner: the main thread.
 package final class Output {
     static let chunkSize = 256 << 10
 
@@ -19,7 +19,7 @@ package final class Output {
     package func write(_ slice: ByteSlice) throws {
         if slice.count >= Output.chunkSize {
             try flush()
-            return try put(slice)
+            return try writeUnbuffered(slice)
         }
         writer.write(slice)
         if writer.count >= Output.chunkSize { try flush() }
@@ -42,7 +42,7 @@ package final class Output {
         guard writer.count > 0 else { return }
         var fresh = ByteWriter(capacity: Output.chunkSize + 4096)
         swap(&fresh, &writer)
-        try put(fresh.finishSlice())
+        try writeUnbuffered(fresh.finishSlice())
     }
 
     /// Calls `body`, then flushes even if it throws, so that output written before the error is not lost.
@@ -57,7 +57,7 @@ package final class Output {
         }
     }
 
-    private func put(_ slice: ByteSlice) throws {
+    private func writeUnbuffered(_ slice: ByteSlice) throws {
         do {
             try stream.write(slice)
         } catch  where error.errno == StandardStream.brokenPipe {
@@ -68,8 +68,8 @@ package final class Output {
     }
 }
 
-/// A table with aligned columns. Control characters in cells appear as escapes: the names of groups and clients could
-/// otherwise control the terminal.
+/// A table with aligned columns. Control characters in cells are escaped, so group and client names cannot inject
+/// terminal control sequences.
 package struct TextTable {
     package var headings: [String]
     package var rows: [[String]] = []

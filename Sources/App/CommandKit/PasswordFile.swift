@@ -9,12 +9,12 @@ import Security
 package enum PasswordFile {
     private static let limit = 64 << 10
 
-    /// 18 bytes are 24 characters of base64url, which need no quotes in a shell.
+    /// Encodes 18 random bytes as 24 base64url characters, which need no shell quoting.
     package static func newPassword() -> String {
         Base64.encode(secureRandomBytes(18)).replacing("+", with: "-").replacing("/", with: "_")
     }
 
-    /// Returns the first line of the file at `path`; - is standard input.
+    /// Returns the first line of the file at `path`, or of standard input for `-`.
     package static func password(at path: String) throws -> String {
         let content = try Failure.reading(path) { () throws(FileError) in
             try InputFile.contents(of: path == "-" ? "/dev/stdin" : path, limit: limit)

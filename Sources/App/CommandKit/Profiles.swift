@@ -1,6 +1,6 @@
-// Profiles: named sets of client properties in the user's configuration directory. Each profile is a properties file as
-// Kafka's tools read it, and only the user can read it. The file `current` has the name of the profile that commands
-// use by default.
+// Connection profiles: named sets of client properties in the user's configuration directory. Each profile is a
+// properties file that is compatible with Kafka's tools and readable only by its owner. The file `current` names the
+// default profile.
 
 import Basics
 import Bytes
@@ -24,8 +24,8 @@ package struct Profiles {
         directory = base + "/martlet"
     }
 
-    /// Throws if `name` could not be part of a path.
-    package static func check(_ name: String) throws(UsageError) {
+    /// Throws unless `name` is safe to use as a file name.
+    package static func validateName(_ name: String) throws(UsageError) {
         let isValid =
             !name.hasPrefix(".") && name.utf8.count <= 64
             && name.unicodeScalars.allSatisfy { scalar in
@@ -55,7 +55,7 @@ package struct Profiles {
         guard let content = try? InputFile.contents(of: currentPath, limit: 1 << 10) else { return nil }
         let name = String(decoding: content.array, as: UTF8.self).split(whereSeparator: \.isWhitespace).first.map(
             String.init)
-        return name.flatMap { (try? Profiles.check($0)) == nil ? nil : $0 }
+        return name.flatMap { (try? Profiles.validateName($0)) == nil ? nil : $0 }
     }
 
     package func use(_ name: String?) throws {
@@ -64,7 +64,7 @@ package struct Profiles {
     }
 
     package func require(_ name: String) throws {
-        try Profiles.check(name)
+        try Profiles.validateName(name)
         guard !names.contains(name) else { return }
         let known = names.isEmpty ? "there are none" : "there are " + names.joined(separator: ", ")
         throw Failure("there is no profile \(name); \(known)", code: .notFound)

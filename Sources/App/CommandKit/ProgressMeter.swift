@@ -1,7 +1,7 @@
-// Shows the progress of a long command in one line of the terminal: records, bytes, and bytes per second.
+// Shows a long-running command's progress on one terminal line: records, bytes and throughput. The line is hidden if
+// standard error is not a terminal or the input is interactive.
 //
-// There is no progress line if standard error is not a terminal, or if a person types the input. Owner: the main
-// thread; other threads may call `clear`.
+// Owner: the main thread. Other threads may call `clear`.
 
 import Basics
 import Bytes
@@ -33,7 +33,7 @@ package final class ProgressMeter {
         update { ProgressMeter.line(records: self.records, bytes: self.bytes, after: lastShown - start) }
     }
 
-    /// Shows the result of `text`, at most once in each `interval`.
+    /// Displays the result of `text`, at most once per `interval`.
     package func update(_ text: () -> String) {
         guard isShown else { return }
         let now = clock.now
@@ -58,14 +58,14 @@ package final class ProgressMeter {
 
     private static func show(_ text: String) { try? StandardStream.error.write(ByteSlice(text.utf8)) }
 
-    /// Returns a text such as `120000 records  118.3 MB  45.1 MB/s`.
+    /// Formats a progress line such as `120000 records 118.3 MB 45.1 MB/s`.
     static func line(records: Int, bytes: Int, after elapsed: Duration) -> String {
         let milliseconds = max(1, Int(clamping: elapsed.wholeMilliseconds))
         let rate = bytes * 1000 / milliseconds
         return "\(records) records  \(megabytes(bytes)) MB  \(megabytes(rate)) MB/s"
     }
 
-    /// Returns a text such as `12 bytes`, `3.4 kB` or `1.2 MB`.
+    /// Formats a size such as `12 bytes`, `3.4 kB` or `1.2 MB`.
     package static func size(_ bytes: Int) -> String {
         switch bytes {
         case 1: "1 byte"
@@ -75,7 +75,7 @@ package final class ProgressMeter {
         }
     }
 
-    /// Returns millions with one decimal digit.
+    /// Formats a byte count as megabytes with one decimal place.
     private static func megabytes(_ bytes: Int) -> String {
         let tenths = (bytes + 50_000) / 100_000
         return "\(tenths / 10).\(tenths % 10)"

@@ -1,4 +1,4 @@
-// Lookups in the cluster that both record commands and administrative commands use.
+// Cluster lookups shared by the record commands and the admin commands.
 
 import AdminClient
 import Basics
@@ -7,7 +7,7 @@ import Configuration
 import KafkaProtocol
 
 extension Session {
-    /// Returns a topic. If it does not exist, the failure says how to create it.
+    /// Returns a topic's metadata. If the topic does not exist, the error explains how to create it.
     package func existingTopic(_ name: String) throws -> TopicInfo {
         let found = result { $0.topic(name, completion: $1) }
         if case .failure(.refused(.unknownTopicOrPartition, _)) = found { throw Failure.noTopic(name) }
@@ -17,8 +17,8 @@ extension Session {
     /// Returns the value of one setting for each resource, keyed by resource name.
     package func values(of key: String, for resources: [ConfigResource]) throws -> [String: String] {
         var found: [String: String] = [:]
-        for part in Admin.chunks(of: resources) {
-            let values: [String: String] = try admin { $0.configs(part, key: key, completion: $1) }
+        for chunk in Admin.chunks(of: resources) {
+            let values: [String: String] = try admin { $0.configs(chunk, key: key, completion: $1) }
             found.merge(values) { first, _ in first }
         }
         return found
@@ -29,15 +29,17 @@ extension Session {
     package func recordsBefore(group: String, of topics: [String]) -> [(topic: String, count: Int64)] {
         let coordinator = coordinator(of: group)
         let offsets: [ShareOffset] = (try? admin { $0.shareOffsets(coordinator.value, completion: $1) }) ?? []
-        let named = (try? values(of: "martlet.queue.groups", for: topics.map { .topic($0) })) ?? [:]
-        let new = topics.filter { topic in
+        let queueGroups = (try? values(of: "martlet.queue.groups", for: topics.map { .topic($0) })) ?? [:]
+        let unreadTopics = topics.filter { topic in
             !offsets.contains { $0.partition.topic == topic && $0.start >= .zero }
-                && !splitList(named[topic] ?? "").contains(group)
+                && !splitList(queueGroups[topic] ?? "").contains(group)
         }
-        guard !new.isEmpty, let known: [TopicInfo] = try? admin({ $0.describeTopics(new, completion: $1) }) else {
+        guard !unreadTopics.isEmpty,
+            let described: [TopicInfo] = try? admin({ $0.describeTopics(unreadTopics, completion: $1) })
+        else {
             return []
         }
-        return known.compactMap { topic in
+        return described.compactMap { topic in
             let found = (try? self.offsets(topic.topicPartitions.with([.start, .end]))) ?? []
             let count = found.reduce(0) { $0 + $1.offset.rawValue * ($1.spec == .end ? 1 : -1) }
             return count > 0 && found.allSatisfy { $0.error == nil } ? (topic.name, count) : nil

@@ -7,20 +7,20 @@ import KafkaConnection
 package import Reactor
 import Security
 
-/// Prints the connection error if no broker responds after a second, and a message when one does again. Owner: the
-/// event loop.
+/// Prints the connection error if no broker responds within a second, and "connected" on recovery. Owner: the event
+/// loop.
 private final class ConnectionNotice {
     private let client: ClusterClient
     private let advice: ConnectionAdvice
     private var isScheduled = false
     private var hasPrinted = false
-    private var last: ChannelError?
+    private var lastError: ChannelError?
 
     init(_ client: ClusterClient, advice: ConnectionAdvice) {
         self.client = client
         self.advice = advice
         client.onConnectionFailure = { [weak self] error in
-            self?.last = error
+            self?.lastError = error
             self?.schedule()
         }
         client.onConnection = { [weak self] in
@@ -45,14 +45,14 @@ private final class ConnectionNotice {
             guard !client.isConnected else { return }
             hasPrinted = true
             let addresses = client.pendingAddresses.map { "\($0)".printable }.joined(separator: ", ")
-            print("\(last.map(advice.text) ?? "no response from \(addresses) yet"); retrying")
+            print("\(lastError.map(advice.text) ?? "no response from \(addresses) yet"); retrying")
         }
     }
 }
 
-/// A client for the duration of a command.
+/// A blocking cluster client that lives for the duration of one command.
 package final class Session: BlockingClient {
-    package let real: RealEnvironment
+    package let runtime: RealEnvironment
     package let loop: any EventLoop
     package let timeout: Duration
     package let isQuiet: Bool
@@ -77,12 +77,12 @@ package final class Session: BlockingClient {
             }
             settings.requestTimeout = .milliseconds(milliseconds)
         }
-        real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
-        real.start()
-        loop = real.environment.loops[0]
+        runtime = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
+        runtime.start()
+        loop = runtime.environment.loops[0]
         do throws(SecurityError) {
             client = Confined(
-                try SecurityProperties.secured(real.environment, properties: properties), settings: settings)
+                try SecurityProperties.secured(runtime.environment, properties: properties), settings: settings)
         } catch {
             throw UsageError(description: "\(error)")
         }
@@ -90,7 +90,7 @@ package final class Session: BlockingClient {
         notice = isQuiet ? nil : loop.make { [client] in ConnectionNotice(client.value, advice: advice) }
     }
 
-    /// Runs `body` inside the event loop and waits for the value that it passes to its last argument.
+    /// Runs `body` on the event loop and blocks until it calls its completion handler.
     package func call<Value: Sendable>(_ body: @escaping @Sendable (ClusterClient, @escaping (Value) -> Void) -> Void)
         -> Value
     {
@@ -100,7 +100,7 @@ package final class Session: BlockingClient {
         }
     }
 
-    /// Runs an operation with a deadline and returns its value. Throws its error.
+    /// Runs an admin operation with a deadline, and returns its result or throws its error.
     package func admin<Value: Sendable>(_ body: @escaping @Sendable (Admin, @escaping ResultHandler<Value>) -> Void)
         throws -> Value
     {
@@ -111,7 +111,7 @@ package final class Session: BlockingClient {
         try result.mapError(Failure.init).get()
     }
 
-    /// Makes an object with the client inside the event loop.
+    /// Creates an object on the event loop, confined to that loop.
     package func make<Value>(_ body: @escaping @Sendable (ClusterClient) -> Value) -> Confined<Value> {
         loop.make { [client] in body(client.value) }
     }
@@ -128,10 +128,10 @@ extension Arguments {
     package func bootstrap(_ properties: [String: String]) throws(UsageError) -> [SocketAddress] {
         let variable = Process.variables.first { $0.name == "MARTLET_BROKERS" && !$0.value.allSatisfy(\.isWhitespace) }?
             .value
-        let given = [
+        let candidates = [
             ("-b", value("-b")), ("bootstrap.servers", properties["bootstrap.servers"]), ("MARTLET_BROKERS", variable),
         ]
-        let found = given.first { $0.1 != nil }
+        let found = candidates.first { $0.1 != nil }
         do throws(AddressError) {
             return try ClientSettings.addresses(found?.1 ?? "127.0.0.1:9092")
         } catch {
@@ -151,12 +151,12 @@ extension Arguments {
 extension Arguments {
     /// Asks for confirmation unless `-y` was given. Throws if the answer is not yes, or if standard input is not a
     /// terminal.
-    package func confirm(_ question: String) throws {
+    package func confirm(_ prompt: String) throws {
         guard !has("-y") else { return }
         guard StandardStream.input.isTerminal else {
-            throw UsageError(description: "\(question) Confirm with -y, since standard input is not a terminal")
+            throw UsageError(description: "\(prompt) Confirm with -y, since standard input is not a terminal")
         }
-        Process.write("\(question) [y/N] ", toError: true)
+        Process.write("\(prompt) [y/N] ", toError: true)
         guard let answer = readLine(), ["y", "yes"].contains(answer.lowercased()) else {
             throw Failure("nothing was changed")
         }

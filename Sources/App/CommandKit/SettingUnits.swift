@@ -1,13 +1,13 @@
-// Converts configuration values with units, such as retention.ms=1d and segment.bytes=1GiB, to the plain numbers of the
-// protocol.
+// Converts setting values with units, such as retention.ms=1d and segment.bytes=1GiB, to the plain numbers that the
+// Kafka protocol expects.
 //
-//     time   250ms  10s  5m  12h  7d  1w        becomes the unit of the key: .ms, .seconds, .minutes, .hours
+//     time   250ms  10s  5m  12h  7d  1w     converted to the setting's unit: .ms, .seconds, .minutes, .hours
 //     size   512K  10M  1G  or  512KiB  10MiB  1GiB   powers of 1024;   512KB  10MB  1GB   powers of 1000
 
 import Basics
 package import Configuration
 
-/// Parses and formats numbers of bytes.
+/// Parses and formats byte sizes.
 package enum ByteSize {
     private static let units: [(letter: Character, power: Int)] = [("k", 1), ("m", 2), ("g", 3), ("t", 4)]
 
@@ -29,7 +29,7 @@ package enum ByteSize {
         return Int64(exactly: (number * Double(factor)).rounded())
     }
 
-    /// Returns the same number with the largest unit that needs no fraction, such as `10MB` or `512KiB`.
+    /// Formats a size exactly, using the largest unit that needs no fraction, such as `10MB` or `512KiB`.
     package static func exactText(_ bytes: Int64) -> String {
         var best = (factor: Int64(1), name: "B")
         for (letter, power) in units {
@@ -42,7 +42,7 @@ package enum ByteSize {
         return "\(bytes / best.factor)\(best.name)"
     }
 
-    /// Returns a text such as `1GiB`, `1.5MiB` or `300B`.
+    /// Formats an approximate size such as `1GiB`, `1.5MiB` or `300B`.
     package static func text(_ bytes: Int64) -> String {
         let names = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"]
         var divisor: Int64 = 1
@@ -56,7 +56,7 @@ package enum ByteSize {
     }
 }
 
-/// The unit of a configuration key.
+/// A setting's unit, inferred from its name.
 package enum SettingUnit: Equatable {
     case time(milliseconds: Int64, name: String)
     case bytes
@@ -97,14 +97,14 @@ package enum SettingUnit: Equatable {
 }
 
 package enum SettingValue {
-    /// Converts the value of `name` to the form of the protocol. Values without a unit and unknown keys stay unchanged;
-    /// the broker checks them.
-    package static func plain(_ text: String, of name: String, in table: KeyTable) throws(UsageError) -> String {
+    /// Converts a value with a unit to a plain number. Unitless values and unknown settings are passed through for the
+    /// broker to validate.
+    package static func normalized(_ text: String, of name: String, in table: KeyTable) throws(UsageError) -> String {
         guard let key = table[name], key.kind == .int || key.kind == .long else { return text }
-        let word = String(text.drop { $0 == " " })
-        guard Int64(word) == nil else { return text }
+        let trimmed = String(text.drop { $0 == " " })
+        guard Int64(trimmed) == nil else { return text }
         let unit = SettingUnit(name)
-        guard let number = number(word, in: unit) else {
+        guard let number = number(trimmed, in: unit) else {
             throw UsageError(description: "\(name)=\(text): expected \(expected(unit))")
         }
         guard key.kind == .long || Int32(exactly: number) != nil else {
@@ -120,7 +120,7 @@ package enum SettingValue {
         case .none: return nil
         case .bytes: return ByteSize.bytes(text)
         case .time(let factor, _):
-            // A longer duration does not fit into nanoseconds.
+            // A longer duration would overflow when expressed in nanoseconds.
             guard let milliseconds = TimeExpression.duration(text)?.wholeMilliseconds, milliseconds < .max / 1_000_000
             else {
                 return nil
@@ -131,7 +131,7 @@ package enum SettingValue {
 
     private static func expected(_ unit: SettingUnit) -> String {
         switch unit {
-        case .time(_, let counted): "a time: 90s, 12h, 7d, or a plain number of \(counted)"
+        case .time(_, let unitName): "a time: 90s, 12h, 7d, or a plain number of \(unitName)"
         case .bytes: "a size: 512KiB, 10MiB, 1GiB, or a plain number of bytes"
         case .none: "a plain number, without a unit"
         }

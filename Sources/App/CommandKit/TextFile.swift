@@ -1,4 +1,4 @@
-// Reads text files from the command line in the encodings of editors and spreadsheets.
+// Reads text files named on the command line, accepting the encodings that editors and spreadsheets produce.
 
 import Basics
 import Bytes
@@ -10,8 +10,8 @@ package enum TextFile {
     /// Returns the text of a file, or of standard input for `-`.
     package static func read(_ path: String) throws -> String {
         guard let bytes = try InputFile.contents(of: path == "-" ? "/dev/stdin" : path, limit: maxSize) else {
-            let most = ByteSize.text(Int64(clamping: maxSize))
-            throw Failure("\(path): the file is larger than the limit of \(most)", code: .usage)
+            let limitText = ByteSize.text(Int64(clamping: maxSize))
+            throw Failure("\(path): the file is larger than the limit of \(limitText)", code: .usage)
         }
         do {
             return try decodeText(bytes.array)

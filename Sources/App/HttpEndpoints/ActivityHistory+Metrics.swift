@@ -1,4 +1,4 @@
-// The charts of the console show a few of the metrics.
+// Extracts the data points for the console's activity charts from a metrics snapshot.
 
 import AdminClient
 import Basics
@@ -16,8 +16,7 @@ extension ActivityHistory {
             time: time, receivedBytes: sum("martlet_topic_received_bytes_total"),
             sentBytes: sum("martlet_topic_sent_bytes_total"),
             records: sum("martlet_topic_records_total"), lag: sum("martlet_group_lag_records"),
-            diskBytes: sum("martlet_log_bytes"),
-            diskSize: disks.count == 1 ? Double(disks[0].value) : nil)
+            diskBytes: sum("martlet_log_bytes"), diskSize: disks.count == 1 ? Double(disks[0].value) : nil)
         let lags = (families.first { $0.name == "martlet_group_lag_records" }?.samples ?? []).map { sample in
             (NodeMetric.labels(sample.labels)["group"] ?? "", Double(sample.value) ?? 0)
         }

@@ -13,21 +13,22 @@ package import MetadataService
 import Monitoring
 import Synchronization
 
-/// The node of this process; nil while its logs are being opened.
+/// Holds this process's broker, which is nil until its logs are open.
 private final class SharedBroker: Sendable {
     let value = Mutex<Broker?>(nil)
 }
 
 /// Thread-safe.
 package final class AdminServer: Sendable {
-    /// A request for metrics fails after this time if an event loop does not respond. Prometheus waits 10 seconds.
+    /// A metrics request fails after this long if an event loop is unresponsive. The Prometheus scrape timeout is 10
+    /// seconds.
     private static let metricsTimeout: Duration = .seconds(5)
 
     private let environment: Environment
     private let configuration: NodeConfiguration
-    private let hosts: HostHeaderAllowlist
+    private let allowedHosts: HostHeaderAllowlist
     private let progress: RecoveryProgress
-    private let watch: LoopLivenessCheck
+    private let livenessCheck: LoopLivenessCheck
     private let broker = SharedBroker()
     private let console: Console
     private let servers = Mutex<[(server: HttpServer, port: OpenPort)]>([])
@@ -36,8 +37,8 @@ package final class AdminServer: Sendable {
         self.environment = environment
         self.progress = progress
         configuration = node
-        hosts = HostHeaderAllowlist(node)
-        watch = LoopLivenessCheck(environment)
+        allowedHosts = HostHeaderAllowlist(node)
+        livenessCheck = LoopLivenessCheck(environment)
         let shared = broker
         let clock = environment.clock
         console = Console { () throws(ConsoleUnavailable) in
@@ -53,23 +54,23 @@ package final class AdminServer: Sendable {
         }
     }
 
-    /// Opens the listeners of `node`. A default one whose port is in use is left out.
+    /// Opens the node's HTTP listeners. A listener that is only enabled by default is skipped if its port is in use.
     package static func start(
         _ node: NodeConfiguration, environment: Environment, progress: RecoveryProgress, logger: Logger
     ) throws(StartFailure) -> AdminServer {
         let admin = AdminServer(node, environment: environment, progress: progress)
         if let listener = node.adminListener {
-            let key = (NodeConfiguration.adminListenerKey, isNeeded: node.isAdminListenerConfigured)
+            let setting = (NodeConfiguration.adminListenerKey, isNeeded: node.isAdminListenerConfigured)
             try admin.open(
-                listener, as: .admin, key: key, for: "metrics and health", limits: HttpLimits(), logger: logger
+                listener, as: .admin, setting: setting, for: "metrics and health", limits: HttpLimits(), logger: logger
             ) {
                 admin.handle($0, at: listener)
             }
         }
         if let listener = node.managementListener {
-            let key = (NodeConfiguration.managementListenerKey, isNeeded: node.needsManagementListener)
+            let setting = (NodeConfiguration.managementListenerKey, isNeeded: node.needsManagementListener)
             try admin.open(
-                listener, as: .management, key: key, for: "RabbitMQ's management API",
+                listener, as: .management, setting: setting, for: "RabbitMQ's management API",
                 limits: ManagementHttpHandler.limits, logger: logger
             ) {
                 admin.handleManagement($0, at: listener)
@@ -79,13 +80,14 @@ package final class AdminServer: Sendable {
     }
 
     private func open(
-        _ listener: Listener, as service: OpenPort.Service, key: (name: String, isNeeded: Bool), for purpose: String,
+        _ listener: Listener, as service: OpenPort.Service, setting: (name: String, isNeeded: Bool),
+        for purpose: String,
         limits: HttpLimits, logger: Logger,
         handler: @escaping HttpServer.Handler
     ) throws(StartFailure) {
-        let wanted = SocketAddress(host: listener.host, port: listener.port)
+        let bindAddress = SocketAddress(host: listener.host, port: listener.port)
         do throws(NetworkError) {
-            let server = try HttpServer(wanted, limits: limits, handler: handler)
+            let server = try HttpServer(bindAddress, limits: limits, handler: handler)
             servers.withLock { $0.append((server, OpenPort(service, listener: listener, address: server.address))) }
             let address = "http://\(server.address)"
             let hasConsole = configuration.servesConsole(at: listener)
@@ -93,29 +95,29 @@ package final class AdminServer: Sendable {
                 "broker", message: "serves \(purpose)",
                 fields: [("address", address)] + (hasConsole ? [("console", "\(address)/console/")] : []))
         } catch {
-            guard !key.isNeeded, error.kind == .addressInUse else {
-                throw .network("http://\(wanted) (\(key.name))", error)
+            guard !setting.isNeeded, error.kind == .addressInUse else {
+                throw .network("http://\(bindAddress) (\(setting.name))", error)
             }
             logger.info(
                 "broker", message: "runs without \(purpose) by HTTP, since another process uses the port",
-                fields: [("address", "http://\(wanted)"), ("set", key.name)])
+                fields: [("address", "http://\(bindAddress)"), ("set", setting.name)])
         }
     }
 
-    /// Begins to serve metrics, readiness and the console of `broker`, which has opened its logs.
+    /// Starts serving metrics, readiness and the console for `broker`, once its logs are open.
     package func attach(_ broker: Broker) {
         for (_, port) in servers.withLock(\.self) { broker.register(port) }
         self.broker.value.withLock { $0 = broker }
     }
 
-    /// Ends the listeners, and waits for the end of their threads.
+    /// Closes the listeners and joins their threads.
     package func stop() { for (server, _) in servers.withLock(\.self) { server.stop() } }
 
     // MARK: Requests
 
     /// Handles console requests and requests with an unrecognized Host header. Returns false for all others.
     private func handlePage(_ exchange: HttpExchange, at listener: Listener, isManagementPort: Bool) -> Bool {
-        guard hosts.accept(exchange.request.headers["host"]) else {
+        guard allowedHosts.allows(exchange.request.headers["host"]) else {
             let text = "The Host header must have an IP address, localhost or a host name of the node's listeners."
             exchange.respond(HttpResponse(status: 403, text: text))
             return true
@@ -131,7 +133,7 @@ package final class AdminServer: Sendable {
         guard !ManagementHttpHandler.serves(exchange.request.path) else {
             let server = broker.value.withLock(\.self)?.amqp
             return ManagementHttpHandler.handle(
-                exchange, server: server, namesThisNode: hosts.accept(exchange.request.headers["host"]))
+                exchange, server: server, isAllowedHost: allowedHosts.allows(exchange.request.headers["host"]))
         }
         guard !handlePage(exchange, at: listener, isManagementPort: true) else { return }
         exchange.respond(
@@ -151,8 +153,8 @@ package final class AdminServer: Sendable {
         case "/metrics": sendMetrics(exchange, families: MetricTable.families)
         case "/metrics/kafka": sendMetrics(exchange, families: KafkaMetricTable.families)
         case "/metrics/rabbitmq": sendMetrics(exchange, families: RabbitMetricTable.families)
-        case "/healthz/live": watch.check(exchange)
-        case "/healthz/started": exchange.respond(started)
+        case "/healthz/live": livenessCheck.check(exchange)
+        case "/healthz/started": exchange.respond(startupProbeResponse)
         case "/healthz/ready": sendReadiness(exchange)
         default:
             let text =
@@ -162,46 +164,46 @@ package final class AdminServer: Sendable {
         }
     }
 
-    private var started: HttpResponse {
+    private var startupProbeResponse: HttpResponse {
         guard broker.value.withLock(\.self) == nil else { return HttpResponse(status: 200, text: "started") }
-        return HttpResponse(status: 503, text: openingLogs)
+        return HttpResponse(status: 503, text: recoveryStatusText)
     }
 
-    private var openingLogs: String {
-        "the node opens its logs: \(progress.logsLeft) logs are left, and \(progress.segmentsLeft) segments of those in work"
+    private var recoveryStatusText: String {
+        "the node opens its logs: \(progress.remainingLogs) logs are left, and \(progress.remainingSegments) segments of those in work"
     }
 
     private func sendReadiness(_ exchange: HttpExchange) {
         guard let broker = broker.value.withLock(\.self) else {
-            return exchange.respond(HttpResponse(status: 503, text: openingLogs))
+            return exchange.respond(HttpResponse(status: 503, text: recoveryStatusText))
         }
-        exchange.respond(after: LoopLivenessCheck.responseTime) {
+        exchange.respond(after: LoopLivenessCheck.responseTimeout) {
             HttpResponse(status: 503, text: "an event loop does not respond")
         }
-        let waiting = Confined(exchange, to: exchange.server)
+        let confinedExchange = Confined(exchange, to: exchange.server)
         broker.checkReadiness { problem in
-            waiting.confinement.post {
+            confinedExchange.confinement.post {
                 let text = ([problem ?? "ready"] + broker.warnings.map { "warning: \($0)" }).joined(separator: "\n")
-                waiting.value.respond(HttpResponse(status: problem == nil ? 200 : 503, text: text))
+                confinedExchange.value.respond(HttpResponse(status: problem == nil ? 200 : 503, text: text))
             }
         }
     }
 
     private func sendMetrics(_ exchange: HttpExchange, families: @escaping @Sendable (NodeSample) -> [MetricFamily]) {
         guard let broker = broker.value.withLock(\.self) else {
-            return exchange.respond(HttpResponse(status: 503, text: openingLogs))
+            return exchange.respond(HttpResponse(status: 503, text: recoveryStatusText))
         }
         exchange.respond(after: AdminServer.metricsTimeout) {
             HttpResponse(status: 503, text: "an event loop does not respond")
         }
-        let waiting = Confined(exchange, to: exchange.server)
+        let confinedExchange = Confined(exchange, to: exchange.server)
         let request = exchange.request
         broker.collectMetrics { [console, environment] sample in
-            let found = families(sample)
-            // So the charts of the console have values from before the first visit, if something collects the metrics.
-            if request.path == "/metrics" { console.activity.add(found, at: environment.clock.wallClock) }
-            let response = MetricsPage.response(found, to: request)
-            waiting.confinement.post { waiting.value.respond(response) }
+            let metrics = families(sample)
+            // Record each scrape, so the console's charts have history from before anyone opened the console.
+            if request.path == "/metrics" { console.activity.add(metrics, at: environment.clock.wallClock) }
+            let response = MetricsPage.response(metrics, to: request)
+            confinedExchange.confinement.post { confinedExchange.value.respond(response) }
         }
     }
 }

@@ -7,7 +7,7 @@ import Environment
 import Security
 
 extension ConsoleEndpoint {
-    /// `broker` is nil while the node opens its logs.
+    /// `broker` is nil while the node is opening its logs.
     init(_ node: NodeConfiguration, broker: Broker?) throws(ConsoleUnavailable) {
         guard node.isBroker else {
             throw ConsoleUnavailable("This node is a controller. Open the console of a broker.")
@@ -19,23 +19,23 @@ extension ConsoleEndpoint {
         guard let address = broker.address(of: listener.name) else {
             throw ConsoleUnavailable("The node starts. This page reloads by itself.", isStarting: true)
         }
-        let here = SocketAddress(host: listener.isWildcard ? "127.0.0.1" : listener.host, port: address.port)
+        let localAddress = SocketAddress(host: listener.isWildcard ? "127.0.0.1" : listener.host, port: address.port)
         let endpoint = node.brokerEndpoints.first { $0.name == listener.name } ?? listener
-        let announced = SocketAddress(
+        let advertisedAddress = SocketAddress(
             host: endpoint.isWildcard ? "localhost" : endpoint.host,
             port: endpoint.port == 0 ? address.port : endpoint.port)
         do throws(SecurityError) {
             self.init(
-                node: broker.nodeId, address: here, advertised: announced,
-                encryption: try broker.clientEncryption(of: listener.name),
-                mechanisms: ConsoleEndpoint.passwords(node, listener: listener.name))
+                node: broker.nodeId, address: localAddress, advertised: advertisedAddress,
+                encryption: try broker.clientTlsContext(of: listener.name),
+                mechanisms: ConsoleEndpoint.passwordMechanisms(node, listener: listener.name))
         } catch {
             throw ConsoleUnavailable("The console cannot connect to the listener \(listener.name): \(error)")
         }
     }
 
-    /// The mechanisms for names and passwords that a listener offers.
-    private static func passwords(_ node: NodeConfiguration, listener: String) -> [SaslMechanism] {
+    /// The password-based SASL mechanisms that a listener offers.
+    private static func passwordMechanisms(_ node: NodeConfiguration, listener: String) -> [SaslMechanism] {
         guard node.saslListeners.contains(listener) else { return [] }
         return node.mechanisms(of: listener).compactMap { SaslMechanism($0) }.filter { $0 != .bearer }
     }

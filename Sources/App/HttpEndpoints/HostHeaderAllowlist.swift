@@ -12,8 +12,9 @@ package struct HostHeaderAllowlist: Sendable {
         names = Set(listeners.map { $0.host.lowercased() }).union(["localhost"])
     }
 
-    /// Whether `header` names this node. Browsers always send the header, other clients need not.
-    package func accept(_ header: String?) -> Bool {
+    /// Whether `header` is an IP address or one of this node's host names. A missing header is allowed, because
+    /// browsers always send one.
+    package func allows(_ header: String?) -> Bool {
         guard let header else { return true }
         if header.hasPrefix("[") {
             return header.dropFirst().prefix { $0 != "]" }.allSatisfy { $0.isHexDigit || $0 == ":" || $0 == "." }

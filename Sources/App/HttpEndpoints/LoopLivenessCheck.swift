@@ -6,13 +6,13 @@ import HttpServerIO
 import Synchronization
 
 final class LoopLivenessCheck: Sendable {
-    /// A probe gets its response within this time. Kubernetes waits one second.
-    static let responseTime: Duration = .milliseconds(500)
-    /// The node is not live if a loop has not handled a message for so long.
-    private static let maxSilence: Duration = .seconds(10)
+    /// The deadline for responding to a probe. The Kubernetes probe timeout is one second.
+    static let responseTimeout: Duration = .milliseconds(500)
+    /// The probe fails once a loop has left a message unhandled for this long.
+    private static let maxStall: Duration = .seconds(10)
 
     private let environment: Environment
-    /// When the oldest message was sent that each loop has not handled yet.
+    /// For each loop, when its oldest unhandled probe message was posted.
     private let waitingSince: Mutex<[Instant?]>
 
     init(_ environment: Environment) {
@@ -20,35 +20,35 @@ final class LoopLivenessCheck: Sendable {
         waitingSince = Mutex(environment.loops.map { _ in nil })
     }
 
-    /// Responds as soon as all loops have handled a message, and otherwise after `responseTime`.
+    /// Responds as soon as all loops have handled a message, and otherwise after `responseTimeout`.
     func check(_ exchange: HttpExchange) {
-        exchange.respond(after: LoopLivenessCheck.responseTime) { self.response }
-        let waiting = Confined(exchange, to: exchange.server)
+        exchange.respond(after: LoopLivenessCheck.responseTimeout) { self.response }
+        let confinedExchange = Confined(exchange, to: exchange.server)
         let now = environment.clock.now
         for loop in environment.loops {
             let isFirst = waitingSince.withLock { times in
                 defer { times[loop.index] = times[loop.index] ?? now }
                 return times[loop.index] == nil
             }
-            // The message of an earlier request is still on its way.
+            // An earlier probe's message is still queued.
             guard isFirst else { continue }
             loop.post {
                 let isLast = self.waitingSince.withLock { times in
                     times[loop.index] = nil
                     return times.allSatisfy { $0 == nil }
                 }
-                if isLast { waiting.confinement.post { waiting.value.respond(self.response) } }
+                if isLast { confinedExchange.confinement.post { confinedExchange.value.respond(self.response) } }
             }
         }
     }
 
     private var response: HttpResponse {
         let now = environment.clock.now
-        let silence = waitingSince.withLock { times in times.map { now - ($0 ?? now) } }
-        guard let index = silence.firstIndex(where: { $0 > LoopLivenessCheck.maxSilence }) else {
+        let stallTimes = waitingSince.withLock { times in times.map { now - ($0 ?? now) } }
+        guard let index = stallTimes.firstIndex(where: { $0 > LoopLivenessCheck.maxStall }) else {
             return HttpResponse(status: 200, text: "live")
         }
-        let seconds = silence[index].wholeMilliseconds / 1000
+        let seconds = stallTimes[index].wholeMilliseconds / 1000
         return HttpResponse(status: 503, text: "the event loop \(index) has not responded for \(seconds) seconds")
     }
 }

@@ -13,7 +13,7 @@ enum ManagementHttpHandler {
     /// Slows down password guessing.
     private static let rejectionDelay = Duration.milliseconds(200)
 
-    /// An import of many queues takes minutes.
+    /// The response timeout is long because importing many queues takes minutes.
     static var limits: HttpLimits {
         var limits = HttpLimits()
         limits.maxBodyBytes = 4 << 20
@@ -23,9 +23,9 @@ enum ManagementHttpHandler {
 
     static func serves(_ path: String) -> Bool { path.hasPrefix(prefix) }
 
-    /// `namesThisNode`: by its Host header. A page of another site can reach the loopback address, but not under that
-    /// name.
-    static func handle(_ exchange: HttpExchange, server: AmqpServer?, namesThisNode: Bool) {
+    /// `isAllowedHost` is whether the Host header identifies this node. A page on another site can reach the loopback
+    /// address through DNS rebinding, but sends its own host name.
+    static func handle(_ exchange: HttpExchange, server: AmqpServer?, isAllowedHost: Bool) {
         let request = exchange.request
         guard let server else {
             return exchange.respond(response(ManagementError.unavailable("the node starts: try again").response))
@@ -36,34 +36,36 @@ enum ManagementHttpHandler {
                 response(ManagementError.refused("another web site has sent this request").response))
         }
         guard let (user, password) = credentials(request.headers["authorization"]) else {
-            return exchange.respond(rejection)
+            return exchange.respond(unauthorizedResponse)
         }
         let method = request.method == .head ? "GET" : "\(request.method)".uppercased()
         var call = ManagementRequest(
             method: method, target: "\(request.path.dropFirst(prefix.count))?\(request.query)", body: request.body)
         call.reason = request.headers["x-reason"]
-        let isLocal = isLocal(request, namesThisNode: namesThisNode)
-        let waiting = Confined(exchange, to: exchange.server)
+        let isLocal = isLocal(request, isAllowedHost: isAllowedHost)
+        let confinedExchange = Confined(exchange, to: exchange.server)
         server.authenticate(user, password: password, from: request.peer, isLocal: isLocal) { [call] caller in
             guard let caller else {
-                return waiting.confinement.post { waiting.value.respond(after: rejectionDelay) { rejection } }
+                return confinedExchange.confinement.post {
+                    confinedExchange.value.respond(after: rejectionDelay) { unauthorizedResponse }
+                }
             }
             server.manage(call, by: caller) { result in
-                let made = response(result)
-                waiting.confinement.post { waiting.value.respond(made) }
+                let httpResponse = response(result)
+                confinedExchange.confinement.post { confinedExchange.value.respond(httpResponse) }
             }
         }
     }
 
-    /// The account of a console user, who has sent the login form `login`. The console has already checked its Host
-    /// header.
+    /// Returns a function that sends management requests as a console user. `login` is the user's login request, whose
+    /// Host header the console has already checked.
     static func account(
         user: String, password: String, login: HttpRequest, server: @escaping @Sendable () -> AmqpServer?
     )
         -> ManagementAccount.Send
     {
         let peer = login.peer
-        let isLocal = isLocal(login, namesThisNode: true)
+        let isLocal = isLocal(login, isAllowedHost: true)
         return { method, target, body, completion in
             let respond: @Sendable (ManagementResponse) -> Void = { completion(($0.status, $0.body)) }
             guard let server = server() else {
@@ -78,9 +80,9 @@ enum ManagementHttpHandler {
         }
     }
 
-    private static func isLocal(_ request: HttpRequest, namesThisNode: Bool) -> Bool {
+    private static func isLocal(_ request: HttpRequest, isAllowedHost: Bool) -> Bool {
         let isForwarded = ["forwarded", "x-forwarded-for", "x-real-ip"].contains { request.headers[$0] != nil }
-        return namesThisNode && !isForwarded && HostAddress(request.peer)?.isLoopback ?? false
+        return isAllowedHost && !isForwarded && HostAddress(request.peer)?.isLoopback ?? false
     }
 
     private static func isSameOrigin(_ headers: [String: String]) -> Bool {
@@ -89,16 +91,16 @@ enum ManagementHttpHandler {
     }
 
     private static func credentials(_ header: String?) -> (user: [UInt8], password: [UInt8])? {
-        guard let words = header?.split(separator: " "), words.count == 2, words[0].lowercased() == "basic",
-            let pair = Base64.decode(Array(words[1].utf8)), let colon = pair.firstIndex(of: UInt8(ascii: ":"))
+        guard let tokens = header?.split(separator: " "), tokens.count == 2, tokens[0].lowercased() == "basic",
+            let pair = Base64.decode(Array(tokens[1].utf8)), let colon = pair.firstIndex(of: UInt8(ascii: ":"))
         else { return nil }
         return (Array(pair[..<colon]), Array(pair[(colon + 1)...]))
     }
 
-    private static var rejection: HttpResponse {
-        var made = response(ManagementError.refused("Not_Authorized").response)
-        made.headers.append(("WWW-Authenticate", "Basic realm=\"Martlet\""))
-        return made
+    private static var unauthorizedResponse: HttpResponse {
+        var httpResponse = response(ManagementError.refused("Not_Authorized").response)
+        httpResponse.headers.append(("WWW-Authenticate", "Basic realm=\"Martlet\""))
+        return httpResponse
     }
 
     private static func response(_ result: ManagementResponse) -> HttpResponse {

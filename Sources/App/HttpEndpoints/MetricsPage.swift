@@ -1,4 +1,4 @@
-// The response to a request for metrics: its format, and its compression.
+// Builds the HTTP response to a metrics scrape, negotiating the text format and gzip compression.
 
 import Bytes
 import HttpServerIO
@@ -6,14 +6,14 @@ import Monitoring
 import Records
 
 enum MetricsPage {
-    /// A shorter page is not worth the compression.
-    private static let minCompressed = 1024
+    /// Smaller responses are not worth compressing.
+    private static let minBytesToCompress = 1024
 
     static func response(_ families: [MetricFamily], to request: HttpRequest) -> HttpResponse {
         let format = MetricsText.Format(accept: request.headers["accept"])
         var headers = [("Content-Type", format.contentType), ("Vary", "Accept, Accept-Encoding")]
         var body = ByteSlice(Array(MetricsText.page(families, format: format).utf8))
-        if body.count >= minCompressed, acceptsGzip(request.headers["accept-encoding"]),
+        if body.count >= minBytesToCompress, acceptsGzip(request.headers["accept-encoding"]),
             let compressed = try? CompressionType.gzip.compress(body, level: 1)
         {
             headers.append(("Content-Encoding", "gzip"))

@@ -1,4 +1,4 @@
-// The users that `martlet storage format --add-scram` puts into a new cluster, in the form of Kafka's tool:
+// Parses the initial SCRAM users for `martlet storage format --add-scram`, using the syntax of `kafka-storage.sh`:
 //
 //     SCRAM-SHA-256=[name=admin,password=secret,iterations=8192]
 
@@ -22,7 +22,7 @@ enum BootstrapUsers {
         var values: [String: String] = [:]
         for item in list.dropFirst().dropLast().split(separator: ",") {
             guard let equals = item.firstIndex(of: "=") else { throw usageError("a part between commas has no =") }
-            // Quotation marks may stand around a value.
+            // Values may be quoted.
             let value = item[item.index(after: equals)...]
             let isQuoted = value.count > 1 && value.hasPrefix("\"") && value.hasSuffix("\"")
             values[String(item[..<equals])] = String(isQuoted ? value.dropFirst().dropLast() : value)

@@ -1,4 +1,4 @@
-// `martlet broker [server.properties] [--set key=value]… [--accept-unbuilt]`: runs a node until a signal ends it.
+// `martlet broker [server.properties] [--set key=value]… [--accept-unbuilt]`: runs a node until a signal stops it.
 
 import Basics
 import Broker
@@ -27,7 +27,7 @@ enum BrokerCommand {
                 "read the configuration from a file and override one key"
             ),
         ],
-        isClient: false, runForCode: run)
+        isClient: false, runReturningExitCode: run)
 
     @Sendable static func run(_ arguments: Arguments) throws -> Int32 {
         Process.logCrashes(version: programVersion)
@@ -37,20 +37,20 @@ enum BrokerCommand {
         let threads = node[BrokerKeys.threads]
         // Leave one CPU for kernel networking, disk I/O and other processes. An event loop that shares its CPU takes up
         // to twice as long per request.
-        let real = try RealEnvironment.make(
+        let runtime = try RealEnvironment.make(
             loopCount: threads > 0 ? threads : max(1, ProcessorLimit.current - 1),
             poolThreads: node[BrokerKeys.poolThreads])
-        let logger = Logger(clock: real.environment.clock) { Process.write($0, toError: true) }
+        let logger = Logger(clock: runtime.environment.clock) { Process.write($0, toError: true) }
         if Build.isQuick {
             logger.info(
                 "broker", message: "this is the quick build of make run; make build makes the one for production")
         }
-        real.start()
-        let notifier = SystemdNotifier.begin(real.environment)
-        let shutdown = GracefulShutdown(real, notifier: notifier, logger: logger)
+        runtime.start()
+        let notifier = SystemdNotifier.begin(runtime.environment)
+        let shutdown = GracefulShutdown(runtime, notifier: notifier, logger: logger)
         let admin: AdminServer
         do {
-            try handleSignals(real, notifier: notifier, shutdown: shutdown) {
+            try handleSignals(runtime, notifier: notifier, shutdown: shutdown) {
                 ConfigurationReload.logChanges(options, running: node, logger: logger)
             }
             let halt: @Sendable (StartFailure) -> Void = { reason in
@@ -58,20 +58,20 @@ enum BrokerCommand {
                 Process.exit(1)
             }
             let progress = RecoveryProgress()
-            admin = try AdminServer.start(node, environment: real.environment, progress: progress, logger: logger)
+            admin = try AdminServer.start(node, environment: runtime.environment, progress: progress, logger: logger)
             let bucket: any Bucket =
                 node.hasBucket
-                ? S3Bucket(node, variables: Process.variables, clock: real.environment.clock, logger: logger)
+                ? S3Bucket(node, variables: Process.variables, clock: runtime.environment.clock, logger: logger)
                 : NoBucket()
             // Runs before the first response is sent, because that client may immediately request metrics or send a
             // signal.
-            let opened: @Sendable (Broker) -> Void = { [admin] broker in
+            let onOpen: @Sendable (Broker) -> Void = { [admin] broker in
                 admin.attach(broker)
                 shutdown.brokerStarted(broker)
             }
             try Broker.start(
-                real.environment, configuration: node, logger: logger, progress: progress, bucket: bucket,
-                onOpen: opened, onHalt: halt
+                runtime.environment, configuration: node, logger: logger, progress: progress, bucket: bucket,
+                onOpen: onOpen, onHalt: halt
             ) { failure in
                 guard let failure else { return announceReady(notifier, logger: logger) }
                 if case .stopped = failure { return }
@@ -82,18 +82,18 @@ enum BrokerCommand {
             Process.write("martlet broker: \(error)\(advice(on: error))\n", toError: true)
             Process.exit(1)
         }
-        // Work in the thread pool completes first, so that no file is half written.
-        real.join()
+        // Wait for the thread pool to drain, so that no file is left half written.
+        runtime.join()
         admin.stop()
         Process.exit(shutdown.isClean ? 0 : 1)
     }
 
-    /// SIGTERM and SIGINT stop the node. At SIGHUP it reads its certificates again, and then calls `reload`.
+    /// SIGTERM and SIGINT stop the node. SIGHUP reloads the certificates and then calls `reload`.
     private static func handleSignals(
-        _ real: RealEnvironment, notifier: Confined<SystemdNotifier>, shutdown: GracefulShutdown,
+        _ runtime: RealEnvironment, notifier: Confined<SystemdNotifier>, shutdown: GracefulShutdown,
         reload: @escaping @Sendable () -> Void
     ) throws {
-        try real.onSignal { signal in
+        try runtime.onSignal { signal in
             if signal != .hangUp { return shutdown.requestStop() }
             notifier.value.reload {
                 shutdown.reloadCertificates()
@@ -104,19 +104,20 @@ enum BrokerCommand {
 
     private static func announceReady(_ notifier: Confined<SystemdNotifier>, logger: Logger) {
         notifier.value.notifyReady()
-        // Testcontainers and scripts wait for this line of Kafka's log.
+        // Testcontainers and scripts wait for this Kafka log line.
         logger.info("broker", message: "Transitioning from RECOVERY to RUNNING")
         Process.releaseCode()
     }
 
-    /// Returns what the user can do about a failed start, if the error itself does not say it.
+    /// Returns a suggested fix for a startup error whose message does not include one.
     private static func advice(on error: any Error) -> String {
-        guard case StartFailure.network(let what, let reason)? = error as? StartFailure, reason.kind == .addressInUse
+        guard case StartFailure.network(let listener, let reason)? = error as? StartFailure,
+            reason.kind == .addressInUse
         else {
             return ""
         }
         let key = NodeConfiguration.adminListenerKey
-        let setting = what.contains(key) ? "\(key)=http://127.0.0.1:9744" : "listeners=PLAINTEXT://127.0.0.1:9192"
+        let setting = listener.contains(key) ? "\(key)=http://127.0.0.1:9744" : "listeners=PLAINTEXT://127.0.0.1:9192"
         return ". Stop the process that uses the address, or choose another port: --set \(setting)"
     }
 }
@@ -124,12 +125,12 @@ enum BrokerCommand {
 /// Stops the node after a signal. If the signal arrives while the logs are being opened, the stop begins afterwards.
 private final class GracefulShutdown: Sendable {
     private let state = Mutex<(isRequested: Bool, isClean: Bool, broker: Broker?)>((false, true, nil))
-    private let real: RealEnvironment
+    private let runtime: RealEnvironment
     private let notifier: Confined<SystemdNotifier>
     private let logger: Logger
 
-    init(_ real: RealEnvironment, notifier: Confined<SystemdNotifier>, logger: Logger) {
-        self.real = real
+    init(_ runtime: RealEnvironment, notifier: Confined<SystemdNotifier>, logger: Logger) {
+        self.runtime = runtime
         self.notifier = notifier
         self.logger = logger
     }
@@ -164,7 +165,7 @@ private final class GracefulShutdown: Sendable {
                 logger.error("broker", message: "the shutdown was not clean", fields: [("reason", "\(failure)")])
                 state.withLock { $0.isClean = false }
             }
-            real.stop()
+            runtime.stop()
         }
     }
 }

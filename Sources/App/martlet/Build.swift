@@ -1,10 +1,9 @@
-// How the program was built. Only this module imports CRevision, because every commit recompiles the modules that
-// depend on it.
+// Build information. Only this module imports CRevision, because every commit recompiles the modules that depend on it.
 
 import CRevision
 
 enum Build {
-    /// The commit that the program was built from; empty if the build did not know it.
+    /// The commit that the executable was built from, or empty if unknown.
     static var revision: String { unsafe String(cString: martlet_revision()) }
 
     /// Whether parts of the program are not optimized (`make run`).

@@ -22,37 +22,37 @@ enum ClusterImageCommand {
             ("martlet cluster image data", "print the counts"),
             ("martlet cluster image data -o json | jq .topics", "print the topics"),
         ],
-        isClient: false, runForCode: run)
+        isClient: false, runReturningExitCode: run)
 
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
         let directory = try arguments.only("FOLDER")
-        let found = try MetadataInspection(directory, fileSystem: RealFileSystem())
+        let inspection = try MetadataInspection(directory, fileSystem: RealFileSystem())
         if try arguments.wantsJson() {
-            try found.json.print()
+            try inspection.json.print()
         } else {
             var table = TextTable("WHAT", "COUNT")
-            table.rows = found.counts.map { [$0.what, "\($0.count)"] }
+            table.rows = inspection.counts.map { [$0.what, "\($0.count)"] }
             try table.print(arguments)
         }
-        if let fault = found.fault {
+        if let fault = inspection.corruption {
             Diagnostics.print("martlet: the metadata log could not be read to its end: \(fault)")
         }
-        return found.fault == nil ? 0 : 1
+        return inspection.corruption == nil ? 0 : 1
     }
 }
 
 extension MetadataInspection {
     fileprivate var counts: [(what: String, count: Int)] {
-        let parts = image.accessRecords
+        let security = image.accessRecords
         return [
             ("end offset", Int(image.endOffset.rawValue)), ("topics", image.topics.count),
             ("partitions", image.topics.values.reduce(0) { $0 + $1.partitions.count }),
             ("brokers", image.brokers.count),
             ("controllers", image.controllers.count), ("voters", voters.count), ("features", image.features.count),
-            ("configured resources", image.configurations.count), ("rules", parts.rules.count),
-            ("credentials", parts.credentials.count),
+            ("configured resources", image.configurations.count), ("rules", security.acls.count),
+            ("credentials", security.credentials.count),
             ("quotas", image.quotas.sorted.reduce(0) { $0 + $1.values.count }),
-            ("tokens", parts.tokens.count),
+            ("tokens", security.tokens.count),
         ]
     }
 }

@@ -1,4 +1,4 @@
-// At SIGHUP a running node reads its configuration file again, and logs what a restart would change.
+// On SIGHUP, rereads the configuration file and logs which settings a restart would change.
 
 import CommandKit
 import Commands
@@ -6,7 +6,7 @@ import Configuration
 import Environment
 
 enum ConfigurationReload {
-    /// Compares the file with `running`, the configuration that the node has until it is restarted. May block.
+    /// Compares the file with `running`, the configuration in effect until the next restart. May block.
     static func logChanges(_ options: BrokerOptions, running: NodeConfiguration, logger: Logger) {
         guard options.hasFile else { return }
         do {
@@ -27,7 +27,7 @@ enum ConfigurationReload {
         }
     }
 
-    /// Returns the keys with different values of which at least one comes from the file.
+    /// Returns the changed settings whose old or new value comes from the file.
     private static func changedKeys(_ new: NodeConfiguration, old: NodeConfiguration) -> [String] {
         Set(new.configured.keys).union(old.configured.keys).sorted().filter { key in
             [new, old].contains { $0.origin(of: key) == .file } && new[key] != old[key]

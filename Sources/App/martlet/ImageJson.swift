@@ -1,5 +1,5 @@
-// The metadata image as JSON: all parts, sorted, with the names of the protocol. Passwords and other secrets are left
-// out.
+// Renders the whole metadata image as sorted JSON, using the Kafka protocol's field names. Passwords and other secrets
+// are omitted.
 
 import Basics
 import Broker
@@ -10,31 +10,31 @@ import Configuration
 import KafkaProtocol
 import MetadataService
 
-/// The access rules, credentials and delegation tokens of the image, as the records that created them.
+/// The metadata records for an image's ACLs, SCRAM credentials and delegation tokens.
 struct AccessRecords {
-    var rules: [AccessControlEntryRecord] = []
+    var acls: [AccessControlEntryRecord] = []
     var credentials: [UserScramCredentialRecord] = []
     var tokens: [DelegationTokenRecord] = []
 }
 
 extension ClusterImage {
     var accessRecords: AccessRecords {
-        var parts = AccessRecords()
+        var security = AccessRecords()
         for (_, record) in securityRecords.sorted(by: { $0.key < $1.key }) {
             switch record {
-            case .accessControlEntry(let entry): parts.rules.append(entry)
-            case .userScramCredential(let entry): parts.credentials.append(entry)
-            case .delegationToken(let entry): parts.tokens.append(entry)
+            case .accessControlEntry(let entry): security.acls.append(entry)
+            case .userScramCredential(let entry): security.credentials.append(entry)
+            case .delegationToken(let entry): security.tokens.append(entry)
             default: break
             }
         }
-        return parts
+        return security
     }
 }
 
 extension MetadataInspection {
     var json: Json {
-        let parts = image.accessRecords
+        let security = image.accessRecords
         return .object([
             ("clusterId", .string(image.clusterId)), ("endOffset", .int(image.endOffset.rawValue)),
             ("snapshotEnd", .int(snapshotEnd.rawValue)), ("kraftVersion", .int(kraftVersion)),
@@ -53,8 +53,8 @@ extension MetadataInspection {
                         ImageJson.configuration($0.key, values: $0.value)
                     })
             ),
-            ("acls", .array(parts.rules.map(ImageJson.rule))),
-            ("scram", .array(parts.credentials.map(ImageJson.credential))),
+            ("acls", .array(security.acls.map(ImageJson.acl))),
+            ("scram", .array(security.credentials.map(ImageJson.credential))),
             (
                 "clientQuotas",
                 .array(
@@ -62,7 +62,7 @@ extension MetadataInspection {
                         values.map { ImageJson.quota(entity, key: $0.key, value: $0.value) }
                     })
             ),
-            ("delegationTokens", .array(parts.tokens.map(ImageJson.token))),
+            ("delegationTokens", .array(security.tokens.map(ImageJson.token))),
             ("nextProducerId", .int(image.nextProducerId)),
         ])
     }
@@ -96,7 +96,7 @@ private enum ImageJson {
                         (name, .array([.int(range.lowerBound), .int(range.upperBound)]))
                     })
             ),
-            ("logDirs", uuids(broker.directories)), ("cordonedLogDirs", broker.cordoned.map(uuids) ?? .null),
+            ("logDirs", uuids(broker.directories)), ("cordonedLogDirs", broker.cordonedDirectories.map(uuids) ?? .null),
         ])
     }
 
@@ -145,12 +145,12 @@ private enum ImageJson {
         ])
     }
 
-    static func rule(_ rule: AccessControlEntryRecord) -> Json {
+    static func acl(_ acl: AccessControlEntryRecord) -> Json {
         .object([
-            ("id", .string("\(rule.id)")), ("resourceType", .int(rule.resourceType)),
-            ("resourceName", .string(rule.resourceName)), ("patternType", .int(rule.patternType)),
-            ("principal", .string(rule.principal)), ("host", .string(rule.host)), ("operation", .int(rule.operation)),
-            ("permissionType", .int(rule.permissionType)),
+            ("id", .string("\(acl.id)")), ("resourceType", .int(acl.resourceType)),
+            ("resourceName", .string(acl.resourceName)), ("patternType", .int(acl.patternType)),
+            ("principal", .string(acl.principal)), ("host", .string(acl.host)), ("operation", .int(acl.operation)),
+            ("permissionType", .int(acl.permissionType)),
         ])
     }
 

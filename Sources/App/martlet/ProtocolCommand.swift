@@ -1,4 +1,4 @@
-// `martlet protocol`: prints the page of the documentation about supported requests, from the dispatch table.
+// `martlet protocol`: generates the documentation page of supported Kafka APIs from the dispatch table.
 
 import Broker
 import CommandKit

@@ -1,4 +1,4 @@
-// `martlet storage`: makes cluster ids and formats log directories.
+// `martlet storage`: generates cluster IDs, and formats and inspects log directories.
 
 import Basics
 import Broker
@@ -76,9 +76,9 @@ enum StorageCommand {
         options.hasClusterIdOption = true
         options.isForStart = false
         let node = try options.configuration()
-        let real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
+        let runtime = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
         let formatted = try Storage.format(
-            real.environment, node: node, clusterId: cluster, formation: try formatOptions(arguments, node: node),
+            runtime.environment, node: node, clusterId: cluster, options: try formatOptions(arguments, node: node),
             ignoresFormatted: arguments.has("--ignore-formatted"))
         for directory in node.logDirectories where !arguments.has("-q") {
             Diagnostics.print(
@@ -97,15 +97,15 @@ enum StorageCommand {
             CommandSpec.headersOption,
         ] + BrokerOptions.specs,
         examples: [("martlet storage info --config server.properties", "print the ids")],
-        isClient: false, runForCode: runInfo)
+        isClient: false, runReturningExitCode: runInfo)
 
     @Sendable private static func runInfo(_ arguments: Arguments) throws -> Int32 {
         let file = arguments.value("--config") ?? arguments.positional.first
         var options = try BrokerOptions(arguments, file: file)
         options.isForStart = false
         let node = try options.configuration()
-        let real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
-        let directories = Storage.directories(real.environment, node: node)
+        let runtime = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
+        let directories = Storage.directories(runtime.environment, node: node)
         var table = TextTable("FOLDER", "CLUSTER", "NODE", "DIRECTORY")
         table.rows = directories.map { directory in
             guard let identity = directory.identity else {
@@ -114,18 +114,18 @@ enum StorageCommand {
             return [directory.path, identity.clusterId, "\(identity.nodeId)", "\(identity.directoryId)"]
         }
         try table.print(arguments)
-        let known = directories.compactMap(\.identity)
+        let identities = directories.compactMap(\.identity)
         let isConsistent =
-            known.count == directories.count && Set(known.map(\.clusterId)).count == 1
-            && known.allSatisfy { $0.nodeId.rawValue == node.nodeId }
+            identities.count == directories.count && Set(identities.map(\.clusterId)).count == 1
+            && identities.allSatisfy { $0.nodeId.rawValue == node.nodeId }
         return isConsistent ? 0 : 1
     }
 
-    /// Returns the initial voters and feature levels according to the options.
+    /// Parses the initial voters, feature levels and SCRAM users from the command line.
     private static func formatOptions(_ arguments: Arguments, node: NodeConfiguration) throws -> FormatOptions {
         let initial = arguments.value("--initial-controllers")
-        let given = [arguments.has("--standalone"), initial != nil, arguments.has("--no-initial-controllers")]
-        guard given.count(where: { $0 }) <= 1 else {
+        let quorumFlags = [arguments.has("--standalone"), initial != nil, arguments.has("--no-initial-controllers")]
+        guard quorumFlags.count(where: { $0 }) <= 1 else {
             throw UsageError(
                 description: "--standalone, --initial-controllers and --no-initial-controllers cannot be combined")
         }
@@ -158,7 +158,7 @@ enum StorageCommand {
                 throw UsageError(description: "--feature '\(text)': expected NAME=LEVEL")
             }
             if parts[0] == "kraft.version" {
-                try formatOptions.setKraftVersion(level, isDynamic: given.contains(true), node: node)
+                try formatOptions.setKraftVersion(level, isDynamic: quorumFlags.contains(true), node: node)
             } else {
                 formatOptions.levels[String(parts[0])] = level
             }

@@ -7,7 +7,7 @@ import Basics
 import Environment
 import Reactor
 
-/// Owner: loop 0. Does nothing for a process without a service manager.
+/// Owner: loop 0. Does nothing unless the process runs under a service manager.
 final class SystemdNotifier {
     private enum Phase {
         case starting, serving, stopping
@@ -34,7 +34,7 @@ final class SystemdNotifier {
         loops = environment.loops
     }
 
-    /// Reports the start. Any thread may call.
+    /// Creates a notifier and reports that the node is starting. May be called from any thread.
     static func begin(_ environment: Environment) -> Confined<SystemdNotifier> {
         let notifier = Confined(SystemdNotifier(environment), to: environment.loops[0])
         environment.loops[0].post { notifier.value.enter(.starting) }
@@ -69,28 +69,28 @@ final class SystemdNotifier {
         if let timer { loops[0].cancel(timer) }
         timer = nil
         var lines = unsent
-        var next: Duration?
+        var nextDelay: Duration?
         switch phase {
         case .starting, .stopping:
             lines.append("EXTEND_TIMEOUT_USEC=\(SystemdNotifier.extensionTime.wholeNanoseconds / 1000)")
-            next = SystemdNotifier.extensionInterval
+            nextDelay = SystemdNotifier.extensionInterval
         case .serving:
             guard let interval = socket.watchdogInterval else { break }
             if unresponsiveLoops.isEmpty { lines.append("WATCHDOG=1") }
             pingLoops()
-            next = interval / 4
+            nextDelay = interval / 4
         }
-        if lines.isEmpty || socket.send(lines) { unsent = [] } else { next = SystemdNotifier.retryDelay }
-        guard let next else { return }
-        timer = loops[0].schedule(at: loops[0].now + next) { self.report() }
+        if lines.isEmpty || socket.send(lines) { unsent = [] } else { nextDelay = SystemdNotifier.retryDelay }
+        guard let nextDelay else { return }
+        timer = loops[0].schedule(at: loops[0].now + nextDelay) { self.report() }
     }
 
     private func pingLoops() {
-        let own = loops[0]
-        let notifier = Confined(self, to: own)
+        let ownerLoop = loops[0]
+        let notifier = Confined(self, to: ownerLoop)
         for loop in loops.dropFirst() where unresponsiveLoops.insert(loop.index).inserted {
             let index = loop.index
-            loop.post { own.post { notifier.value.unresponsiveLoops.remove(index) } }
+            loop.post { ownerLoop.post { notifier.value.unresponsiveLoops.remove(index) } }
         }
     }
 }

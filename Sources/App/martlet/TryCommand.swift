@@ -28,62 +28,68 @@ enum TryCommand {
                 "start five nodes with their data elsewhere"
             ),
         ],
-        isClient: false, runForCode: run)
+        isClient: false, runReturningExitCode: run)
 
     private static let propertiesName = "server.properties"
 
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
         try arguments.requireAtMost(1)
-        let real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
-        let files = real.environment.fileSystem
-        guard let program = Process.program, let here = Process.currentDirectory else {
+        let runtime = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
+        let files = runtime.environment.fileSystem
+        guard let program = Process.program, let workingDirectory = Process.currentDirectory else {
             throw Failure("the path of the program or of this folder is not known")
         }
-        let named = arguments.positional.first ?? "data-cluster"
-        let directory = named.hasPrefix("/") ? named : "\(here)/\(named)"
+        let directoryArgument = arguments.positional.first ?? "data-cluster"
+        let directory =
+            directoryArgument.hasPrefix("/") ? directoryArgument : "\(workingDirectory)/\(directoryArgument)"
         let ports = try self.ports(arguments.value("--ports"))
         let isNew = files.isMissing("\(directory)/1/\(propertiesName)")
         if isNew {
-            try requireFree(ports.flatMap { [$0, $0 + 1] }, real: real, directory: named)
+            try requireFree(ports.flatMap { [$0, $0 + 1] }, runtime: runtime, directory: directoryArgument)
             try write(ports, to: directory, files: files)
         } else if arguments.value("--ports") != nil {
             throw UsageError(
-                description: "\(named) has a cluster with its ports: leave out --ports, or name another folder")
+                description:
+                    "\(directoryArgument) has a cluster with its ports: leave out --ports, or name another folder")
         }
-        let numbers = try files.entries(directory).compactMap { Int($0.name) }.sorted()
-        let brokers = try numbers.map { try address(of: "\(directory)/\($0)/\(propertiesName)") }
+        let nodeIds = try files.entries(directory).compactMap { Int($0.name) }.sorted()
+        let brokers = try nodeIds.map { try address(of: "\(directory)/\($0)/\(propertiesName)") }
         if !isNew {
             try requireFree(
-                brokers.compactMap { $0.split(separator: ":").last.flatMap { UInt16($0) } }, real: real,
-                directory: named)
+                brokers.compactMap { $0.split(separator: ":").last.flatMap { UInt16($0) } }, runtime: runtime,
+                directory: directoryArgument)
         }
         return try run(
-            numbers.map { TrialNode(number: $0, directory: "\(directory)/\($0)", program: program, files: files) },
-            real: real,
-            greeting: "brokers \(brokers.joined(separator: ",")); data and logs in \(named); Ctrl-C stops")
+            nodeIds.map {
+                LocalClusterNode(number: $0, directory: "\(directory)/\($0)", program: program, files: files)
+            },
+            runtime: runtime,
+            banner: "brokers \(brokers.joined(separator: ",")); data and logs in \(directoryArgument); Ctrl-C stops")
     }
 
-    private static func run(_ nodes: [TrialNode], real: RealEnvironment, greeting: String) throws -> Int32 {
-        let all = TrialNodes()
-        real.start()
-        try real.onSignal { _ in all.stop() }
-        Diagnostics.print(greeting)
+    private static func run(_ nodes: [LocalClusterNode], runtime: RealEnvironment, banner: String) throws -> Int32 {
+        let supervisor = LocalClusterSupervisor()
+        runtime.start()
+        try runtime.onSignal { _ in supervisor.stop() }
+        Diagnostics.print(banner)
         let threads = nodes.map { node in
-            Thread(name: "node-\(node.number)", stackSize: 512 << 10) { node.run(among: all) }
+            Thread(name: "node-\(node.number)", stackSize: 512 << 10) { node.run(among: supervisor) }
         }
-        all.waitForEnd(killingAfter: .seconds(20))
+        supervisor.waitForExit(killingAfter: .seconds(20))
         for thread in threads { thread.join() }
-        guard let problem = all.problem else { return 0 }
+        guard let problem = supervisor.problem else { return 0 }
         throw Failure(problem)
     }
 
     // MARK: Files and ports
 
     private static func ports(_ text: String?) throws -> [UInt16] {
-        let words = (text ?? "9092,9192,9292").split(separator: ",", omittingEmptySubsequences: false)
-        let ports = words.compactMap { UInt16($0.filter { $0 != " " }, radix: 10) }.filter { $0 > 0 && $0 < UInt16.max }
+        let tokens = (text ?? "9092,9192,9292").split(separator: ",", omittingEmptySubsequences: false)
+        let ports = tokens.compactMap { UInt16($0.filter { $0 != " " }, radix: 10) }.filter {
+            $0 > 0 && $0 < UInt16.max
+        }
         let taken = Set(ports).union(ports.map { $0 + 1 })
-        guard ports.count == words.count, taken.count == 2 * ports.count else {
+        guard ports.count == tokens.count, taken.count == 2 * ports.count else {
             throw UsageError(
                 description: "--ports is \(text ?? ""); write numbers that are at least 2 apart, such as 9092,9192,9292"
             )
@@ -91,14 +97,14 @@ enum TryCommand {
         return ports
     }
 
-    private static func requireFree(_ ports: [UInt16], real: RealEnvironment, directory: String) throws {
+    private static func requireFree(_ ports: [UInt16], runtime: RealEnvironment, directory: String) throws {
         for port in ports {
             do {
-                try real.environment.network.checkAvailable(SocketAddress(host: "127.0.0.1", port: port))
+                try runtime.environment.network.checkAvailable(SocketAddress(host: "127.0.0.1", port: port))
             } catch {
                 throw Failure(
                     "port \(port) cannot be used: \(error). Stop the other program, perhaps a broker or another cluster, or begin a "
-                        + "cluster on other ports: martlet cluster try \((directory + "-2").shellWord) --ports 19092,19192,19292"
+                        + "cluster on other ports: martlet cluster try \((directory + "-2").shellQuoted) --ports 19092,19192,19292"
                 )
             }
         }
@@ -110,8 +116,8 @@ enum TryCommand {
         let cluster = Uuid.random(using: &random)
         let voters = ports.enumerated().map { "\($0 + 1)@127.0.0.1:\($1 + 1)" }.joined(separator: ",")
         for (index, port) in ports.enumerated() {
-            let own = "\(directory)/\(index + 1)"
-            try files.createDirectory(own)
+            let nodeDirectory = "\(directory)/\(index + 1)"
+            try files.createDirectory(nodeDirectory)
             try files.writeText(
                 """
                 process.roles=broker,controller
@@ -121,15 +127,15 @@ enum TryCommand {
                 controller.listener.names=CONTROLLER
                 listeners=PLAINTEXT://127.0.0.1:\(port),CONTROLLER://127.0.0.1:\(port + 1)
                 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT
-                log.dirs=\(own)/data
+                log.dirs=\(nodeDirectory)/data
                 default.replication.factor=\(min(ports.count, 3))
                 min.insync.replicas=\(min(ports.count, 2))
 
-                """, to: "\(own)/\(propertiesName)")
+                """, to: "\(nodeDirectory)/\(propertiesName)")
         }
     }
 
-    /// Returns the address for clients in a node's file.
+    /// Reads the client listener's address from a node's properties file.
     private static func address(of file: String) throws -> String {
         let text =
             try InputFile.contents(of: file, limit: 1 << 20).map { String(decoding: $0.array, as: UTF8.self) } ?? ""

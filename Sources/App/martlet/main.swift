@@ -1,4 +1,4 @@
-// The program: the first argument is the name of the command.
+// The entry point of the `martlet` executable. The first argument selects the command.
 
 import CommandKit
 import Commands
@@ -11,7 +11,7 @@ guard let arguments = Process.arguments else {
 }
 var cluster = ClusterCommand.spec
 cluster.subcommands += [TryCommand.spec, ClusterImageCommand.spec]
-// In the order of the help.
+// Listed in the order in which the help shows them.
 let commands = CommandTable([
     BrokerCommand.spec, ProduceCommand.spec, ConsumeCommand.spec, WorkCommand.spec, QueueCommand.spec,
     ExchangeCommand.spec,
@@ -21,6 +21,6 @@ let commands = CommandTable([
     ProfileCommand.spec, DoctorCommand.spec, BenchCommand.spec,
     ConfigCommand.spec, StorageCommand.spec, LogCommand.spec, ProtocolCommand.spec,
 ])
-// Until a command handles signals itself, SIGTERM and SIGINT end the process, also in a container.
+// Until a command installs its own handlers, SIGTERM and SIGINT terminate the process, even in a container.
 if arguments.first == "broker" { Process.exitCleanlyOnSignals() } else { Process.exitOnSignalsInContainer() }
 Process.exit(commands.run(arguments, revision: Build.revision))

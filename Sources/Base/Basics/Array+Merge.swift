@@ -1,8 +1,8 @@
-// Lists with one entry for each key, such as the topics of a response.
+// Builds arrays with one entry per key, such as the topic list of a response.
 
 extension Array {
-    /// Appends each element whose key is new, and gives the others to `merge` with the present element of that key. The
-    /// time is in proportion to the number of elements, since a client can send many.
+    /// Appends each element whose key is new, and uses `merge` to combine the others with the existing element for
+    /// their key. Runs in linear time, because clients control the number of elements.
     package mutating func append<Key: Hashable>(
         _ elements: some Sequence<Element>, by key: (Element) -> Key, merge: (inout Element, Element) -> Void
     ) {

@@ -1,6 +1,6 @@
-// Binary values as text.
+// Base64 encoding and decoding.
 
-/// Base64 (RFC 4648) for binary values.
+/// Padded Base64 with the standard alphabet (RFC 4648).
 package enum Base64 {
     private static let alphabet = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
 

@@ -1,9 +1,9 @@
-// What a client says of itself when it connects (KIP-511).
+// The software name and version that a client reports when it connects (KIP-511).
 
 public struct ClientSoftware: Hashable, Sendable {
     /// The `client.id` of the connection; empty if it has none.
     public var clientId: String
-    /// Such as `librdkafka`.
+    /// The name of the client library, such as `librdkafka`.
     public var name: String
     public var version: String
 

@@ -1,18 +1,18 @@
-// Values that belong to one event loop, carried through closures that cross threads.
+// Lets a value that belongs to one event loop be captured by closures that cross threads, like SwiftNIO's NIOLoopBound.
 
-/// Something that code runs inside or outside of, such as an event loop.
+/// A serial execution context, such as an event loop.
 public protocol Confinement: AnyObject, Sendable {
-    /// Whether the caller runs inside.
+    /// Whether the caller is running in this context.
     var isInside: Bool { get }
 
-    /// Stops the process unless the caller runs inside.
+    /// Traps unless the caller is running in this context.
     func assertInside()
 
-    /// Runs `message` inside, later. Any thread may call.
+    /// Runs `message` asynchronously in this context. May be called from any thread.
     func post(_ message: @escaping @Sendable () -> Void)
 
-    /// Runs `message` inside, after at most `delay`. It does not wake a waiting event loop that wakes by itself in that
-    /// time.
+    /// Runs `message` in this context within `delay`. Avoids waking an idle event loop that is due to wake in that time
+    /// anyway.
     func post(within delay: Duration, _ message: @escaping @Sendable () -> Void)
 }
 
@@ -20,10 +20,10 @@ extension Confinement {
     public func post(within delay: Duration, _ message: @escaping @Sendable () -> Void) { post(message) }
 }
 
-/// A value that any code may hold, but only code inside its confinement may use.
+/// A value that any thread may hold, but that can be accessed only in its execution context.
 ///
-/// Proof of `@unchecked Sendable`: the only access is `value`, which asserts that the caller is inside; so all accesses
-/// happen on one thread.
+/// Proof of `@unchecked Sendable`: the only accessor is `value`, which asserts that the caller is in the context, so
+/// all accesses happen on one thread.
 @frozen
 public struct Confined<Value>: @unchecked Sendable {
     private let content: Value

@@ -1,4 +1,4 @@
-// How near a mistyped name is to a known one.
+// Levenshtein distance, for suggesting corrections to mistyped names.
 
 /// Returns the number of insertions, deletions and substitutions between two names, or `limit + 1` if it is higher.
 package func editDistance(_ left: String, _ right: String, limit: Int) -> Int {

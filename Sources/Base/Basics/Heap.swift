@@ -36,7 +36,7 @@ package struct Heap<Element: Comparable> {
     }
 
     @inlinable @discardableResult
-    package mutating func popMin() -> Element? {
+    package mutating func minPop() -> Element? {
         guard var element = storage.popLast() else { return nil }
         if !storage.isEmpty {
             swap(&element, &storage[0])

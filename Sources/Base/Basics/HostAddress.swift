@@ -1,8 +1,8 @@
-// The address of a client, whatever its text looks like.
+// Parses, formats and compares IPv4 and IPv6 addresses.
 
-/// The address of a client, compared by its bytes and not by its text.
+/// A client's IP address. Different spellings of the same address compare equal.
 package struct HostAddress: Hashable, Sendable, CustomStringConvertible {
-    /// 16 bytes, or 4 for IPv4. An IPv4 address in the form of an IPv6 one counts as IPv4.
+    /// 4 bytes for IPv4 or 16 for IPv6. An IPv4-mapped IPv6 address is stored as IPv4.
     package let bytes: [UInt8]
 
     package init?(bytes: [UInt8]) {
@@ -11,48 +11,48 @@ package struct HostAddress: Hashable, Sendable, CustomStringConvertible {
         self.bytes = isMapped ? Array(bytes[12...]) : bytes
     }
 
-    /// Reads an address as people and Java write it.
+    /// Parses an IPv4 address, or an IPv6 address in compressed or full (Java) form. A zone ID is ignored.
     package init?(_ text: some StringProtocol) {
         let plain = text.split(separator: "%", maxSplits: 1, omittingEmptySubsequences: false).first ?? ""
-        guard let bytes = plain.contains(":") ? HostAddress.version6(String(plain)) : HostAddress.version4(plain) else {
+        guard let bytes = plain.contains(":") ? HostAddress.parseIPv6(String(plain)) : HostAddress.parseIPv4(plain)
+        else {
             return nil
         }
         self.init(bytes: bytes)
     }
 
-    /// Whether it is an address at which a machine reaches only itself.
     package var isLoopback: Bool { bytes.count == 4 ? bytes[0] == 127 : bytes == Array(repeating: 0, count: 15) + [1] }
 
-    /// The address as Java writes it, with all groups of zeros.
+    /// The address in Java's format, which does not compress groups of zeros.
     package var description: String {
         guard bytes.count == 16 else { return bytes.map(String.init).joined(separator: ".") }
         return stride(from: 0, to: 16, by: 2).map { String(Int(bytes[$0]) << 8 | Int(bytes[$0 + 1]), radix: 16) }
             .joined(separator: ":")
     }
 
-    private static func version4(_ text: some StringProtocol) -> [UInt8]? {
+    private static func parseIPv4(_ text: some StringProtocol) -> [UInt8]? {
         let parts = text.split(separator: ".", omittingEmptySubsequences: false)
         let bytes = parts.filter { $0.allSatisfy(\.isNumber) }.compactMap { UInt8($0, radix: 10) }
         return parts.count == 4 && bytes.count == 4 ? bytes : nil
     }
 
-    private static func version6(_ text: String) -> [UInt8]? {
+    private static func parseIPv6(_ text: String) -> [UInt8]? {
         guard let gap = text.firstRange(of: "::") else {
-            return groups(text[...]).flatMap { $0.count == 16 ? $0 : nil }
+            return parseGroups(text[...]).flatMap { $0.count == 16 ? $0 : nil }
         }
-        guard let head = groups(text[..<gap.lowerBound]), let tail = groups(text[gap.upperBound...]),
+        guard let head = parseGroups(text[..<gap.lowerBound]), let tail = parseGroups(text[gap.upperBound...]),
             head.count + tail.count <= 14
         else { return nil }
         return head + [UInt8](repeating: 0, count: 16 - head.count - tail.count) + tail
     }
 
-    /// The bytes of groups between colons; the last one may be an IPv4 address.
-    private static func groups(_ text: Substring) -> [UInt8]? {
+    /// Parses colon-separated hexadecimal groups. The last one may be an IPv4 address.
+    private static func parseGroups(_ text: Substring) -> [UInt8]? {
         guard !text.isEmpty else { return [] }
         var bytes: [UInt8] = []
         let parts = text.split(separator: ":", omittingEmptySubsequences: false)
         for (index, part) in parts.enumerated() {
-            if index == parts.count - 1, part.contains("."), let last = version4(part) {
+            if index == parts.count - 1, part.contains("."), let last = parseIPv4(part) {
                 bytes += last
             } else {
                 guard part.count <= 4, part.allSatisfy(\.isHexDigit), let group = UInt16(part, radix: 16) else {
@@ -64,8 +64,8 @@ package struct HostAddress: Hashable, Sendable, CustomStringConvertible {
         return bytes
     }
 
-    /// Whether the first `count` bits are those of `other`.
-    package func agrees(with other: HostAddress, bits count: Int) -> Bool {
+    /// Whether both addresses have the same first `count` bits.
+    package func sharesPrefix(with other: HostAddress, bits count: Int) -> Bool {
         guard bytes.count == other.bytes.count else { return false }
         for (index, pair) in zip(bytes, other.bytes).enumerated() {
             let left = count - index * 8

@@ -1,6 +1,6 @@
-// Typed numbers of the log and of the cluster.
+// Strongly typed offsets, epochs and IDs.
 //
-// On the wire offsets, epochs and ids are all integers. With a type for each, the compiler finds code that mixes them.
+// On the wire these are all plain integers. Distinct types let the compiler catch code that mixes them up.
 
 /// The position of a record in a partition, counted from 0.
 @frozen
@@ -10,7 +10,7 @@ public struct Offset: Hashable, Comparable, Sendable, CustomStringConvertible {
     @inlinable public init(_ rawValue: Int64) { self.rawValue = rawValue }
 
     public static let zero = Offset(0)
-    /// The value of the protocol for "no offset".
+    /// The protocol's sentinel for "no offset".
     public static let none = Offset(-1)
 
     @inlinable public static func < (left: Offset, right: Offset) -> Bool { left.rawValue < right.rawValue }
@@ -20,14 +20,14 @@ public struct Offset: Hashable, Comparable, Sendable, CustomStringConvertible {
     public var description: String { String(rawValue) }
 }
 
-/// The epoch of a partition's leader, or of a quorum's leader; rises with each election.
+/// The epoch of a partition leader or quorum leader. It increases with each election.
 @frozen
 public struct LeaderEpoch: Hashable, Comparable, Sendable, CustomStringConvertible {
     public var rawValue: Int32
 
     @inlinable public init(_ rawValue: Int32) { self.rawValue = rawValue }
 
-    /// The value of the protocol for an unknown epoch.
+    /// The protocol's sentinel for an unknown epoch.
     public static let none = LeaderEpoch(-1)
 
     @inlinable public static func < (left: LeaderEpoch, right: LeaderEpoch) -> Bool { left.rawValue < right.rawValue }
@@ -35,14 +35,14 @@ public struct LeaderEpoch: Hashable, Comparable, Sendable, CustomStringConvertib
     public var description: String { String(rawValue) }
 }
 
-/// The id of a node: a broker, a controller, or both.
+/// The ID of a node, which can be a broker, a controller, or both.
 @frozen
 public struct NodeId: Hashable, Comparable, Sendable, CustomStringConvertible {
     public var rawValue: Int32
 
     @inlinable public init(_ rawValue: Int32) { self.rawValue = rawValue }
 
-    /// The value of the protocol for "no node".
+    /// The protocol's sentinel for "no node".
     public static let none = NodeId(-1)
 
     @inlinable public static func < (left: NodeId, right: NodeId) -> Bool { left.rawValue < right.rawValue }
@@ -50,7 +50,7 @@ public struct NodeId: Hashable, Comparable, Sendable, CustomStringConvertible {
     public var description: String { String(rawValue) }
 }
 
-/// A topic by name and a partition of it by number.
+/// A partition identified by topic name and partition index.
 public struct TopicPartition: Hashable, Comparable, Sendable, CustomStringConvertible {
     public var topic: String
     public var partition: Int32
@@ -68,7 +68,7 @@ public struct TopicPartition: Hashable, Comparable, Sendable, CustomStringConver
     public var description: String { "\(topic)-\(partition)" }
 }
 
-/// One partition of a topic, by the id of the topic.
+/// A partition identified by topic ID and partition index.
 package struct TopicIdPartition: Hashable, Comparable, Sendable {
     package var topicId: Uuid
     package var partition: Int32
@@ -84,6 +84,6 @@ package struct TopicIdPartition: Hashable, Comparable, Sendable {
 }
 
 extension FixedWidthInteger where Self: SignedInteger {
-    /// Nil for a negative number, which stands for nothing in messages and records.
+    /// Nil for a negative number, which means "absent" in Kafka messages and records.
     package var ifNotNegative: Self? { self < 0 ? nil : self }
 }

@@ -1,7 +1,7 @@
 // Two kinds of time: monotonic instants for deadlines and timers, wall-clock milliseconds for record timestamps and
 // retention. The types keep them apart.
 
-/// A point on the monotonic clock of one process. Only the difference of two has a meaning.
+/// A point on the process's monotonic clock. Only the difference between two instants is meaningful.
 @frozen
 public struct Instant: Hashable, Comparable, Sendable, CustomStringConvertible {
     public var nanoseconds: Int64
@@ -29,7 +29,7 @@ extension Duration {
     /// The duration in nanoseconds, saturated to 64 bits (292 years).
     @inlinable public var wholeNanoseconds: Int64 {
         let attoseconds = attoseconds
-        // Most durations are below 18 s, where a division of 64 bits is enough.
+        // Fast path: most durations are below 18 seconds and need only a 64-bit division.
         if attoseconds >= 0, attoseconds <= Int128(UInt64.max) {
             return Int64(UInt64(truncatingIfNeeded: attoseconds) / 1_000_000_000)
         }

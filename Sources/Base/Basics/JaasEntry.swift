@@ -1,9 +1,10 @@
-// Login settings in the form of Java (JAAS), as people copy them from Kafka's manuals:
+// Parses JAAS login configuration, in the syntax used in Kafka's documentation:
 //
-//     org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="secret" user_alice="other";
+//     org.apache.kafka.common.security.plain.PlainLoginModule required
+//         username="admin" password="secret" user_alice="other";
 
 package struct JaasEntry: Hashable, Sendable {
-    /// The last part of the class: `PlainLoginModule`.
+    /// The unqualified class name, such as `PlainLoginModule`.
     package let module: String
     package let options: [String: String]
 
@@ -13,13 +14,13 @@ package struct JaasEntry: Hashable, Sendable {
         package init(description: String) { self.description = description }
     }
 
-    /// The name and password with which this process logs in to others.
+    /// The credentials that this process uses to authenticate to others.
     package var account: (user: String, password: String)? {
         guard let user = options["username"], let password = options["password"] else { return nil }
         return (user, password)
     }
 
-    /// Passwords by user, from the options `user_NAME`.
+    /// Passwords by user name, from the `user_NAME` options.
     package var users: [String: String] {
         Dictionary(
             uniqueKeysWithValues: options.compactMap { key, value in
@@ -27,31 +28,32 @@ package struct JaasEntry: Hashable, Sendable {
             })
     }
 
-    /// Reads the only entry of `text`. No error message quotes a word of it, since any may belong to a password.
+    /// Parses `text`, which must contain exactly one entry. Error messages never quote tokens from it, because any
+    /// token could be part of a password.
     package init(_ text: String) throws(Failure) {
-        var words = try JaasEntry.words(text)[...]
-        self = try JaasEntry(&words)
-        guard words.isEmpty else {
+        var tokens = try JaasEntry.tokens(text)[...]
+        self = try JaasEntry(&tokens)
+        guard tokens.isEmpty else {
             throw Failure(
                 description:
                     "something follows the first semicolon; expected one module, and quotation marks around values")
         }
     }
 
-    /// Reads a file with sections, as Java takes it by `java.security.auth.login.config`: `NAME { MODULE required
-    /// KEY="VALUE" …; };`
+    /// Parses a JAAS file as used with `java.security.auth.login.config`. Each section has the form `NAME { MODULE
+    /// required KEY="VALUE" …; };`.
     package static func sections(_ text: String) throws(Failure) -> [String: [JaasEntry]] {
-        var words = try words(text)[...]
+        var tokens = try tokens(text)[...]
         var sections: [String: [JaasEntry]] = [:]
-        while let name = words.popFirst() {
-            guard words.popFirst()?.isSign("{") ?? false else {
+        while let name = tokens.popFirst() {
+            guard tokens.popFirst()?.isSymbol("{") ?? false else {
                 throw Failure(
                     description:
                         "expected NAME { MODULE required KEY=\"VALUE\" …; }; with quotation marks around values")
             }
             var entries: [JaasEntry] = []
-            while let next = words.first, !next.isSign("}") { entries.append(try JaasEntry(&words)) }
-            guard words.popFirst() != nil, words.popFirst()?.isSign(";") ?? false else {
+            while let next = tokens.first, !next.isSymbol("}") { entries.append(try JaasEntry(&tokens)) }
+            guard tokens.popFirst() != nil, tokens.popFirst()?.isSymbol(";") ?? false else {
                 throw Failure(description: "a section must end with };")
             }
             guard sections.updateValue(entries, forKey: name.text) == nil else {
@@ -61,12 +63,12 @@ package struct JaasEntry: Hashable, Sendable {
         return sections
     }
 
-    private init(_ words: inout ArraySlice<Word>) throws(Failure) {
-        guard let end = words.firstIndex(where: { $0.isSign(";") }) else {
+    private init(_ tokens: inout ArraySlice<JaasToken>) throws(Failure) {
+        guard let end = tokens.firstIndex(where: { $0.isSymbol(";") }) else {
             throw Failure(description: "the entry must end with a semicolon")
         }
-        var rest = words[..<end]
-        words = words[(end + 1)...]
+        var rest = tokens[..<end]
+        tokens = tokens[(end + 1)...]
         guard let name = rest.popFirst()?.text, let flag = rest.popFirst()?.text else {
             throw Failure(description: "expected MODULE required KEY=\"VALUE\" …;")
         }
@@ -79,7 +81,7 @@ package struct JaasEntry: Hashable, Sendable {
             guard !key.text.hasPrefix(",") || key.isQuoted else {
                 throw Failure(description: "a comma stands between options; expected a space")
             }
-            guard rest.popFirst()?.isSign("=") ?? false, let value = rest.popFirst(),
+            guard rest.popFirst()?.isSymbol("=") ?? false, let value = rest.popFirst(),
                 value.isQuoted || !"=;{}".contains(value.text)
             else { throw Failure(description: "an option has no value; expected KEY=\"VALUE\", with quotation marks") }
             guard value.isQuoted || !value.text.hasSuffix(",") else {
@@ -91,78 +93,78 @@ package struct JaasEntry: Hashable, Sendable {
         self.options = options
     }
 
-    private struct Word {
+    private struct JaasToken {
         var text: String
         var isQuoted = false
 
-        func isSign(_ sign: String) -> Bool { !isQuoted && text == sign }
+        func isSymbol(_ symbol: String) -> Bool { !isQuoted && text == symbol }
     }
 
-    /// Splits the text as Java's StreamTokenizer does: quoted texts with escapes, bare words, and some signs by
-    /// themselves. An accent after a quotation mark is no part of it, as it would be in a `Character`.
-    private static func words(_ text: String) throws(Failure) -> [Word] {
-        var found: [Word] = []
+    /// Tokenizes the text like Java's StreamTokenizer, into quoted strings with escapes, bare words and punctuation.
+    /// Works on Unicode scalars, because a `Character` would merge a quotation mark with a following combining accent.
+    private static func tokens(_ text: String) throws(Failure) -> [JaasToken] {
+        var found: [JaasToken] = []
         var bare = String.UnicodeScalarView()
         var rest = text.unicodeScalars[...]
         func end() {
-            if !bare.isEmpty { found.append(Word(text: String(bare))) }
+            if !bare.isEmpty { found.append(JaasToken(text: String(bare))) }
             bare = String.UnicodeScalarView()
         }
-        while let letter = rest.popFirst() {
-            switch letter {
+        while let scalar = rest.popFirst() {
+            switch scalar {
             case "\"", "'":
                 end()
-                found.append(Word(text: try quoted(&rest, until: letter), isQuoted: true))
+                found.append(JaasToken(text: try quoted(&rest, until: scalar), isQuoted: true))
             case "=", ";", "{", "}":
                 end()
-                found.append(Word(text: String(letter)))
-            // Editors begin files with U+FEFF.
-            case _ where letter.properties.isWhitespace || letter == "\u{feff}": end()
-            case _ where "“”„«»‘’‚".unicodeScalars.contains(letter):
-                throw Failure(description: "\(letter) is a mark of printed text; write \" around values")
+                found.append(JaasToken(text: String(scalar)))
+            // Some editors start files with a byte order mark, U+FEFF.
+            case _ where scalar.properties.isWhitespace || scalar == "\u{feff}": end()
+            case _ where "“”„«»‘’‚".unicodeScalars.contains(scalar):
+                throw Failure(description: "\(scalar) is a mark of printed text; write \" around values")
             case "/" where rest.first == "*":
                 end()
                 let comment = rest.dropFirst().firstRange(of: "*/".unicodeScalars)
                 rest = rest[(comment?.upperBound ?? rest.endIndex)...]
-            // For StreamTokenizer a single slash, too, begins a comment up to the end of the line.
+            // In StreamTokenizer, even a single slash starts a line comment.
             case "/":
                 end()
                 rest = rest.drop { !isLineEnd($0) }
-            default: bare.append(letter)
+            default: bare.append(scalar)
             }
         }
         end()
         return found
     }
 
-    /// Other characters that Swift takes for ends of lines, such as a form feed, are part of a value.
-    private static func isLineEnd(_ letter: Unicode.Scalar) -> Bool { letter == "\n" || letter == "\r" }
+    /// Other characters that Swift treats as newlines, such as form feed, are allowed inside a value.
+    private static func isLineEnd(_ scalar: Unicode.Scalar) -> Bool { scalar == "\n" || scalar == "\r" }
 
     private static let escapes: [Unicode.Scalar: Unicode.Scalar] = [
         "a": "\u{7}", "b": "\u{8}", "f": "\u{c}", "n": "\n", "r": "\r", "t": "\t", "v": "\u{b}",
     ]
 
-    private static func octalDigit(_ letter: Unicode.Scalar?) -> UInt8? {
-        guard let letter, ("0"..."7").contains(letter) else { return nil }
-        return UInt8(truncatingIfNeeded: letter.value & 7)
+    private static func octalDigit(_ scalar: Unicode.Scalar?) -> UInt8? {
+        guard let scalar, ("0"..."7").contains(scalar) else { return nil }
+        return UInt8(truncatingIfNeeded: scalar.value & 7)
     }
 
     private static func quoted(
         _ rest: inout Substring.UnicodeScalarView, until quote: Unicode.Scalar
     ) throws(Failure) -> String {
         var value = String.UnicodeScalarView()
-        while let letter = rest.popFirst() {
-            if letter == quote { return String(value) }
-            guard !isLineEnd(letter) else { break }
-            guard letter == "\\", let escaped = rest.popFirst() else {
-                value.append(letter)
+        while let scalar = rest.popFirst() {
+            if scalar == quote { return String(value) }
+            guard !isLineEnd(scalar) else { break }
+            guard scalar == "\\", let escaped = rest.popFirst() else {
+                value.append(scalar)
                 continue
             }
             guard let digit = octalDigit(escaped) else {
                 value.append(escapes[escaped] ?? escaped)
                 continue
             }
-            // Up to three octal digits, of which the first is at most 3 then.
+            // An octal escape has up to three digits if the first is at most 3, and up to two otherwise.
             var code = digit
             for _ in 0..<(digit < 4 ? 2 : 1) {
                 guard let next = octalDigit(rest.first) else { break }

@@ -1,11 +1,11 @@
-// The identity of a client, as logins, certificates and access rules name it.
+// A client's identity, as established by SASL authentication or a certificate and matched by ACLs.
 
 /// A user, or another kind of identity. Two principals are equal only if they have the same bytes.
 package struct Principal: Hashable, Comparable, Sendable, CustomStringConvertible {
-    /// The greatest length of a name, in bytes.
-    package static let maxName = 4096
+    /// The maximum length of a name.
+    package static let maxNameBytes = 4096
 
-    /// `User` for everybody who connects.
+    /// Always `User` for a connected client.
     package var type: String
     package var name: String
 
@@ -16,19 +16,19 @@ package struct Principal: Hashable, Comparable, Sendable, CustomStringConvertibl
 
     package init(user name: String) { self.init(type: "User", name: name) }
 
-    /// Reads `TYPE:NAME`, where the name may have colons.
+    /// Parses `TYPE:NAME`. The name may contain colons.
     package init?(_ text: some StringProtocol) {
         guard let colon = text.firstIndex(of: ":"), colon != text.startIndex else { return nil }
         self.init(type: String(text[..<colon]), name: String(text[text.index(after: colon)...]))
     }
 
-    /// A client without a login and without a certificate.
+    /// The principal of an unauthenticated client.
     package static let anonymous = Principal(user: "ANONYMOUS")
 
     package var description: String { "\(type):\(name)" }
 
-    /// Compares the bytes. Swift's strings are equal, too, if they encode an accented letter in two ways; as users
-    /// these differ.
+    /// Compares bytes. Swift's string equality would treat two encodings of an accented letter as equal, but they are
+    /// different users.
     package static func == (left: Principal, right: Principal) -> Bool {
         left.name.utf8.elementsEqual(right.name.utf8) && left.type.utf8.elementsEqual(right.type.utf8)
     }

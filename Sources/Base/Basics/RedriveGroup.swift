@@ -1,13 +1,14 @@
-// The group whose committed offsets mark the dead letters of a topic that were brought back. It has no members.
+// Names the consumer group whose committed offsets record how far a dead-letter topic has been redriven. The group has
+// no members.
 
 package enum RedriveGroup {
-    private static let ending = ".redrive"
+    private static let suffix = ".redrive"
 
-    /// The id of the group for a dead-letter topic.
-    package static func name(of topic: String) -> String { topic + ending }
+    /// Returns the redrive group ID for a dead-letter topic.
+    package static func name(of topic: String) -> String { topic + suffix }
 
-    /// The topic whose dead letters a group of this id would mark; nil if the id has another form.
+    /// Returns the dead-letter topic for a redrive group ID, or nil for any other group ID.
     package static func topic(of group: String) -> String? {
-        group.hasSuffix(ending) && group.utf8.count > ending.utf8.count ? String(group.dropLast(ending.count)) : nil
+        group.hasSuffix(suffix) && group.utf8.count > suffix.utf8.count ? String(group.dropLast(suffix.count)) : nil
     }
 }

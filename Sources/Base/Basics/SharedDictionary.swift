@@ -1,36 +1,36 @@
-// A dictionary whose copies share most of their memory.
+// A dictionary whose copies share most of their storage, even after being modified.
 //
-// Each change of the metadata makes a new cluster image, while others still read the former one, and so it is with each
-// change of a group. A plain dictionary would copy all its elements then. This one has them in parts, and a change
-// copies one part.
+// Every metadata change creates a new cluster image while readers still hold the previous one, and the same applies to
+// group state. With copy-on-write, a plain dictionary would copy all its elements each time. This type splits them into
+// buckets and copies only the bucket that changes.
 
-/// About as many parts as each part has elements. The elements have no order.
+/// The number of buckets grows roughly with the square root of the element count. Elements are unordered.
 @usableFromInline
 package struct SharedDictionary<Key: Hashable & Sendable, Value: Sendable>: Sequence, Sendable {
     @usableFromInline
     package typealias Element = (key: Key, value: Value)
 
-    /// Their number is a power of two.
-    @usableFromInline var parts: [[Key: Value]] = [[:]]
+    /// The number of buckets is a power of two.
+    @usableFromInline var buckets: [[Key: Value]] = [[:]]
     @usableFromInline var storedCount = 0
 
     package init() {}
 
     package var count: Int { storedCount }
     package var isEmpty: Bool { count == 0 }
-    package var keys: some Sequence<Key> { parts.lazy.flatMap { $0.keys } }
-    package var values: some Sequence<Value> { parts.lazy.flatMap { $0.values } }
+    package var keys: some Sequence<Key> { buckets.lazy.flatMap { $0.keys } }
+    package var values: some Sequence<Value> { buckets.lazy.flatMap { $0.values } }
 
-    @inlinable func part(of key: Key) -> Int { parts.count == 1 ? 0 : key.hashValue & (parts.count - 1) }
+    @inlinable func bucketIndex(of key: Key) -> Int { buckets.count == 1 ? 0 : key.hashValue & (buckets.count - 1) }
 
     @usableFromInline
     package subscript(key: Key) -> Value? {
-        @inlinable get { parts[part(of: key)][key] }
+        @inlinable get { buckets[bucketIndex(of: key)][key] }
         @inlinable _modify {
-            let part = part(of: key)
-            let before = parts[part].count
-            defer { recount(part, before: before) }
-            yield &parts[part][key]
+            let bucketIndex = bucketIndex(of: key)
+            let before = buckets[bucketIndex].count
+            defer { recount(bucketIndex, before: before) }
+            yield &buckets[bucketIndex][key]
         }
     }
 
@@ -38,38 +38,39 @@ package struct SharedDictionary<Key: Hashable & Sendable, Value: Sendable>: Sequ
     package subscript(key: Key, default value: @autoclosure () -> Value) -> Value {
         get { self[key] ?? value() }
         _modify {
-            let part = part(of: key)
-            let before = parts[part].count
-            defer { recount(part, before: before) }
-            // The value changes in its place, without a copy.
-            yield &parts[part][key, default: value()]
+            let bucketIndex = bucketIndex(of: key)
+            let before = buckets[bucketIndex].count
+            defer { recount(bucketIndex, before: before) }
+            // Mutate the value in place, without copying it.
+            yield &buckets[bucketIndex][key, default: value()]
         }
     }
 
     /// Removes an element and returns its value; nil if there is none.
     @discardableResult
     package mutating func removeValue(forKey key: Key) -> Value? {
-        let part = part(of: key)
-        // A part without the key is not copied.
-        guard parts[part][key] != nil else { return nil }
+        let bucketIndex = bucketIndex(of: key)
+        // Avoid copying a bucket that does not contain the key.
+        guard buckets[bucketIndex][key] != nil else { return nil }
         storedCount -= 1
-        return parts[part].removeValue(forKey: key)
+        return buckets[bucketIndex].removeValue(forKey: key)
     }
 
-    /// After a change of a part that had `before` elements.
-    @inlinable mutating func recount(_ part: Int, before: Int) {
-        storedCount += parts[part].count - before
-        if storedCount > 4 * parts.count * parts.count { split() }
+    /// Updates the count after modifying a bucket that had `before` elements, and doubles the number of buckets if
+    /// needed.
+    @inlinable mutating func recount(_ bucketIndex: Int, before: Int) {
+        storedCount += buckets[bucketIndex].count - before
+        if storedCount > 4 * buckets.count * buckets.count { split() }
     }
 
     @inlinable mutating func split() {
-        let all = parts
-        parts = Array(repeating: [:], count: 2 * all.count)
-        for (key, value) in all.joined() { parts[part(of: key)][key] = value }
+        let all = buckets
+        buckets = Array(repeating: [:], count: 2 * all.count)
+        for (key, value) in all.joined() { buckets[bucketIndex(of: key)][key] = value }
     }
 
     @inlinable
-    package func makeIterator() -> FlattenSequence<[[Key: Value]]>.Iterator { parts.joined().makeIterator() }
+    package func makeIterator() -> FlattenSequence<[[Key: Value]]>.Iterator { buckets.joined().makeIterator() }
 }
 
 extension SharedDictionary: ExpressibleByDictionaryLiteral {
@@ -85,17 +86,18 @@ extension SharedDictionary: Equatable where Value: Equatable {
         left.count == right.count && left.changedKeys(since: right).isEmpty
     }
 
-    /// The keys that have another value than in `former`, or one in only one of both. Parts that both share cost
-    /// nothing.
+    /// Returns the keys that were added, removed or changed since `previous`. Buckets that share storage are skipped
+    /// without comparing their elements.
     @inlinable
-    package func changedKeys(since former: SharedDictionary) -> [Key] {
-        guard parts.count == former.parts.count else {
-            return filter { former[$0.key] != $0.value }.map(\.key) + former.filter { self[$0.key] == nil }.map(\.key)
+    package func changedKeys(since previous: SharedDictionary) -> [Key] {
+        guard buckets.count == previous.buckets.count else {
+            return filter { previous[$0.key] != $0.value }.map(\.key)
+                + previous.filter { self[$0.key] == nil }.map(\.key)
         }
         var keys: [Key] = []
-        for index in 0..<parts.count where parts[index] != former.parts[index] {
-            let new = parts[index]
-            let old = former.parts[index]
+        for index in 0..<buckets.count where buckets[index] != previous.buckets[index] {
+            let new = buckets[index]
+            let old = previous.buckets[index]
             var keptCount = 0
             for (key, value) in new {
                 let before = old[key]

@@ -1,6 +1,5 @@
-// Conversion of text files to UTF-8, as editors, spreadsheets and shells write them: removes the byte order mark and
-// converts UTF-16. A file in another encoding is an error that names the line: otherwise its letters would silently
-// change.
+// Normalizes text files from editors, spreadsheets and shells to UTF-8 by removing the byte order mark and converting
+// UTF-16. Any other encoding is reported as an error with its line number, rather than silently corrupting characters.
 
 /// Why a file cannot be read as text.
 package struct TextEncodingError: Error, Hashable, Sendable, CustomStringConvertible {
@@ -11,7 +10,7 @@ package struct TextEncodingError: Error, Hashable, Sendable, CustomStringConvert
     }
 
     package var reason: Reason
-    /// Counted from 1.
+    /// One-based.
     package var line: Int
 
     package init(reason: Reason, line: Int) {
@@ -29,7 +28,7 @@ package struct TextEncodingError: Error, Hashable, Sendable, CustomStringConvert
     }
 }
 
-/// Converts a text in parts. A character that is split between two parts is converted with the second.
+/// Decodes text incrementally. A character that spans two chunks is returned with the second.
 package struct TextDecoder: Sendable {
     private enum Encoding { case utf8, utf16(isBigEndian: Bool) }
 
@@ -40,14 +39,14 @@ package struct TextDecoder: Sendable {
     package init() {}
 
     /// Whether the text is UTF-16; false until enough bytes were read.
-    package var isConverted: Bool { if case .utf16 = encoding { true } else { false } }
+    package var isUtf16: Bool { if case .utf16 = encoding { true } else { false } }
 
-    /// Returns the complete characters as UTF-8. `isLast` says that no part follows.
+    /// Returns the complete characters decoded so far, as UTF-8. Set `isLast` for the final chunk.
     package mutating func decode(_ bytes: some Sequence<UInt8>, isLast: Bool) throws(TextEncodingError) -> [UInt8] {
         undecoded += bytes
         if encoding == nil {
             guard isLast || undecoded.count >= 4 else { return [] }
-            encoding = try recognize()
+            encoding = try detectEncoding()
         }
         switch encoding {
         case .utf16(let isBigEndian): return try decodeUtf16(isBigEndian, isLast: isLast)
@@ -55,7 +54,7 @@ package struct TextDecoder: Sendable {
         }
     }
 
-    private mutating func recognize() throws(TextEncodingError) -> Encoding {
+    private mutating func detectEncoding() throws(TextEncodingError) -> Encoding {
         let head = Array(undecoded.prefix(4))
         if head == [0xff, 0xfe, 0, 0] || head == [0, 0, 0xfe, 0xff] {
             throw TextEncodingError(reason: .utf32, line: 1)
@@ -68,7 +67,7 @@ package struct TextDecoder: Sendable {
             undecoded.removeFirst(2)
             return .utf16(isBigEndian: head[0] == 0xfe)
         }
-        // Without a byte order mark, the zero bytes of the first two ASCII letters show the encoding.
+        // Without a byte order mark, detect UTF-16 from the zero bytes in the first two ASCII characters.
         if head.count == 4, head[1] == 0, head[3] == 0, head[0] != 0, head[2] != 0 { return .utf16(isBigEndian: false) }
         if head.count == 4, head[0] == 0, head[2] == 0, head[1] != 0, head[3] != 0 { return .utf16(isBigEndian: true) }
         return .utf8

@@ -4,7 +4,7 @@
 //     time       -1h (ago)   now   1700000000 (s)   1700000000000 (ms)   2026-11-21   2026-11-21T09:41:25[.123][Z|+02:00]
 
 package enum TimeExpression {
-    /// The delays that users of RocketMQ know as its levels, from 1 on.
+    /// RocketMQ's delay levels, starting at level 1.
     package static let rocketMqDelays = "1s,5s,10s,30s,1m,2m,3m,4m,5m,6m,7m,8m,9m,10m,20m,30m,1h,2h"
 
     /// Returns nil if the text is invalid or negative.
@@ -60,7 +60,7 @@ package enum TimeExpression {
             return Timestamp(milliseconds: now.milliseconds - ago.wholeMilliseconds)
         }
         if text.allSatisfy({ $0.isASCII && $0.isNumber }), let number = Int64(text) {
-            // The number of digits shows the unit: seconds, milliseconds, microseconds or nanoseconds.
+            // Infer the unit from the number of digits: seconds, milliseconds, microseconds or nanoseconds.
             switch text.utf8.count {
             case ...10: return Timestamp(milliseconds: number * 1000)
             case ...14: return Timestamp(milliseconds: number)
@@ -71,25 +71,28 @@ package enum TimeExpression {
         return calendar(text)
     }
 
+    /// Parses an ISO 8601 date with an optional time and UTC offset.
     package static func calendar(_ text: String) -> Timestamp? {
         var rest = text[...]
-        guard let year = number(&rest, count: 4), eat(&rest, character: "-"), let month = number(&rest, count: 2),
-            eat(&rest, character: "-"),
+        guard let year = number(&rest, count: 4), skipCharacter(&rest, character: "-"),
+            let month = number(&rest, count: 2),
+            skipCharacter(&rest, character: "-"),
             let day = number(&rest, count: 2), (1...12).contains(month),
-            (1...dayCount(year, month: month)).contains(day)
+            (1...daysInMonth(year, month: month)).contains(day)
         else { return nil }
-        var milliseconds = days(year, month: month, day: day) * 86_400_000
+        var milliseconds = daysSinceEpoch(year, month: month, day: day) * 86_400_000
         if rest.isEmpty { return Timestamp(milliseconds: milliseconds) }
-        guard eat(&rest, character: "T") || eat(&rest, character: " "), let hour = number(&rest, count: 2),
-            eat(&rest, character: ":"),
+        guard skipCharacter(&rest, character: "T") || skipCharacter(&rest, character: " "),
+            let hour = number(&rest, count: 2),
+            skipCharacter(&rest, character: ":"),
             let minute = number(&rest, count: 2), hour < 24, minute < 60
         else { return nil }
         milliseconds += hour * 3_600_000 + minute * 60_000
-        if eat(&rest, character: ":") {
+        if skipCharacter(&rest, character: ":") {
             guard let second = number(&rest, count: 2), second <= 60 else { return nil }
             milliseconds += second * 1000
         }
-        if eat(&rest, character: ".") {
+        if skipCharacter(&rest, character: ".") {
             let digits = rest.prefix { $0.isASCII && $0.isNumber }
             guard let fraction = Int64((digits + "000").prefix(3)), !digits.isEmpty else { return nil }
             milliseconds += fraction
@@ -101,12 +104,14 @@ package enum TimeExpression {
 
     /// Returns the minutes east of UTC. The default is UTC.
     private static func zone(_ rest: inout Substring) -> Int64? {
-        if rest.isEmpty || eat(&rest, character: "Z") { return 0 }
+        if rest.isEmpty || skipCharacter(&rest, character: "Z") { return 0 }
         let sign: Int64 = rest.first == "-" ? -1 : 1
-        guard eat(&rest, character: "+") || eat(&rest, character: "-"), let hours = number(&rest, count: 2) else {
+        guard skipCharacter(&rest, character: "+") || skipCharacter(&rest, character: "-"),
+            let hours = number(&rest, count: 2)
+        else {
             return nil
         }
-        _ = eat(&rest, character: ":")
+        _ = skipCharacter(&rest, character: ":")
         guard let minutes = number(&rest, count: 2), hours < 24, minutes < 60 else { return nil }
         return sign * (hours * 60 + minutes)
     }
@@ -118,19 +123,20 @@ package enum TimeExpression {
         return Int64(digits)
     }
 
-    private static func eat(_ rest: inout Substring, character: Character) -> Bool {
+    private static func skipCharacter(_ rest: inout Substring, character: Character) -> Bool {
         guard rest.first == character else { return false }
         rest = rest.dropFirst()
         return true
     }
 
-    private static func dayCount(_ year: Int64, month: Int64) -> Int64 {
-        let next = month == 12 ? days(year + 1, month: 1, day: 1) : days(year, month: month + 1, day: 1)
-        return next - days(year, month: month, day: 1)
+    private static func daysInMonth(_ year: Int64, month: Int64) -> Int64 {
+        let next =
+            month == 12 ? daysSinceEpoch(year + 1, month: 1, day: 1) : daysSinceEpoch(year, month: month + 1, day: 1)
+        return next - daysSinceEpoch(year, month: month, day: 1)
     }
 
     /// Returns the days since 1970-01-01 in the Gregorian calendar (Howard Hinnant, days_from_civil).
-    private static func days(_ year: Int64, month: Int64, day: Int64) -> Int64 {
+    private static func daysSinceEpoch(_ year: Int64, month: Int64, day: Int64) -> Int64 {
         let y = month <= 2 ? year - 1 : year
         let era = (y >= 0 ? y : y - 399) / 400
         let yearOfEra = y - era * 400
@@ -139,7 +145,7 @@ package enum TimeExpression {
         return era * 146_097 + dayOfEra - 719_468
     }
 
-    /// Returns a text with up to two units, such as `350ms`, `4.2s`, `3m20s`, `5h07m` or `2d03h`.
+    /// Formats a duration with up to two units, such as `350ms`, `4.2s`, `3m20s`, `5h07m` or `2d03h`.
     package static func text(_ duration: Duration) -> String {
         let milliseconds = max(0, duration.wholeMilliseconds)
         let seconds = milliseconds / 1000
@@ -155,14 +161,14 @@ package enum TimeExpression {
         }
     }
 
-    /// Returns a text such as `2026-11-21T09:41:25.123Z`, or `-` for no time.
+    /// Formats a timestamp like `2026-11-21T09:41:25.123Z`, or as `-` if there is none.
     package static func text(_ time: Timestamp) -> String {
         guard time.milliseconds >= 0, time.milliseconds < 253_402_300_800_000 else {
             return time == .none ? "-" : "\(time.milliseconds)"
         }
         let day = time.milliseconds / 86_400_000
         let rest = time.milliseconds % 86_400_000
-        // civil_from_days from the same source.
+        // Howard Hinnant's civil_from_days algorithm.
         let z = day + 719_468
         let era = z / 146_097
         let dayOfEra = z - era * 146_097

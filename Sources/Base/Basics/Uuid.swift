@@ -1,6 +1,6 @@
 // A 128-bit identifier as Kafka writes it: big-endian on the wire, unpadded URL-safe base64 in text.
 
-/// A topic id, directory id, cluster id or incarnation id.
+/// A topic ID, directory ID, cluster ID or incarnation ID.
 @frozen
 public struct Uuid: Hashable, Comparable, Sendable, CustomStringConvertible {
     public var high: UInt64
@@ -11,13 +11,13 @@ public struct Uuid: Hashable, Comparable, Sendable, CustomStringConvertible {
         self.low = low
     }
 
-    /// All bits zero: "no id".
+    /// The all-zero UUID, meaning "no ID".
     public static let zero = Uuid(high: 0, low: 0)
-    /// The id of the cluster metadata topic (KIP-631).
+    /// The ID of the cluster metadata topic (KIP-631).
     public static let metadataTopic = Uuid(high: 0, low: 1)
 
-    /// A random id of version 4 (RFC 9562). Its text does not begin with a dash, so that commands do not take it for an
-    /// option. Kafka has the same rule.
+    /// Returns a random version 4 UUID (RFC 9562). As in Kafka, its string form never starts with a dash, so it cannot
+    /// be mistaken for a command-line option.
     public static func random(using random: inout some RandomNumberGenerator) -> Uuid {
         while true {
             let high = random.next() & 0xffff_ffff_ffff_0fff | 0x4000
@@ -30,10 +30,10 @@ public struct Uuid: Hashable, Comparable, Sendable, CustomStringConvertible {
     public static func < (left: Uuid, right: Uuid) -> Bool { (left.high, left.low) < (right.high, right.low) }
 
     private static let alphabet = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_".utf8)
-    /// The place of each byte in the alphabet, or -1.
+    /// Maps each byte to its index in the alphabet, or -1.
     private static let values = (0...UInt8.max).map { alphabet.firstIndex(of: $0) ?? -1 }
 
-    /// The text form with 22 characters, as the tools of Kafka print it.
+    /// The 22-character string form used by Kafka's tools.
     public var description: String {
         var text: [UInt8] = []
         text.reserveCapacity(22)

@@ -1,30 +1,30 @@
-// Reuse of large receive blocks. New memory from the kernel costs a page fault for each 4 KiB: more than the checksum
-// of the received bytes.
+// Pools large receive buffers. Fresh memory from the kernel costs a page fault per 4 KiB, which is more expensive than
+// checksumming the received bytes.
 
 import Synchronization
 
-/// A bounded store of free blocks in power-of-two sizes.
+/// A bounded pool of memory blocks in power-of-two size classes.
 ///
-/// Any thread may take a block, and may drop the last reference to one.
-/// The pool keeps at most `maxIdleBytes` bytes, and frees further blocks. Who owns it calls `freeUnneeded` now and
-/// then, so that it does not keep what a past load has needed.
+/// Blocks may be allocated and released on any thread. The pool retains at most `maxIdleBytes` and frees any excess.
+/// Its owner calls `freeIdleBlocks` periodically to release memory left over from a load spike.
 @safe
 package final class BufferPool: Sendable {
-    /// The size of the smallest blocks. A smaller request gets one of them.
+    /// The smallest block size. Smaller requests are rounded up to it.
     package static let smallestBlock = 16 * 1024
     /// The size of the largest blocks that the pool keeps.
     package static let largestBlock = smallestBlock << (classCount - 1)
     private static let classCount = 11
 
-    private struct Free {
-        // Safety: each address is a block of its class's size that nobody refers to.
+    private struct FreeLists {
+        // Safety: each address is an unreferenced block with the size of its class.
         var blocks: [[UInt]] = Array(repeating: [], count: classCount)
         var bytes = 0
-        /// Of each class, the least number of free blocks since the last `freeUnneeded`: nobody has needed these.
-        var unneeded = Array(repeating: 0, count: classCount)
+        /// For each size class, the smallest number of free blocks since the last `freeIdleBlocks`. That many blocks
+        /// have not been used since then.
+        var lowWaterMarks = Array(repeating: 0, count: classCount)
     }
 
-    private let free = Mutex(Free())
+    private let free = Mutex(FreeLists())
     private let maxIdleBytes: Int
 
     package init(maxIdleBytes: Int) { self.maxIdleBytes = maxIdleBytes }
@@ -51,7 +51,9 @@ package final class BufferPool: Sendable {
             let address = free.blocks[index].popLast()
             guard let address else { return nil as UInt? }
             free.bytes -= size
-            if free.blocks[index].count < free.unneeded[index] { free.unneeded[index] = free.blocks[index].count }
+            if free.blocks[index].count < free.lowWaterMarks[index] {
+                free.lowWaterMarks[index] = free.blocks[index].count
+            }
             return address
         }
         if let reused, let base = unsafe UnsafeMutableRawPointer(bitPattern: reused) {
@@ -64,26 +66,26 @@ package final class BufferPool: Sendable {
     func free(_ base: UnsafeMutableRawPointer, capacity: Int) {
         guard let index = BufferPool.classIndex(capacity) else { return unsafe base.deallocate() }
         let address = UInt(bitPattern: base)
-        let kept = free.withLock { free in
+        let isPooled = free.withLock { free in
             guard free.bytes + capacity <= maxIdleBytes else { return false }
             free.blocks[index].append(address)
             free.bytes += capacity
             return true
         }
-        if !kept { unsafe base.deallocate() }
+        if !isPooled { unsafe base.deallocate() }
     }
 
-    /// Frees the blocks that were free all the time since the last call.
-    package func freeUnneeded() {
+    /// Frees the blocks that have been idle since the previous call.
+    package func freeIdleBlocks() {
         let unneeded = free.withLock { free in
             var addresses: [UInt] = []
             for index in 0..<BufferPool.classCount {
-                // The block that was freed last is taken first.
-                let count = free.unneeded[index]
+                // Blocks are reused in LIFO order, so the idle ones are at the front.
+                let count = free.lowWaterMarks[index]
                 addresses += free.blocks[index].prefix(count)
                 free.blocks[index].removeFirst(count)
                 free.bytes -= count * BufferPool.smallestBlock << index
-                free.unneeded[index] = free.blocks[index].count
+                free.lowWaterMarks[index] = free.blocks[index].count
             }
             return addresses
         }

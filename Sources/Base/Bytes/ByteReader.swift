@@ -1,11 +1,10 @@
-// Decoding of integers, varints and slices from received bytes. Every function checks the number of remaining bytes
-// first.
+// Decodes integers, varints and slices from received bytes. Every read is bounds-checked.
 
 public import Basics
 
-/// A cursor over a slice. It moves only after a value was read completely.
+/// A cursor over a slice. It advances only after a value has been read completely.
 ///
-/// Integers are big-endian. An error has the position of the first byte of the value, and `field`, its name.
+/// Integers are big-endian. Errors report the position of the value's first byte and the name passed as `field`.
 @frozen
 @safe
 @usableFromInline
@@ -16,7 +15,7 @@ package struct ByteReader {
     @usableFromInline let end: Int
     @usableFromInline var cursor = 0
     @usableFromInline var budget: Int
-    /// How many more elements the arrays may have, all together.
+    /// The remaining budget of array elements, across all arrays.
     @usableFromInline package var elementsLeft = Int.max
 
     /// The default limit for the memory of all arrays in one frame.
@@ -35,8 +34,8 @@ package struct ByteReader {
     @inlinable package var position: Int { cursor }
     @inlinable package var remaining: Int { end - cursor }
 
-    /// Counts `count` elements that take `stride` bytes of memory each. Throws if the decoded arrays get too large or
-    /// too long.
+    /// Charges `count` array elements of `stride` bytes each against the decoding budgets. Throws if the memory or
+    /// element limit is exceeded.
     @inlinable
     package mutating func charge(_ count: Int, stride: Int, field: StaticString) throws(DecodeError) {
         guard count <= elementsLeft else { throw failure(.tooManyElements, field) }
@@ -99,8 +98,9 @@ package struct ByteReader {
         return UInt64(byte)
     }
 
-    /// Returns the zigzag-encoded integer at `position`, and advances `position`. Returns nil if the integer is not
-    /// complete, or has more than three bytes; in the last three bytes of the slice, if it has more than one.
+    /// Fast path that decodes a zigzag varint at `position` and advances `position`. Returns nil if the varint is
+    /// incomplete or longer than three bytes. Within the last three bytes of the slice, only one-byte varints are
+    /// decoded.
     @inlinable
     @inline(__always)
     package func shortVarint(at position: inout Int) -> Int? {
@@ -108,7 +108,7 @@ package struct ByteReader {
         guard position < end else { return nil }
         var raw: UInt32
         if end - position >= 4 {
-            // Safety: the slice has four bytes from the position on.
+            // Safety: at least four bytes remain at this position.
             let word = unsafe start.loadUnaligned(fromByteOffset: position, as: UInt32.self).littleEndian
             raw = word & 0x7f
             if word & 0x80 == 0 {
@@ -138,7 +138,7 @@ package struct ByteReader {
         cursor = position
     }
 
-    /// Reads an unsigned LEB128 integer that probably has more than one byte.
+    /// Slow path for multi-byte unsigned LEB128 integers.
     @usableFromInline
     mutating func readLongVarlong(_ field: StaticString) throws(DecodeError) -> UInt64 {
         var value: UInt64 = 0
@@ -188,7 +188,7 @@ package struct ByteReader {
         advance(count)
     }
 
-    /// The next `count` bytes as a view.
+    /// Reads the next `count` bytes without copying them.
     @inlinable
     package mutating func readSlice(_ count: Int, field: StaticString) throws(DecodeError) -> ByteSlice {
         guard count >= 0 else { throw failure(.negativeLength(count), field) }

@@ -1,4 +1,4 @@
-// Searches for bytes in a slice, for input that is split at line ends and separators.
+// Searches a slice for a byte or a byte sequence, for example to split input at line endings and separators.
 
 extension ByteSlice {
     /// The position of the first `byte` at or after `start`; nil if there is none. Compares eight bytes at a time.
@@ -10,7 +10,7 @@ extension ByteSlice {
             // Safety: eight bytes are left at every load.
             while position + 8 <= bytes.count {
                 let word = unsafe bytes.loadUnaligned(fromByteOffset: position, as: UInt64.self).littleEndian ^ pattern
-                // A byte of `word` is zero where the bytes are equal; its lowest such byte gets its high bit set.
+                // Matching bytes are zero in `word`. This expression sets the high bit of the lowest zero byte.
                 let zeros = (word &- 0x0101_0101_0101_0101) & ~word & 0x8080_8080_8080_8080
                 if zeros != 0 { return position + zeros.trailingZeroBitCount / 8 }
                 position += 8

@@ -1,6 +1,6 @@
-// A view of received, built or read bytes. Copying a view copies two words and a reference, never the bytes.
+// A reference-counted view of bytes. Copying a slice copies two integers and a reference, never the bytes.
 
-/// Some consecutive bytes of a `Memory` block, kept alive by the view.
+/// A contiguous range of a `Memory` block. The slice keeps the block alive.
 ///
 /// Invariant: `offset >= 0`, `count >= 0`, `offset + count <= memory.capacity`.
 @frozen
@@ -11,7 +11,7 @@ package struct ByteSlice: Sendable {
     @usableFromInline package let offset: Int
     @usableFromInline package let count: Int
 
-    /// The first `count` bytes from `offset` of a block.
+    /// Creates a view of `count` bytes at `offset` in a block.
     @inlinable
     package init(_ memory: Memory, offset: Int, count: Int) {
         precondition(offset >= 0 && count >= 0 && count <= memory.capacity - offset, "slice outside of the block")
@@ -24,7 +24,7 @@ package struct ByteSlice: Sendable {
     package init(_ bytes: some Collection<UInt8>) {
         let memory = Memory(capacity: bytes.count)
         unsafe memory.withMutableBytes(in: 0..<bytes.count) { target in
-            // `copyBytes` takes one byte after the other.
+            // Prefer a bulk copy, because `copyBytes` copies one byte at a time.
             let copied: Void? = bytes.withContiguousStorageIfAvailable {
                 unsafe target.copyMemory(from: UnsafeRawBufferPointer($0))
             }
@@ -72,7 +72,7 @@ package struct ByteSlice: Sendable {
     @inlinable
     package func patch<Value: FixedWidthInteger & BitwiseCopyable>(_ value: Value, at position: Int) {
         precondition(position >= 0 && position <= count - MemoryLayout<Value>.size, "patch outside of the slice")
-        // Safety: the position was checked just above; exclusiveness is the caller's promise.
+        // Safety: the position was checked just above, and the caller guarantees exclusive access.
         unsafe (memory.base + offset).storeBytes(of: value.bigEndian, toByteOffset: position, as: Value.self)
     }
 
@@ -98,7 +98,7 @@ package struct ByteSlice: Sendable {
         unsafe withUnsafeBytes { unsafe String(decoding: $0, as: UTF8.self) }
     }
 
-    /// Whether the bytes are `text` in UTF-8.
+    /// Whether the bytes equal the UTF-8 encoding of `text`.
     package func isText(_ text: String) -> Bool {
         guard text.utf8.count == count else { return false }
         var text = text
@@ -122,7 +122,7 @@ extension ByteSlice: Equatable {
         let last = left.count - 8
         guard last >= 0 else { return (0..<left.count).allSatisfy { left[$0] == right[$0] } }
         var position = 0
-        // Compares eight bytes at a time; the last eight may overlap with those before. Each load checks its position.
+        // Compare eight bytes at a time. The final load may overlap the previous one. Each load is bounds-checked.
         while position < last {
             guard left.load(UInt64.self, at: position) == right.load(UInt64.self, at: position) else { return false }
             position += 8

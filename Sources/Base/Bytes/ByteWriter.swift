@@ -1,14 +1,15 @@
-// Encoding of responses and requests. The caller knows the size beforehand, so one block is enough. Large slices and
-// file regions are added without a copy.
+// Encodes requests and responses. Callers compute the size in advance, so one allocation is normally enough. Large
+// slices and file regions are spliced in without copying.
 
 public import Basics
 
-/// Appends big-endian integers, varints and slices to a block, and adds slices and file regions as pieces of their own.
+/// Appends big-endian integers, varints and bytes to a block. Spliced slices and file regions become separate output
+/// chunks.
 @frozen
 @safe
 @usableFromInline
 package struct ByteWriter: ~Copyable {
-    /// Slices up to this size are copied, which costs less than another piece to send.
+    /// Slices up to this size are copied, which is cheaper than sending an extra chunk.
     package static let maxCopiedSplice = 1024
 
     @usableFromInline var memory: Memory
@@ -18,19 +19,19 @@ package struct ByteWriter: ~Copyable {
     @usableFromInline var used = 0
     @usableFromInline var chunkStart = 0
     @usableFromInline var chunks: [Outgoing] = []
-    // Bytes in earlier blocks and in added pieces.
-    @usableFromInline var before = 0
-    /// The codes that `writeErrorCode` wrote, without zeros.
+    // Bytes in earlier blocks and in spliced chunks.
+    @usableFromInline var bytesOutsideBlock = 0
+    /// The nonzero error codes written by `writeErrorCode`.
     package private(set) var errorCodes: [Int16] = []
 
-    /// All bytes so far, with those of added pieces.
-    @inlinable package var count: Int { before + used }
+    /// The total bytes written, including spliced chunks.
+    @inlinable package var count: Int { bytesOutsideBlock + used }
 
     /// A writer whose first block has `capacity` bytes. It grows if more is written.
     package init(capacity: Int) { self.init(Memory(capacity: max(capacity, 16))) }
 
-    /// The same with `spare` for its block, if that is large enough and nothing refers to it any more. Else a new block
-    /// becomes the spare.
+    /// Creates a writer that reuses `spare` if it is large enough and uniquely referenced. Otherwise allocates a new
+    /// block, which replaces `spare`.
     package init(capacity: Int, reusing spare: inout Memory) {
         if spare.capacity < capacity || !isKnownUniquelyReferenced(&spare) {
             spare = Memory(capacity: max(capacity, 16))
@@ -57,7 +58,7 @@ package struct ByteWriter: ~Copyable {
         memory = next
         unsafe start = unsafe next.base
         capacity = next.capacity
-        before += used - pending.count
+        bytesOutsideBlock += used - pending.count
         used = pending.count
         chunkStart = 0
     }
@@ -65,12 +66,12 @@ package struct ByteWriter: ~Copyable {
     @inlinable
     package mutating func writeInteger<Value: FixedWidthInteger & BitwiseCopyable>(_ value: Value) {
         reserve(MemoryLayout<Value>.size)
-        // Safety: room was made just above.
+        // Safety: the capacity was reserved just above.
         unsafe start.storeBytes(of: value.bigEndian, toByteOffset: used, as: Value.self)
         used += MemoryLayout<Value>.size
     }
 
-    /// An error code of a message; 0 is success.
+    /// Writes a Kafka error code and, unless it is 0, records it in `errorCodes`.
     package mutating func writeErrorCode(_ code: Int16) {
         writeInteger(code)
         if code != 0 { errorCodes.append(code) }
@@ -88,7 +89,8 @@ package struct ByteWriter: ~Copyable {
     /// An unsigned LEB128 integer.
     @inlinable
     package mutating func writeUnsignedVarlong(_ value: UInt64) {
-        // Most are short: a message that ends with one must not need another block.
+        // Most values fit in one byte. Reserving ten bytes at the end of an exactly sized message would force a
+        // reallocation.
         if value < 0x80 { return writeInteger(UInt8(truncatingIfNeeded: value)) }
         reserve(10)
         var rest = value
@@ -147,17 +149,17 @@ package struct ByteWriter: ~Copyable {
         if slice.count <= ByteWriter.maxCopiedSplice { return write(slice) }
         endChunk()
         chunks.append(.bytes(slice))
-        before += slice.count
+        bytesOutsideBlock += slice.count
     }
 
     /// Appends a range of a file.
     package mutating func splice(_ region: FileRegion) {
         guard region.count > 0 else { return }
-        // For what lies before the region and behind it.
+        // Reserve space for the region and the chunks before and after it.
         if chunks.isEmpty { chunks.reserveCapacity(3) }
         endChunk()
         chunks.append(.file(region))
-        before += region.count
+        bytesOutsideBlock += region.count
     }
 
     private mutating func endChunk() {
@@ -166,13 +168,13 @@ package struct ByteWriter: ~Copyable {
         chunkStart = used
     }
 
-    /// Everything that was written, as pieces in order.
+    /// Returns the output as an ordered list of chunks.
     package consuming func finish() -> [Outgoing] {
         endChunk()
         return chunks
     }
 
-    /// Everything that was written, as one slice. Added slices are copied; a file region must not have been added.
+    /// Returns the output as one slice, copying any spliced slices. Must not be called after splicing a file region.
     package consuming func finishSlice() -> ByteSlice {
         if chunks.isEmpty { return ByteSlice(memory, offset: 0, count: used) }
         endChunk()

@@ -19,9 +19,9 @@ package struct DecodeError: Error, Equatable, Sendable, CustomStringConvertible 
         case invalidText
         /// Null in a field that cannot be null in this version.
         case unexpectedNull
-        /// Tags that do not rise.
+        /// Tagged fields that are not in ascending order.
         case tagOutOfOrder(UInt32)
-        /// A version that the message does not have.
+        /// An unsupported message version.
         case unsupportedVersion(Int16)
         /// A value that the format does not allow.
         case invalidValue(String)
@@ -39,7 +39,7 @@ package struct DecodeError: Error, Equatable, Sendable, CustomStringConvertible 
         self.path = path
     }
 
-    /// The error with `outer`, the field that contains the failing one, before its path.
+    /// Returns the error with the enclosing field `outer` prepended to its path.
     package func within(_ outer: String) -> DecodeError {
         DecodeError(reason, position: position, path: path.isEmpty ? outer : "\(outer).\(path)")
     }

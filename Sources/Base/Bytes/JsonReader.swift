@@ -20,7 +20,7 @@ package struct JsonReader {
 
     package init(_ bytes: ByteSlice) { self.bytes = bytes }
 
-    /// Parses the only value in `bytes`.
+    /// Parses `bytes`, which must contain exactly one JSON value.
     package static func read(_ bytes: ByteSlice) throws(JsonError) -> Json {
         var reader = JsonReader(bytes)
         reader.skipSpace()
@@ -53,15 +53,15 @@ package struct JsonReader {
         case UInt8(ascii: "{"): return try object(depth)
         case UInt8(ascii: "["): return try array(depth)
         case UInt8(ascii: "\""): return .string(try string())
-        case UInt8(ascii: "t"): return try word("true", value: .bool(true))
-        case UInt8(ascii: "f"): return try word("false", value: .bool(false))
-        case UInt8(ascii: "n"): return try word("null", value: .null)
+        case UInt8(ascii: "t"): return try literal("true", value: .bool(true))
+        case UInt8(ascii: "f"): return try literal("false", value: .bool(false))
+        case UInt8(ascii: "n"): return try literal("null", value: .null)
         default: return try number()
         }
     }
 
-    private mutating func word(_ word: String, value: Json) throws(JsonError) -> Json {
-        for character in word.utf8 {
+    private mutating func literal(_ literal: String, value: Json) throws(JsonError) -> Json {
+        for character in literal.utf8 {
             guard next == character else { throw failure("expected a JSON value") }
             position += 1
         }
@@ -156,7 +156,7 @@ package struct JsonReader {
                     throw failure("a string is not valid UTF-8")
                 }
                 return string
-            case UInt8(ascii: "\\"): try escape(&text)
+            case UInt8(ascii: "\\"): try readEscape(&text)
             case 0..<0x20: throw failure("a string contains a control character")
             default: text.append(byte)
             }
@@ -164,7 +164,7 @@ package struct JsonReader {
         throw failure("a string has no closing quote")
     }
 
-    private mutating func escape(_ text: inout [UInt8]) throws(JsonError) {
+    private mutating func readEscape(_ text: inout [UInt8]) throws(JsonError) {
         guard let byte = next else { throw failure("a string has no closing quote") }
         position += 1
         switch byte {
@@ -174,18 +174,18 @@ package struct JsonReader {
         case UInt8(ascii: "b"): text.append(0x08)
         case UInt8(ascii: "f"): text.append(0x0c)
         case UInt8(ascii: "\""), UInt8(ascii: "\\"), UInt8(ascii: "/"): text.append(byte)
-        case UInt8(ascii: "u"): try unicode(&text)
+        case UInt8(ascii: "u"): try readUnicodeEscape(&text)
         default: throw failure("a string has an invalid escape")
         }
     }
 
-    private mutating func unicode(_ text: inout [UInt8]) throws(JsonError) {
-        var code = try hex()
+    private mutating func readUnicodeEscape(_ text: inout [UInt8]) throws(JsonError) {
+        var code = try readHexCodeUnit()
         if (0xd800..<0xdc00).contains(code), next == UInt8(ascii: "\\") {
             position += 1
             guard next == UInt8(ascii: "u") else { throw failure("a string has half of a surrogate pair") }
             position += 1
-            let low = try hex()
+            let low = try readHexCodeUnit()
             guard (0xdc00..<0xe000).contains(low) else { throw failure("a string has half of a surrogate pair") }
             code = 0x10000 + (code - 0xd800) << 10 + (low - 0xdc00)
         }
@@ -193,7 +193,7 @@ package struct JsonReader {
         text += String(Character(scalar)).utf8
     }
 
-    private mutating func hex() throws(JsonError) -> UInt32 {
+    private mutating func readHexCodeUnit() throws(JsonError) -> UInt32 {
         let digits = bytes.dropFirst(position).prefix(4).string
         guard digits.utf8.count == 4,
             digits.allSatisfy({ $0.isASCII && $0.isHexDigit }), let code = UInt32(digits, radix: 16)

@@ -1,7 +1,7 @@
-// Texts of clients in JSON (RFC 8259).
+// Escapes strings for JSON output (RFC 8259).
 
 package enum JsonText {
-    /// Appends valid UTF-8 in quotes.
+    /// Appends `text`, which must be valid UTF-8, as a quoted and escaped JSON string.
     package static func quote(_ text: some Sequence<UInt8>, into bytes: inout [UInt8]) {
         bytes.append(UInt8(ascii: "\""))
         for byte in text {

@@ -1,8 +1,10 @@
-// Blocks of raw memory with shared ownership. All received, encoded and read bytes are in such blocks.
+// Reference-counted blocks of raw memory, which back all network, encoding and file buffers.
 //
-// This is one of the few files with unsafe pointers. The rules that make the blocks safe: only the creator of a block
-// writes to it, before it hands out a slice (functions named `patch` are the exceptions, and say who may call them);
-// every access is checked against the capacity; the last reference frees the block, or returns it to its pool.
+// This is one of the few files that use unsafe pointers. Three rules keep the blocks safe:
+// - Only a block's creator writes to it, and only before handing out a slice of those bytes. Functions named `patch`
+//   are the exception and document who may call them.
+// - Every access is checked against the capacity.
+// - Releasing the last reference frees the block or returns it to its pool.
 
 /// A block of memory, freed with its last reference.
 ///
@@ -22,7 +24,7 @@ package final class Memory: Sendable {
         pool = nil
     }
 
-    // Safety: the pool gives away a block of `capacity` bytes that nobody else refers to.
+    // Safety: the pool transfers ownership of an unreferenced block of `capacity` bytes.
     init(taking base: UnsafeMutableRawPointer, capacity: Int, returningTo pool: BufferPool) {
         unsafe self.base = unsafe base
         self.capacity = capacity
@@ -37,8 +39,8 @@ package final class Memory: Sendable {
         }
     }
 
-    /// Runs `body` with the bytes of `range` for writing. Only the creator of the block calls this, and only for bytes
-    /// that no slice handed out covers.
+    /// Calls `body` with write access to `range`. Only the block's creator may call this, and only for bytes that are
+    /// not yet part of any slice.
     @inlinable
     package func withMutableBytes<Result, Failure: Error>(
         in range: Range<Int>, body: (UnsafeMutableRawBufferPointer) throws(Failure) -> Result

@@ -1,10 +1,10 @@
 // The data that a connection sends: encoded bytes, forwarded bytes, and ranges of files.
 
-/// A file whose ranges can be sent. Only the file system that opened it knows its content.
+/// An opaque handle to a file whose ranges can be sent. Only the file system that opened it can read it.
 @usableFromInline
 package protocol FileSource: AnyObject, Sendable {}
 
-/// `count` bytes of a file from `position` on. `sendfile` sends them without a copy in this process.
+/// `count` bytes of a file starting at `position`, sent with `sendfile` to avoid copying them through this process.
 @frozen
 @usableFromInline
 package struct FileRegion: Sendable {
@@ -20,7 +20,7 @@ package struct FileRegion: Sendable {
     }
 }
 
-/// One piece of the data to send.
+/// One chunk of outgoing data.
 @frozen
 @usableFromInline
 package enum Outgoing: Sendable {
@@ -36,9 +36,9 @@ package enum Outgoing: Sendable {
 }
 
 extension [Outgoing] {
-    /// The bytes of all pieces.
+    /// The total size of all chunks.
     package var byteCount: Int {
-        // A span, since an iterator copies each element.
+        // Use a span, because an iterator would copy each element.
         let chunks = span
         var count = 0
         for index in chunks.indices { count += chunks[index].count }

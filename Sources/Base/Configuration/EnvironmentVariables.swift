@@ -36,8 +36,7 @@ package func ignoredVariables(_ variables: [(name: String, value: String)]) -> [
     variables.compactMap { name, value in
         let keys = keys(ofVariable: name)
         guard !keys.isEmpty, !keys.contains(where: isKnown), !isServiceLinkVariable(name, value: value),
-            !scriptVariables.contains(name),
-            storeVariables[name] == nil
+            !scriptVariables.contains(name), storeVariables[name] == nil
         else {
             return nil
         }
@@ -54,8 +53,7 @@ private let scriptVariables: Set<String> = [
     "KAFKA_VERSION", "KAFKA_HEAP_OPTS", "KAFKA_LOG4J_OPTS", "KAFKA_OPTS", "KAFKA_JMX_OPTS",
     "KAFKA_JVM_PERFORMANCE_OPTS",
     "KAFKA_GC_LOG_OPTS", "KAFKA_LOG4J_ROOT_LOGLEVEL", "KAFKA_LOG4J_LOGGERS", "KAFKA_TOOLS_LOG4J_LOGLEVEL",
-    "KAFKA_JMX_HOSTNAME",
-    "KAFKA_JMX_PORT", "KAFKA_HOME", "KAFKA_BROKERS", "MARTLET_BROKERS", ImageDefaults.variable,
+    "KAFKA_JMX_HOSTNAME", "KAFKA_JMX_PORT", "KAFKA_HOME", "KAFKA_BROKERS", "MARTLET_BROKERS", ImageDefaults.variable,
 ]
 
 /// Maps the RabbitMQ image's variables to settings.

@@ -12,8 +12,7 @@ struct Unit {
     init?(of key: String) {
         let times = [
             (".ms", "milliseconds", 1), (".millis", "milliseconds", 1), (".seconds", "seconds", 1000),
-            (".secs", "seconds", 1000),
-            (".minutes", "minutes", 60_000), (".hours", "hours", 3_600_000),
+            (".secs", "seconds", 1000), (".minutes", "minutes", 60_000), (".hours", "hours", 3_600_000),
         ]
         if let time = times.first(where: { key.hasSuffix($0.0) }) {
             name = time.1
@@ -74,7 +73,6 @@ struct HumanReadableNumber {
 
     private static let bytes: [(names: [String], factor: Int)] = [
         (["b", "byte", "bytes"], 1), (["k", "kb", "kib"], 1 << 10), (["m", "mb", "mib"], 1 << 20),
-        (["g", "gb", "gib"], 1 << 30),
-        (["t", "tb", "tib"], 1 << 40),
+        (["g", "gb", "gib"], 1 << 30), (["t", "tb", "tib"], 1 << 40),
     ]
 }

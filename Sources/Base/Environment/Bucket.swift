@@ -25,7 +25,7 @@ package enum BucketRequest: Sendable {
     case download(String, Range<Int>, to: any File)
     /// Lists up to 1,000 names following `after`. With `byFolders`, each name is cut at the first slash after the
     /// prefix.
-    case list(prefix: String, after: String = "", byFolders: Bool = false)
+    case list(prefix: String, after: String = "", byDirectories: Bool = false)
     /// Succeeds even if the object does not exist.
     case delete(String)
 
@@ -85,8 +85,7 @@ package struct BucketError: Error, Hashable, Sendable, CustomStringConvertible {
         case notFound, conditionFailed, unconfigured, noBucket, wrongRegion, noCredentials, badCredentials,
             expiredCredentials
         case denied, wrongClock, full, busy, frozen, unreachable, untrusted, serverFailure, localFailure,
-            notImplemented,
-            unconfirmed, other
+            notImplemented, unconfirmed, other
     }
 
     package var kind: Kind

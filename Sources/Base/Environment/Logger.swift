@@ -27,8 +27,7 @@ package final class Logger: Sendable {
     /// The components, except `root`.
     package static let components = [
         "broker", "bucket", "configuration", "connection", "controller", "coordinator", "fetch", "log", "metadata",
-        "quorum",
-        "quota",
+        "quorum", "quota",
         "replica", "share",
     ]
 

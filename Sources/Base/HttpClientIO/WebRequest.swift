@@ -1,4 +1,4 @@
-// A request by HTTP or HTTPS, which libcurl sends.
+// An asynchronous HTTP or HTTPS request with a small response, sent with libcurl.
 
 import Basics
 package import Bytes
@@ -9,33 +9,33 @@ package struct WebError: Error, CustomStringConvertible {
 }
 
 package struct WebRequest: Sendable {
-    /// A longer response is refused.
-    private static let maxResponse = 1 << 20
+    /// A larger response fails the request.
+    private static let maxResponseBytes = 1 << 20
 
     package var address: String
-    /// A file in PEM with the certificates that are trusted; nil for those of the system.
-    package var trustedFile: String?
+    /// Path of a PEM file with trusted CA certificates, or nil to use the system trust store.
+    package var caFile: String?
     package var connectTimeout: Duration = .seconds(10)
     package var timeout: Duration = .seconds(10)
-    /// The form that a POST request sends; nil for a GET request.
+    /// The form body of a POST request, or nil for a GET request.
     package var form: String?
-    /// A line of the header.
+    /// One additional header line.
     package var header: String?
 
     /// Nil unless `address` begins with http:// or https://.
     package init?(to address: String) {
-        guard WebRequest.isServed(address) else { return nil }
+        guard WebRequest.isSupportedUrl(address) else { return nil }
         self.address = address
     }
 
-    /// Other schemes would read files of this machine.
-    package static func isServed(_ address: String) -> Bool {
+    /// Accepts only HTTP and HTTPS URLs without spaces or control characters. Other schemes could read local files.
+    package static func isSupportedUrl(_ address: String) -> Bool {
         let scheme = address.lowercased()
         return (scheme.hasPrefix("http://") || scheme.hasPrefix("https://"))
             && address.utf8.allSatisfy { $0 > 0x20 && $0 != 0x7f }
     }
 
-    /// Sends the request. `completion` runs on a thread of its own.
+    /// Sends the request. `completion` runs on a separate thread.
     package func send(_ completion: @escaping @Sendable (Result<ByteSlice, WebError>) -> Void) {
         let address = address
         let box = Box { status, text in
@@ -43,31 +43,31 @@ package struct WebRequest: Sendable {
                 return completion(.failure(WebError(description: "\(address): \(text.string)")))
             }
             guard status == 200 else {
-                let said = text.prefix(200).string
+                let bodyPrefix = text.prefix(200).string
                 return completion(
-                    .failure(WebError(description: "\(address) responded with the status \(status): \(said)")))
+                    .failure(WebError(description: "\(address) responded with the status \(status): \(bodyPrefix)")))
             }
             completion(.success(text))
         }
-        unsafe withTexts { form, header, trusted in
+        unsafe withOptionalCStrings { form, header, trusted in
             unsafe address.withCString { url in
                 var request = unsafe martlet_web_request(
                     url: url, form: form, header: header, trusted: trusted,
                     connect_timeout_ms: Int32(clamping: connectTimeout.wholeMilliseconds),
-                    timeout_ms: Int32(clamping: timeout.wholeMilliseconds), size_max: WebRequest.maxResponse)
-                unsafe martlet_web_send(&request, WebRequest.received, Unmanaged.passRetained(box).toOpaque())
+                    timeout_ms: Int32(clamping: timeout.wholeMilliseconds), size_max: WebRequest.maxResponseBytes)
+                unsafe martlet_web_send(&request, WebRequest.responseCallback, Unmanaged.passRetained(box).toOpaque())
             }
         }
     }
 
-    private typealias Text = UnsafePointer<CChar>
+    private typealias CStringPointer = UnsafePointer<CChar>
 
-    private func withTexts(_ body: (Text?, Text?, Text?) -> Void) {
-        func with(_ text: String?, _ body: (Text?) -> Void) {
+    private func withOptionalCStrings(_ body: (CStringPointer?, CStringPointer?, CStringPointer?) -> Void) {
+        func with(_ text: String?, _ body: (CStringPointer?) -> Void) {
             if let text { unsafe text.withCString { unsafe body($0) } } else { body(nil) }
         }
         unsafe with(form) { form in
-            unsafe with(header) { header in unsafe with(trustedFile) { unsafe body(form, header, $0) } }
+            unsafe with(header) { header in unsafe with(caFile) { unsafe body(form, header, $0) } }
         }
     }
 
@@ -77,9 +77,9 @@ package struct WebRequest: Sendable {
         init(_ handle: @escaping @Sendable (Int32, ByteSlice) -> Void) { self.handle = handle }
     }
 
-    private static let received: martlet_web_handler = { box, status, text, size in
+    private static let responseCallback: martlet_web_handler = { box, status, text, size in
         guard let box = unsafe box else { return }
-        // Safety: `send` has retained the box for this one call, and the text lives as long.
+        // Safety: `send` retained the box for this single callback, and the response bytes stay valid until it returns.
         let bytes = unsafe UnsafeRawBufferPointer(start: text, count: size)
         unsafe Unmanaged<Box>.fromOpaque(box).takeRetainedValue().handle(status, ByteSlice(Array(bytes)))
     }

@@ -1,5 +1,4 @@
-// A request by HTTP or HTTPS whose bodies may be larger than memory. The calling thread waits for it, and connections
-// are kept.
+// A blocking HTTP or HTTPS request that can stream bodies too large for memory. Connections are reused.
 
 package import Bytes
 import CCurl
@@ -7,9 +6,9 @@ import CCurl
 package struct WebTransfer {
     package struct Response {
         package var status = 0
-        /// By their names in lower case.
+        /// Keyed by lowercase header name.
         package var headers: [String: String] = [:]
-        /// Without what `sink` has taken.
+        /// Excludes any bytes that were passed to `sink`.
         package var body: [UInt8] = []
     }
 
@@ -23,19 +22,20 @@ package struct WebTransfer {
     private let method: String
     private let address: String
     package var headers: [(name: String, value: String)] = []
-    /// A file in PEM with the certificates that are trusted; nil for those of the system.
-    package var trustedFile: String?
-    /// The request fails when nothing has moved for so many seconds.
+    /// Path of a PEM file with trusted CA certificates, or nil to use the system trust store.
+    package var caFile: String?
+    /// The request fails if no data is transferred for this many seconds.
     package var timeoutSeconds = 30
-    /// Whether it passes by the proxies of the environment.
-    package var isDirect = false
-    /// The body, and a function that returns at most `count` bytes of it; none ends the request.
+    /// Whether to ignore the proxies configured in environment variables.
+    package var bypassesProxy = false
+    /// The request body: its size, and a function that returns up to `count` bytes at a position. An empty result
+    /// aborts the request.
     package var source: (size: Int, read: (_ position: Int, _ count: Int) -> ByteSlice)?
     package var bytesPerSecond: Int?
-    /// Takes the body of a response with the status 206, part by part. It must not keep a part. False ends the request.
+    /// Receives the body of a 206 response in chunks, which it must not retain. Returning false aborts the request.
     package var sink: ((ByteSlice) -> Bool)?
-    /// A longer body of any other response ends the request.
-    package var maxBody = 1 << 20
+    /// The request fails if a response body that does not go to `sink` exceeds this size.
+    package var maxBodyBytes = 1 << 20
 
     package init(_ method: String, address: String) {
         self.method = method
@@ -44,17 +44,17 @@ package struct WebTransfer {
 
     package mutating func setBody(_ body: ByteSlice) { source = (body.count, { body.dropFirst($0).prefix($1) }) }
 
-    private final class Running {
+    private final class ActiveTransfer {
         let transfer: WebTransfer
         var response = Response()
-        /// Gathers the small parts of libcurl for the sink.
+        /// Combines libcurl's small writes into larger chunks for the sink.
         private lazy var block = Memory(capacity: 240 << 10)
         private var blockCount = 0
 
         init(_ transfer: WebTransfer) { self.transfer = transfer }
 
-        func take(header line: String) -> Bool {
-            // An interim response comes before the real one.
+        func receive(header line: String) -> Bool {
+            // A new status line discards any interim response, such as 100 Continue.
             if line.hasPrefix("HTTP/") {
                 response = Response(
                     status: line.split(whereSeparator: \.isWhitespace).dropFirst().first.flatMap { Int($0) } ?? 0)
@@ -65,18 +65,18 @@ package struct WebTransfer {
             return response.headers.count <= WebTransfer.maxHeaders
         }
 
-        func take(body bytes: UnsafeRawBufferPointer) -> Bool {
-            if response.status == 206, transfer.sink != nil { return unsafe gather(bytes) }
-            guard response.body.count + bytes.count <= transfer.maxBody else { return false }
+        func receive(body bytes: UnsafeRawBufferPointer) -> Bool {
+            if response.status == 206, transfer.sink != nil { return unsafe bufferForSink(bytes) }
+            guard response.body.count + bytes.count <= transfer.maxBodyBytes else { return false }
             unsafe response.body += bytes
             return true
         }
 
-        private func gather(_ bytes: UnsafeRawBufferPointer) -> Bool {
+        private func bufferForSink(_ bytes: UnsafeRawBufferPointer) -> Bool {
             var done = 0
             while done < bytes.count {
                 let count = min(bytes.count - done, block.capacity - blockCount)
-                // Safety: both have `count` bytes there, and the sink has kept no part of the block.
+                // Safety: both ranges have `count` bytes, and the sink has not retained any part of the block.
                 unsafe block.withMutableBytes(in: blockCount..<blockCount + count) {
                     unsafe $0.copyMemory(from: UnsafeRawBufferPointer(rebasing: bytes[done..<done + count]))
                 }
@@ -87,7 +87,7 @@ package struct WebTransfer {
             return true
         }
 
-        /// Gives the sink what is gathered.
+        /// Passes the buffered bytes to the sink.
         func flush() -> Bool {
             guard blockCount > 0, let sink = transfer.sink else { return true }
             defer { blockCount = 0 }
@@ -96,24 +96,23 @@ package struct WebTransfer {
     }
 
     package func perform() throws(Failure) -> Response {
-        // A line break in a value would begin a header of its own.
-        guard WebRequest.isServed(address),
+        // Prevent header injection through a line break in a value.
+        guard WebRequest.isSupportedUrl(address),
             headers.allSatisfy({ $0.value.utf8.allSatisfy { $0 >= 0x20 && $0 != 0x7f } })
         else {
             throw .unreachable("the address or a key has a character that HTTP does not allow")
         }
-        let running = Running(self)
+        let running = ActiveTransfer(self)
         let lines = headers.map { "\($0.name):\($0.value.isEmpty ? "" : " ")\($0.value)\n" }.joined()
         var reason = [CChar](repeating: 0, count: Int(MARTLET_WEB_REASON_SIZE))
-        // Safety: the texts and `running` live until the call has returned, and nothing keeps them.
-        let status = unsafe [method, address, lines, trustedFile ?? ""].withCStrings { texts in
+        // Safety: the C strings and `running` outlive the call and are not retained by it.
+        let status = unsafe [method, address, lines, caFile ?? ""].withCStrings { cStrings in
             var transfer = unsafe martlet_web_transfer(
-                method: texts[0], url: texts[1], headers: texts[2], trusted: trustedFile == nil ? nil : texts[3],
+                method: cStrings[0], url: cStrings[1], headers: cStrings[2], trusted: caFile == nil ? nil : cStrings[3],
                 size: Int64(source?.size ?? -1), rate: Int64(bytesPerSecond ?? 0),
                 timeout_seconds: Int32(clamping: timeoutSeconds),
-                is_direct: isDirect ? 1 : 0, argument: Unmanaged.passUnretained(running).toOpaque(),
-                give: WebTransfer.give,
-                take: WebTransfer.take)
+                is_direct: bypassesProxy ? 1 : 0, argument: Unmanaged.passUnretained(running).toOpaque(),
+                give: WebTransfer.readCallback, take: WebTransfer.writeCallback)
             return unsafe martlet_web_perform(&transfer, &reason)
         }
         guard status <= 0 else {
@@ -124,40 +123,43 @@ package struct WebTransfer {
         throw status == MARTLET_WEB_UNTRUSTED ? .untrusted(text) : .unreachable(text)
     }
 
-    private static let give: @convention(c) (UnsafeMutableRawPointer?, Int64, UnsafeMutableRawPointer?, Int) -> Int = {
-        argument, position, target, room in
-        // Safety: `perform` has passed the argument, and libcurl has `room` bytes at `target`.
-        guard let argument = unsafe argument,
-            let source = unsafe Unmanaged<Running>.fromOpaque(argument).takeUnretainedValue().transfer.source
-        else { return 0 }
-        let bytes = source.read(Int(position), min(room, source.size - Int(position))).prefix(room)
-        unsafe bytes.withUnsafeBytes {
-            unsafe UnsafeMutableRawBufferPointer(start: target, count: room).copyMemory(from: $0)
+    private static let readCallback:
+        @convention(c) (UnsafeMutableRawPointer?, Int64, UnsafeMutableRawPointer?, Int) -> Int = {
+            argument, position, target, capacity in
+            // Safety: the argument is the pointer passed by `perform`, and libcurl provides `capacity` writable bytes at
+            // `target`.
+            guard let argument = unsafe argument,
+                let source = unsafe Unmanaged<ActiveTransfer>.fromOpaque(argument).takeUnretainedValue().transfer.source
+            else { return 0 }
+            let bytes = source.read(Int(position), min(capacity, source.size - Int(position))).prefix(capacity)
+            unsafe bytes.withUnsafeBytes {
+                unsafe UnsafeMutableRawBufferPointer(start: target, count: capacity).copyMemory(from: $0)
+            }
+            return bytes.count
         }
-        return bytes.count
-    }
 
-    private static let take: @convention(c) (UnsafeMutableRawPointer?, Int32, UnsafeRawPointer?, Int) -> Int32 = {
-        argument, isHeader, start, count in
-        // Safety: `perform` has passed the argument, and the bytes live during this call.
-        guard let argument = unsafe argument else { return 0 }
-        let running = unsafe Unmanaged<Running>.fromOpaque(argument).takeUnretainedValue()
-        let bytes = unsafe UnsafeRawBufferPointer(start: start, count: count)
-        return
-            unsafe (isHeader == 0
-            ? running.take(body: bytes) : running.take(header: String(decoding: bytes, as: UTF8.self)))
-            ? 1 : 0
-    }
+    private static let writeCallback:
+        @convention(c) (UnsafeMutableRawPointer?, Int32, UnsafeRawPointer?, Int) -> Int32 = {
+            argument, isHeader, start, count in
+            // Safety: the argument is the pointer passed by `perform`, and the bytes stay valid during this call.
+            guard let argument = unsafe argument else { return 0 }
+            let running = unsafe Unmanaged<ActiveTransfer>.fromOpaque(argument).takeUnretainedValue()
+            let bytes = unsafe UnsafeRawBufferPointer(start: start, count: count)
+            return
+                unsafe (isHeader == 0
+                ? running.receive(body: bytes) : running.receive(header: String(decoding: bytes, as: UTF8.self)))
+                ? 1 : 0
+        }
 }
 
 extension [String] {
-    /// The pointers live during `body`.
+    /// Calls `body` with the elements as C strings, which are valid only during the call.
     fileprivate func withCStrings<Result>(
-        _ known: [UnsafePointer<CChar>] = unsafe [], body: ([UnsafePointer<CChar>]) -> Result
+        _ converted: [UnsafePointer<CChar>] = unsafe [], body: ([UnsafePointer<CChar>]) -> Result
     )
         -> Result
     {
-        guard unsafe known.count < count else { return unsafe body(known) }
-        return unsafe self[known.count].withCString { unsafe withCStrings(known + [$0], body: body) }
+        guard unsafe converted.count < count else { return unsafe body(converted) }
+        return unsafe self[converted.count].withCString { unsafe withCStrings(converted + [$0], body: body) }
     }
 }

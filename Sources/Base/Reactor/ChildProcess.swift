@@ -25,8 +25,7 @@ package struct ChildProcess: Sendable {
                 // Safety: all buffers live during the call, and the C function copies what the child needs.
                 unsafe martlet_spawn(
                     command, block.baseAddress?.assumingMemoryBound(to: CChar.self), block.count, prefix,
-                    input.baseAddress,
-                    input.count,
+                    input.baseAddress, input.count,
                     &child)
             }
         }

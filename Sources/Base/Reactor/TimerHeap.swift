@@ -78,7 +78,7 @@ struct TimerHeap {
         guard let top = heap.min, top.instant <= now, top.sequence <= last else { return nil }
         let action = slots[Int(top.slot)].action
         free(top.slot)
-        heap.popMin()
+        heap.minPop()
         return action
     }
 
@@ -93,7 +93,7 @@ struct TimerHeap {
     private mutating func skipCancelled() {
         while cancelled > 0, let top = heap.min, isCancelled(top) {
             cancelled -= 1
-            heap.popMin()
+            heap.minPop()
         }
     }
 

@@ -52,8 +52,7 @@ package final class TransferBatch {
             let piece = unsafe (transport.singleChunk ?? .empty).ioVector
             unsafe transfers[index] = martlet_transfer(
                 bytes: UnsafeMutableRawPointer(mutating: piece.base), count: UInt32(clamping: piece.count),
-                socket: transport.socket,
-                result: 0)
+                socket: transport.socket, result: 0)
         }
         check(unsafe martlet_ring_send(ring, transfers, UInt32(clamping: transports.count)))
     }

@@ -148,8 +148,7 @@ public final class ShareMember: AsyncSequence, Sendable {
             let items = content.items.map { item in
                 SharedRecord(
                     record: IncomingRecord(item.record, of: records.partition, progress: nil),
-                    deliveryCount: item.deliveryCount,
-                    delivery: records.id, lock: records.lock)
+                    deliveryCount: item.deliveryCount, delivery: records.id, lock: records.lock)
             }
             unread.withLock { $0 = items[...] }
         }

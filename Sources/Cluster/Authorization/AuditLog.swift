@@ -20,7 +20,7 @@ package struct AccessEvent: Sendable {
     package var source: RequestSource
     package var principal: Principal
     package var host: String
-    package var operation: AccessOperation
+    package var operation: AclOperation
     package var resource: Resource
     package var decision: AclDecision
 }
@@ -34,7 +34,7 @@ package struct AuditEntry: Sendable {
     package var isAllowed: Bool
     /// Set for AMQP resources only.
     package var virtualHost: String?
-    /// The rule that allowed the operation, or the reason for refusing it.
+    /// The ACL or permission that allowed the operation, or the reason it was denied.
     package var rule = ""
     package var request = ""
     package var correlationId: Int32 = -1
@@ -90,11 +90,11 @@ package final class AuditLog: Sendable {
     /// The maximum number of events tracked for deduplication.
     private static let maxTrackedEvents = 10_000
 
-    /// Whether `martlet.audit.log` is set. Otherwise only refusals are recorded.
+    /// Whether `martlet.audit.log` is set. If not, only denials are recorded.
     package let isConfigured: Bool
     private let clock: any Clock
     private let write: @Sendable (_ line: String) -> Void
-    private let seen = Mutex([DeduplicationKey: SuppressionWindow]())
+    private let windows = Mutex([DeduplicationKey: SuppressionWindow]())
 
     package init(isConfigured: Bool, clock: any Clock, write: @escaping @Sendable (_ line: String) -> Void) {
         self.isConfigured = isConfigured
@@ -110,17 +110,17 @@ package final class AuditLog: Sendable {
         guard isConfigured || !entry.isAllowed else { return }
         let key = DeduplicationKey(entry)
         let now = clock.now
-        let suppressedCount: Int? = seen.withLock { seen in
-            if let known = seen[key], now - known.since < AuditLog.interval {
-                seen[key]?.suppressedCount += 1
+        let suppressedCount: Int? = windows.withLock { windows in
+            if let window = windows[key], now - window.since < AuditLog.interval {
+                windows[key]?.suppressedCount += 1
                 return nil
             }
-            if seen.count >= AuditLog.maxTrackedEvents {
-                seen = seen.filter { now - $0.value.since < AuditLog.interval }
+            if windows.count >= AuditLog.maxTrackedEvents {
+                windows = windows.filter { now - $0.value.since < AuditLog.interval }
             }
             // Still full of recent events: clear the table to bound memory.
-            if seen.count >= AuditLog.maxTrackedEvents { seen = [:] }
-            return seen.updateValue(SuppressionWindow(since: now), forKey: key)?.suppressedCount ?? 0
+            if windows.count >= AuditLog.maxTrackedEvents { windows = [:] }
+            return windows.updateValue(SuppressionWindow(since: now), forKey: key)?.suppressedCount ?? 0
         }
         if let suppressedCount { write(AuditLog.line(entry, time: clock.wallClock, suppressedCount: suppressedCount)) }
     }

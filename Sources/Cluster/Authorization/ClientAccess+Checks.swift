@@ -24,10 +24,10 @@ extension ClientAccess {
     }
 
     /// Whether READ on the topic is cached as allowed under the current ACLs. Not audited.
-    package func wasAllowedToFetch(from topic: String) -> Bool { hasAllowed(.read, type: .topic, name: topic) }
+    package func wasAllowedToFetch(from topic: String) -> Bool { hasCachedGrant(.read, type: .topic, name: topic) }
 
     /// Whether WRITE on the topic is cached as allowed under the current ACLs. Not audited.
-    package func wasAllowedToProduce(to topic: String) -> Bool { hasAllowed(.write, type: .topic, name: topic) }
+    package func wasAllowedToProduce(to topic: String) -> Bool { hasCachedGrant(.write, type: .topic, name: topic) }
 
     package func mayCancelDelayedRecords(of topic: String) -> Bool { allows(.delete, type: .topic, name: topic) }
 

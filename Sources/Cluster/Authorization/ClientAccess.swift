@@ -1,8 +1,8 @@
 // Authorizes one client's operations against the ACLs and caches the allowed ones. Owned by the client's connection, or
 // by a request that a broker forwarded.
 //
-// Most checks go through `GuardedRequest`; some handlers call methods such as `mayFetch` directly. Group coordinators,
-// which resolve topics after the request has completed, keep the member's `subject`.
+// Most checks go through `AuthorizableRequest`; some handlers call methods such as `mayFetch` directly. Group
+// coordinators, which resolve topics after the request has completed, keep the member's `subject`.
 
 package import Acl
 package import Basics
@@ -11,7 +11,7 @@ package import KafkaProtocol
 
 package final class ClientAccess {
     private struct CacheKey: Hashable {
-        var operation: AccessOperation
+        var operation: AclOperation
         var resource: Resource
     }
 
@@ -29,14 +29,15 @@ package final class ClientAccess {
     /// The end offset of `image`.
     package private(set) var endOffset: Offset
     /// Whether Metadata requests auto-create missing topics.
-    let createsTopics: Bool
+    let autoCreatesTopics: Bool
     /// Operations already allowed under the current ACLs.
-    private var allowed: Set<CacheKey> = []
+    private var cachedGrants: Set<CacheKey> = []
     /// The most recent cache hit. Most clients repeat the same operation.
     private var lastAllowed: CacheKey?
 
     package init(
-        _ principal: Principal, host: String, policy: AccessPolicy, image: ClusterImage, createsTopics: Bool = false,
+        _ principal: Principal, host: String, policy: AuthorizerSettings, image: ClusterImage,
+        autoCreatesTopics: Bool = false,
         audit: ((AccessEvent) -> Void)? = nil
     ) {
         self.principal = principal
@@ -45,8 +46,8 @@ package final class ClientAccess {
         self.audit = audit
         self.image = image
         endOffset = image.endOffset
-        self.createsTopics = createsTopics
-        authorizer = Authorizer(image.accessRules, policy: policy)
+        self.autoCreatesTopics = autoCreatesTopics
+        authorizer = Authorizer(image.acls, policy: policy)
     }
 
     /// The client's identity, for later checks against newer ACLs.
@@ -57,9 +58,9 @@ package final class ClientAccess {
         guard image.endOffset != endOffset else { return }
         self.image = image
         endOffset = image.endOffset
-        guard image.accessRules.revision != authorizer.rules.revision else { return }
-        authorizer.rules = image.accessRules
-        allowed = []
+        guard image.acls.revision != authorizer.rules.revision else { return }
+        authorizer.rules = image.acls
+        cachedGrants = []
         lastAllowed = nil
     }
 
@@ -79,14 +80,14 @@ package final class ClientAccess {
     /// `isListing` disables auditing, for filtering a list down to visible resources. `hasAlternative` disables
     /// auditing of a denial, because another permission may still allow the request.
     func allows(
-        _ operation: AccessOperation, resource: Resource, isListing: Bool = false, hasAlternative: Bool = false
+        _ operation: AclOperation, resource: Resource, isListing: Bool = false, hasAlternative: Bool = false
     ) -> Bool {
         let key = CacheKey(operation: operation, resource: resource)
         if isCached(key) { return true }
-        let decision = authorizer.decide(principal, from: address, operation: operation, resource: resource)
+        let decision = authorizer.authorize(principal, from: address, operation: operation, resource: resource)
         if decision.isAllowed, !isListing {
-            if allowed.count >= ClientAccess.maxCachedGrants { allowed = [] }
-            allowed.insert(key)
+            if cachedGrants.count >= ClientAccess.maxCachedGrants { cachedGrants = [] }
+            cachedGrants.insert(key)
         }
         if !isListing, decision.isAllowed || !hasAlternative, let source {
             audit?(
@@ -99,37 +100,37 @@ package final class ClientAccess {
 
     /// Whether the operation is cached as allowed under the current ACLs. Not audited.
     @inline(__always)
-    func hasAllowed(_ operation: AccessOperation, type: ResourceType, name: String) -> Bool {
+    func hasCachedGrant(_ operation: AclOperation, type: ResourceType, name: String) -> Bool {
         isCached(CacheKey(operation: operation, resource: Resource(type, name: name)))
     }
 
     private func isCached(_ key: CacheKey) -> Bool {
         if lastAllowed == key { return true }
-        guard allowed.contains(key) else { return false }
+        guard cachedGrants.contains(key) else { return false }
         lastAllowed = key
         return true
     }
 
-    func allows(_ operation: AccessOperation, type: ResourceType, name: String, isListing: Bool = false) -> Bool {
+    func allows(_ operation: AclOperation, type: ResourceType, name: String, isListing: Bool = false) -> Bool {
         allows(operation, resource: Resource(type, name: name), isListing: isListing)
     }
 
     /// Whether the client may perform `operation` on a topic given by name or ID. An unknown ID is allowed, so the
     /// handler can report it.
-    func allows(_ operation: AccessOperation, topic name: String?, id: Uuid) -> Bool {
+    func allows(_ operation: AclOperation, topic name: String?, id: Uuid) -> Bool {
         self.name(of: name, id: id).map { allows(operation, type: .topic, name: $0) } ?? true
     }
 
-    /// The name of a topic that a request names by name or by id; nil for an unknown id.
+    /// Resolves a topic given by name or ID to its name. Returns nil for an unknown ID.
     func name(of name: String?, id: Uuid) -> String? { id == .zero ? name : image.topics[id]?.name }
 
-    /// Whether the client may do `operation` to at least one resource of the type.
-    func allowsAny(_ operation: AccessOperation, type: ResourceType) -> Bool {
-        authorizer.allowsAny(principal, from: address, operation: operation, type: type)
+    /// Whether the client may perform `operation` on at least one resource of the type.
+    func allowsAny(_ operation: AclOperation, type: ResourceType) -> Bool {
+        authorizer.authorizeByResourceType(principal, from: address, operation: operation, type: type)
     }
 
-    /// The operations that the client may do to the resource, as a bit set of their numbers (KIP-430).
-    func operations(_ resource: Resource) -> Int32 {
+    /// The client's authorized operations on the resource, as a bit set of operation codes (KIP-430).
+    func authorizedOperations(_ resource: Resource) -> Int32 {
         resource.type.operations.reduce(0) { bits, operation in
             allows(operation, resource: resource, isListing: true) ? bits | 1 << operation.rawValue : bits
         }

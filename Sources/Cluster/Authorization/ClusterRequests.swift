@@ -9,13 +9,14 @@ extension ClientAccess {
     /// Removes denied operations from an authorized-operations bit set. `Int32.min` means that the client did not
     /// request the set.
     func maskOperations(_ operations: inout Int32, resource: Resource) {
-        if operations != Int32.min { operations &= self.operations(resource) }
+        if operations != Int32.min { operations &= self.authorizedOperations(resource) }
     }
 
     /// Removes denied cluster operations from the bit set, or all of them if the client may not describe the cluster.
     func maskClusterOperations(_ operations: inout Int32) {
         if operations != Int32.min {
-            operations &= allows(.describe, resource: .cluster, isListing: true) ? self.operations(.cluster) : 0
+            operations &=
+                allows(.describe, resource: .cluster, isListing: true) ? self.authorizedOperations(.cluster) : 0
         }
     }
 }
@@ -23,10 +24,12 @@ extension ClientAccess {
 // MARK: Unrestricted requests
 
 /// A request that needs no permission.
-package protocol UnrestrictedRequest: GuardedRequest {}
+package protocol UnrestrictedRequest: AuthorizableRequest {}
 
 extension UnrestrictedRequest {
-    package func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<Response> { .none }
+    package func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<Response> {
+        .none
+    }
 }
 
 extension ApiVersionsRequest: UnrestrictedRequest {}
@@ -37,15 +40,17 @@ extension PushTelemetryRequest: UnrestrictedRequest {}
 
 // MARK: Topics
 
-extension MetadataRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<MetadataResponse> {
+extension MetadataRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        MetadataResponse
+    > {
         let isListing = topics == nil || (form.version == 0 && topics?.isEmpty ?? true)
-        let named = Set((topics ?? []).compactMap(\.name))
+        let requestedNames = Set((topics ?? []).compactMap(\.name))
         let mayCreate =
-            !access.createsTopics || !(allowAutoTopicCreation || form.version < 4)
+            !access.autoCreatesTopics || !(allowAutoTopicCreation || form.version < 4)
             || access.allows(.create, resource: .cluster, isListing: true)
-        let refused =
-            topics?.removeRefused { topic in
+        let denied =
+            topics?.removeDenied { topic in
                 guard access.allows(.describe, topic: topic.name, id: topic.topicId) else { return false }
                 guard !mayCreate, topic.topicId == .zero, let name = topic.name, access.image.topicIds[name] == nil
                 else {
@@ -53,9 +58,9 @@ extension MetadataRequest: GuardedRequest {
                 }
                 return access.allows(.create, type: .topic, name: name)
             } ?? []
-        return .partly { response in
+        return .filtered { response in
             response.topics.removeAll { topic in
-                guard isListing else { return form.version == 0 && !named.contains(topic.name ?? "") }
+                guard isListing else { return form.version == 0 && !requestedNames.contains(topic.name ?? "") }
                 return !access.allows(.describe, type: .topic, name: topic.name ?? "", isListing: true)
             }
             for index in response.topics.indices {
@@ -63,7 +68,7 @@ extension MetadataRequest: GuardedRequest {
                     &response.topics[index].topicAuthorizedOperations,
                     resource: Resource(.topic, name: response.topics[index].name ?? ""))
             }
-            response.topics += refused.map { topic in
+            response.topics += denied.map { topic in
                 MetadataResponse.MetadataResponseTopic {
                     $0.errorCode = .topicAuthorizationFailed
                     $0.name = topic.topicId == .zero ? topic.name : nil
@@ -75,11 +80,11 @@ extension MetadataRequest: GuardedRequest {
     }
 }
 
-extension DescribeTopicPartitionsRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<
+extension DescribeTopicPartitionsRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
         DescribeTopicPartitionsResponse
     > {
-        var refused: [DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponseTopic] = []
+        var denied: [DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponseTopic] = []
         if topics.isEmpty {
             topics = access.image.topicIds.keys.filter {
                 access.allows(.describe, type: .topic, name: $0, isListing: true)
@@ -88,17 +93,17 @@ extension DescribeTopicPartitionsRequest: GuardedRequest {
             }
             skipHiddenCursor()
         } else {
-            refused = topics.removeRefused { access.allows(.describe, type: .topic, name: $0.name) }.map { topic in
+            denied = topics.removeDenied { access.allows(.describe, type: .topic, name: $0.name) }.map { topic in
                 DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponseTopic {
                     $0.errorCode = .topicAuthorizationFailed
                     $0.name = topic.name
                 }
             }
         }
-        // An empty list would stand for all topics.
-        guard !topics.isEmpty else { return .refused(DescribeTopicPartitionsResponse { $0.topics = refused }) }
-        let rejections = refused
-        return .partly { response in
+        // Respond here, because the handler would treat an empty list as "all topics".
+        guard !topics.isEmpty else { return .denied(DescribeTopicPartitionsResponse { $0.topics = denied }) }
+        let rejections = denied
+        return .filtered { response in
             for index in response.topics.indices {
                 access.maskOperations(
                     &response.topics[index].topicAuthorizedOperations,
@@ -130,8 +135,8 @@ extension ConfigurationResource {
     }
 }
 
-extension DescribeConfigsRequest: GuardedRequest {
-    private static func requiredPermission(_ type: Int8, name: String) -> (AccessOperation, Resource) {
+extension DescribeConfigsRequest: AuthorizableRequest {
+    private static func requiredPermission(_ type: Int8, name: String) -> (AclOperation, Resource) {
         switch DiagnosticRpc(rawValue: type) {
         case .metrics, .clientMetrics, .connections, .events, .rejections, .balance:
             (.describe, .cluster)
@@ -144,13 +149,15 @@ extension DescribeConfigsRequest: GuardedRequest {
         }
     }
 
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<DescribeConfigsResponse> {
-        let refused = resources.removeRefused { resource in
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        DescribeConfigsResponse
+    > {
+        let denied = resources.removeDenied { resource in
             let (operation, aclResource) = DescribeConfigsRequest.requiredPermission(
                 resource.resourceType, name: resource.resourceName)
             return access.allows(operation, resource: aclResource)
         }
-        return .without(refused, in: \.results) { resource in
+        return .appendingErrors(denied, in: \.results) { resource in
             let code = DescribeConfigsRequest.requiredPermission(resource.resourceType, name: resource.resourceName).1
                 .type.authorizationError
             return .init(resource.resourceType, name: resource.resourceName, code: code, message: code.message)
@@ -160,49 +167,51 @@ extension DescribeConfigsRequest: GuardedRequest {
 
 extension ListConfigResourcesResponse: ResponseWithErrorCode {}
 extension ListConfigResourcesRequest: ClusterRequest {
-    package static var requiredOperation: AccessOperation { .describeConfigs }
+    package static var requiredOperation: AclOperation { .describeConfigs }
 }
 
 // MARK: Nodes
 
 extension DescribeClusterResponse: ResponseWithErrorCode {}
 
-extension DescribeClusterRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<DescribeClusterResponse> {
+extension DescribeClusterRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        DescribeClusterResponse
+    > {
         if form.isForControllers, !access.allows(.alter, resource: .cluster) {
-            return .refused(DescribeClusterResponse(errorCode: .clusterAuthorizationFailed))
+            return .denied(DescribeClusterResponse(errorCode: .clusterAuthorizationFailed))
         }
-        return .partly { access.maskClusterOperations(&$0.clusterAuthorizedOperations) }
+        return .filtered { access.maskClusterOperations(&$0.clusterAuthorizedOperations) }
     }
 }
 
 extension DescribeLogDirsResponse: ResponseWithErrorCode {}
-extension DescribeLogDirsRequest: ClusterRequest { package static var requiredOperation: AccessOperation { .describe } }
+extension DescribeLogDirsRequest: ClusterRequest { package static var requiredOperation: AclOperation { .describe } }
 
-extension AlterReplicaLogDirsRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<
+extension AlterReplicaLogDirsRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
         AlterReplicaLogDirsResponse
     > {
         guard !access.allows(.alter, resource: .cluster) else { return .none }
-        return .refused(
+        return .denied(
             Response { $0.results = dirs.flatMap(\.topics).map { .init(refusing: $0, .clusterAuthorizationFailed) } })
     }
 }
 
 extension DescribeUserScramCredentialsResponse: ResponseWithErrorCode {}
 extension DescribeUserScramCredentialsRequest: ClusterRequest {
-    package static var requiredOperation: AccessOperation { .describe }
+    package static var requiredOperation: AclOperation { .describe }
 }
 
 extension DescribeAclsResponse: ResponseWithErrorCode {}
-extension DescribeAclsRequest: ClusterRequest { package static var requiredOperation: AccessOperation { .describe } }
+extension DescribeAclsRequest: ClusterRequest { package static var requiredOperation: AclOperation { .describe } }
 
-extension DescribeClientQuotasRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<
+extension DescribeClientQuotasRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
         DescribeClientQuotasResponse
     > {
         guard !access.allows(.describeConfigs, resource: .cluster) else { return .none }
-        return .refused(
+        return .denied(
             DescribeClientQuotasResponse {
                 $0.errorCode = .clusterAuthorizationFailed
                 $0.errorMessage = $0.errorCode.message
@@ -213,13 +222,13 @@ extension DescribeClientQuotasRequest: GuardedRequest {
 
 // MARK: Delegation tokens
 
-extension DescribeDelegationTokenRequest: GuardedRequest {
+extension DescribeDelegationTokenRequest: AuthorizableRequest {
     /// Clients see tokens that they own, requested or may renew. Other tokens require a permission on the token or its
     /// owner.
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
         DescribeDelegationTokenResponse
     > {
-        .partly { response in
+        .filtered { response in
             response.tokens.removeAll { token in
                 let owner = Principal(type: token.principalType, name: token.principalName)
                 let requester = Principal(

@@ -8,18 +8,18 @@ import Configuration
 package import KafkaProtocol
 
 /// A request that requires one cluster permission, unless it implements `restrict` itself.
-package protocol ClusterRequest: GuardedRequest {
-    static var requiredOperation: AccessOperation { get }
-    /// Returns a response in which everything has the error `code`.
+package protocol ClusterRequest: AuthorizableRequest {
+    static var requiredOperation: AclOperation { get }
+    /// Returns a response that fails every item in the request with `code`.
     func errorResponse(_ code: ErrorCode) -> Response
 }
 
 extension ClusterRequest {
-    package static var requiredOperation: AccessOperation { .clusterAction }
+    package static var requiredOperation: AclOperation { .clusterAction }
 
-    package func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<Response> {
+    package func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<Response> {
         access.allows(Self.requiredOperation, resource: .cluster)
-            ? .none : .refused(errorResponse(.clusterAuthorizationFailed))
+            ? .none : .denied(errorResponse(.clusterAuthorizationFailed))
     }
 }
 
@@ -27,22 +27,22 @@ extension ClusterRequest where Response: ResponseWithErrorCode {
     package func errorResponse(_ code: ErrorCode) -> Response { Response(errorCode: code) }
 }
 
-extension DescribeQuorumRequest { package static var requiredOperation: AccessOperation { .describe } }
-extension ListPartitionReassignmentsRequest { package static var requiredOperation: AccessOperation { .describe } }
-extension AlterPartitionReassignmentsRequest { package static var requiredOperation: AccessOperation { .alter } }
-extension ElectLeadersRequest { package static var requiredOperation: AccessOperation { .alter } }
-extension UpdateFeaturesRequest { package static var requiredOperation: AccessOperation { .alter } }
-extension UnregisterBrokerRequest { package static var requiredOperation: AccessOperation { .alter } }
-extension UnregisterControllerRequest { package static var requiredOperation: AccessOperation { .alter } }
-extension AddRaftVoterRequest { package static var requiredOperation: AccessOperation { .alter } }
-extension RemoveRaftVoterRequest { package static var requiredOperation: AccessOperation { .alter } }
-extension AlterUserScramCredentialsRequest { package static var requiredOperation: AccessOperation { .alter } }
-extension CreateAclsRequest { package static var requiredOperation: AccessOperation { .alter } }
-extension DeleteAclsRequest { package static var requiredOperation: AccessOperation { .alter } }
+extension DescribeQuorumRequest { package static var requiredOperation: AclOperation { .describe } }
+extension ListPartitionReassignmentsRequest { package static var requiredOperation: AclOperation { .describe } }
+extension AlterPartitionReassignmentsRequest { package static var requiredOperation: AclOperation { .alter } }
+extension ElectLeadersRequest { package static var requiredOperation: AclOperation { .alter } }
+extension UpdateFeaturesRequest { package static var requiredOperation: AclOperation { .alter } }
+extension UnregisterBrokerRequest { package static var requiredOperation: AclOperation { .alter } }
+extension UnregisterControllerRequest { package static var requiredOperation: AclOperation { .alter } }
+extension AddRaftVoterRequest { package static var requiredOperation: AclOperation { .alter } }
+extension RemoveRaftVoterRequest { package static var requiredOperation: AclOperation { .alter } }
+extension AlterUserScramCredentialsRequest { package static var requiredOperation: AclOperation { .alter } }
+extension CreateAclsRequest { package static var requiredOperation: AclOperation { .alter } }
+extension DeleteAclsRequest { package static var requiredOperation: AclOperation { .alter } }
 
-extension AlterClientQuotasRequest { package static var requiredOperation: AccessOperation { .alterConfigs } }
+extension AlterClientQuotasRequest { package static var requiredOperation: AclOperation { .alterConfigs } }
 
-// Requests of one controller to another.
+// Raft requests between controllers.
 extension VoteResponse: ResponseWithErrorCode {}
 extension BeginQuorumEpochResponse: ResponseWithErrorCode {}
 extension EndQuorumEpochResponse: ResponseWithErrorCode {}
@@ -55,20 +55,22 @@ extension FetchSnapshotRequest: ClusterRequest {}
 // MARK: Topics
 
 extension CreateTopicsRequest {
-    /// The response has the configuration of a new topic only if the client may describe configurations.
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<Response> {
-        var refused: [CreatableTopic] = []
+    /// The response includes a new topic's configuration only if the client has DESCRIBE_CONFIGS on that topic.
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        Response
+    > {
+        var denied: [CreatableTopic] = []
         if !access.allows(.create, resource: .cluster, hasAlternative: true) {
-            refused = topics.removeRefused { access.allows(.create, type: .topic, name: $0.name) }
+            denied = topics.removeDenied { access.allows(.create, type: .topic, name: $0.name) }
         }
-        refused += topics.removeRefused { access.allowsPrivilegedSettings($0.configs.map { ($0.name, $0.value) }) }
-        let refusals = refused.map { topic in
+        denied += topics.removeDenied { access.allowsPrivilegedSettings($0.configs.map { ($0.name, $0.value) }) }
+        let denials = denied.map { topic in
             var result = Response.CreatableTopicResult(refusing: topic, .topicAuthorizationFailed)
             // Match Kafka's message, which tools display.
             result.errorMessage = "Authorization failed."
             return result
         }
-        return .partly { response in
+        return .filtered { response in
             for index in response.topics.indices {
                 guard !response.topics[index].errorCode.isError,
                     !access.allows(.describeConfigs, type: .topic, name: response.topics[index].name, isListing: true)
@@ -78,24 +80,28 @@ extension CreateTopicsRequest {
                 response.topics[index].replicationFactor = -1
                 response.topics[index].configs = nil
             }
-            response.topics += refusals
+            response.topics += denials
         }
     }
 }
 
 extension CreatePartitionsRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<Response> {
-        let refused = topics.removeRefused { access.allows(.alter, type: .topic, name: $0.name) }
-        return .without(refused, in: \.results) { .init(refusing: $0, .topicAuthorizationFailed, isExplained: true) }
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        Response
+    > {
+        let denied = topics.removeDenied { access.allows(.alter, type: .topic, name: $0.name) }
+        return .appendingErrors(denied, in: \.results) {
+            .init(refusing: $0, .topicAuthorizationFailed, isExplained: true)
+        }
     }
 }
 
 extension DeleteTopicsRequest {
     /// Returns an error for each topic, identified by name or ID as in the request.
     package func errorResponse(_ code: ErrorCode) -> Response {
-        let named: [(String?, Uuid)] = topicNames.map { ($0, .zero) } + topics.map { ($0.name, $0.topicId) }
+        let identifiers: [(String?, Uuid)] = topicNames.map { ($0, .zero) } + topics.map { ($0.name, $0.topicId) }
         return Response {
-            $0.responses = named.map { name, id in
+            $0.responses = identifiers.map { name, id in
                 Response.DeletableTopicResult {
                     $0.name = name
                     $0.topicId = id
@@ -107,28 +113,30 @@ extension DeleteTopicsRequest {
     }
 
     /// The response does not reveal whether a topic exists to a client that may not describe it.
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<Response> {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        Response
+    > {
         guard !access.allows(.delete, resource: .cluster, hasAlternative: true) else { return .none }
         func mayDelete(_ name: String) -> Bool {
             access.allows(.describe, type: .topic, name: name) && access.allows(.delete, type: .topic, name: name)
         }
-        let names = topicNames.removeRefused(unless: mayDelete)
-        let entries = topics.removeRefused { topic in
+        let names = topicNames.removeDenied(unless: mayDelete)
+        let entries = topics.removeDenied { topic in
             access.name(of: topic.name, id: topic.topicId).map(mayDelete) ?? true
         }
         guard !names.isEmpty || !entries.isEmpty else { return .none }
-        var refusals = DeleteTopicsRequest {
+        var denials = DeleteTopicsRequest {
             $0.topicNames = names
             $0.topics = entries
         }.errorResponse(.topicAuthorizationFailed).responses
-        for index in refusals.indices where refusals[index].topicId != .zero {
-            let name = access.name(of: nil, id: refusals[index].topicId)
-            refusals[index].name = name.flatMap {
+        for index in denials.indices where denials[index].topicId != .zero {
+            let name = access.name(of: nil, id: denials[index].topicId)
+            denials[index].name = name.flatMap {
                 access.allows(.describe, type: .topic, name: $0, isListing: true) ? $0 : nil
             }
         }
-        let completed = refusals
-        return .partly { $0.responses += completed }
+        let completed = denials
+        return .filtered { $0.responses += completed }
     }
 }
 
@@ -161,14 +169,16 @@ extension ClientAccess {
 }
 
 extension ClusterRequest where Self: AlterConfigsRequestMessage {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<Response> {
-        let refused = resources.removeRefused { resource in
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        Response
+    > {
+        let denied = resources.removeDenied { resource in
             access.allows(
                 .alterConfigs,
                 resource: ConfigurationResource.aclResource(resource.resourceType, name: resource.resourceName))
                 && access.allowsPrivilegedSettings(resource.configs.map { ($0.name, $0.value) })
         }
-        return .without(refused, in: \.responses) { resource in
+        return .appendingErrors(denied, in: \.responses) { resource in
             let code = access.alterConfigsError(resource.resourceType, name: resource.resourceName)
             return .init(resource.resourceType, name: resource.resourceName, code: code, message: code.message)
         }
@@ -180,19 +190,23 @@ extension ClusterRequest where Self: AlterConfigsRequestMessage {
 // Renewing or expiring a token needs no ACL; the controller checks for the owner or a renewer.
 
 extension RenewDelegationTokenRequest {
-    package func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<Response> { .none }
+    package func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<Response> {
+        .none
+    }
 }
 
 extension ExpireDelegationTokenRequest {
-    package func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<Response> { .none }
+    package func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<Response> {
+        .none
+    }
 }
 
 extension CreateDelegationTokenRequest {
     /// Creating a token for another user requires CREATE_TOKENS on that user.
-    package func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<Response> {
+    package func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<Response> {
         guard let owner, owner != access.principal, !access.allows(.createTokens, type: .user, name: owner.description)
         else { return .none }
-        return .refused(errorResponse(.delegationTokenAuthorizationFailed, for: access.principal))
+        return .denied(errorResponse(.delegationTokenAuthorizationFailed, for: access.principal))
     }
 
     package func errorResponse(_ code: ErrorCode, for requester: Principal) -> Response {

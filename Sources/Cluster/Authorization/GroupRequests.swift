@@ -7,8 +7,8 @@ package import KafkaProtocol
 
 // MARK: Members
 
-/// A request of a member of a group of any kind.
-package protocol MemberRequest: GuardedRequest where Response: ResponseWithErrorCode {
+/// A membership request for any type of group.
+package protocol MemberRequest: AuthorizableRequest where Response: ResponseWithErrorCode {
     var groupId: String { get }
     /// Nil if the request does not expose the subscription to the coordinator.
     var subscribedTopicNames: [String]? { get }
@@ -18,12 +18,15 @@ extension MemberRequest {
     package var subscribedTopicNames: [String]? { nil }
 
     /// Denies the whole request if the member subscribes to a topic that it may not describe.
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<Response> {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        Response
+    > {
         guard access.allows(.read, type: .group, name: groupId) else {
-            return .refused(Response(errorCode: .groupAuthorizationFailed))
+            return .denied(Response(errorCode: .groupAuthorizationFailed))
         }
-        let seesTopics = subscribedTopicNames?.allSatisfy { access.allows(.describe, type: .topic, name: $0) } ?? true
-        return seesTopics ? .none : .refused(Response(errorCode: .topicAuthorizationFailed))
+        let mayDescribeTopics =
+            subscribedTopicNames?.allSatisfy { access.allows(.describe, type: .topic, name: $0) } ?? true
+        return mayDescribeTopics ? .none : .denied(Response(errorCode: .topicAuthorizationFailed))
     }
 }
 
@@ -41,58 +44,66 @@ extension ConsumerGroupHeartbeatRequest: MemberRequest {}
 
 // MARK: Offsets
 
-extension OffsetCommitRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<OffsetCommitResponse> {
+extension OffsetCommitRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        OffsetCommitResponse
+    > {
         guard access.allows(.read, type: .group, name: groupId) else {
-            return refuse(topics.removeRefused { _ in false }, code: .groupAuthorizationFailed)
+            return deny(topics.removeDenied { _ in false }, code: .groupAuthorizationFailed)
         }
-        return refuse(
-            topics.removeRefused { access.allows(.read, topic: $0.name, id: $0.topicId) },
+        return deny(
+            topics.removeDenied { access.allows(.read, topic: $0.name, id: $0.topicId) },
             code: .topicAuthorizationFailed)
     }
 
-    private func refuse(_ topics: [OffsetCommitRequestTopic], code: ErrorCode) -> Restriction<OffsetCommitResponse> {
+    private func deny(_ topics: [OffsetCommitRequestTopic], code: ErrorCode) -> AuthorizationOutcome<
+        OffsetCommitResponse
+    > {
         guard !topics.isEmpty else { return .none }
-        let refused = topics.map { OffsetCommitResponse.OffsetCommitResponseTopic(refusing: $0, code) }
+        let denied = topics.map { OffsetCommitResponse.OffsetCommitResponseTopic(refusing: $0, code) }
         // If no topic remains, skip the coordinator, which must not respond for a group that the client may not use.
-        guard !self.topics.isEmpty else { return .refused(OffsetCommitResponse { $0.topics = refused }) }
-        return .partly { $0.topics += refused }
+        guard !self.topics.isEmpty else { return .denied(OffsetCommitResponse { $0.topics = denied }) }
+        return .filtered { $0.topics += denied }
     }
 }
 
 extension OffsetDeleteResponse: ResponseWithErrorCode {}
 
-extension OffsetDeleteRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<OffsetDeleteResponse> {
+extension OffsetDeleteRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        OffsetDeleteResponse
+    > {
         guard access.allows(.delete, type: .group, name: groupId) else {
-            return .refused(OffsetDeleteResponse(errorCode: .groupAuthorizationFailed))
+            return .denied(OffsetDeleteResponse(errorCode: .groupAuthorizationFailed))
         }
-        let refused = topics.removeRefused { access.allows(.read, type: .topic, name: $0.name) }
-        guard !refused.isEmpty else { return .none }
-        return .partly { response in
+        let denied = topics.removeDenied { access.allows(.read, type: .topic, name: $0.name) }
+        guard !denied.isEmpty else { return .none }
+        return .filtered { response in
             guard !response.errorCode.isError else { return }
-            response.topics += refused.map { .init(refusing: $0, .topicAuthorizationFailed) }
+            response.topics += denied.map { .init(refusing: $0, .topicAuthorizationFailed) }
         }
     }
 }
 
-// MARK: Tools
+// MARK: Coordinator lookup and administration
 
-extension FindCoordinatorRequest: GuardedRequest {
-    private static func resource(_ keyType: Int8, key: String) -> (AccessOperation, Resource) {
+extension FindCoordinatorRequest: AuthorizableRequest {
+    private static func resource(_ keyType: Int8, key: String) -> (AclOperation, Resource) {
         switch keyType {
         case 0: (.describe, Resource(.group, name: key))
         case 1: (.describe, Resource(.transactionalId, name: key))
-        // Only nodes ask for the coordinator of a share partition.
+        // Only brokers look up the share coordinator.
         default: (.clusterAction, .cluster)
         }
     }
 
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<FindCoordinatorResponse> {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        FindCoordinatorResponse
+    > {
         guard form.version >= 4 else {
             let (operation, resource) = FindCoordinatorRequest.resource(keyType, key: key)
             guard !access.allows(operation, resource: resource) else { return .none }
-            return .refused(
+            return .denied(
                 FindCoordinatorResponse {
                     $0.errorCode = resource.type.authorizationError
                     $0.errorMessage = resource.type.authorizationError.message
@@ -101,11 +112,11 @@ extension FindCoordinatorRequest: GuardedRequest {
                 })
         }
         let keyType = keyType
-        let refused = coordinatorKeys.removeRefused { key in
+        let denied = coordinatorKeys.removeDenied { key in
             let (operation, resource) = FindCoordinatorRequest.resource(keyType, key: key)
             return access.allows(operation, resource: resource)
         }
-        return .without(refused, in: \.coordinators) { key in
+        return .appendingErrors(denied, in: \.coordinators) { key in
             FindCoordinatorResponse.Coordinator {
                 $0.key = key
                 $0.nodeId = -1
@@ -117,35 +128,39 @@ extension FindCoordinatorRequest: GuardedRequest {
     }
 }
 
-extension ListGroupsRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<ListGroupsResponse> {
+extension ListGroupsRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        ListGroupsResponse
+    > {
         guard !access.allows(.describe, resource: .cluster, hasAlternative: true) else { return .none }
-        return .partly { response in
+        return .filtered { response in
             response.groups.removeAll { !access.allows(.describe, type: .group, name: $0.groupId, isListing: true) }
         }
     }
 }
 
-extension DescribeGroupsRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<DescribeGroupsResponse> {
-        let refused = groups.removeRefused { access.allows(.describe, type: .group, name: $0) }
-        return .partly { response in
+extension DescribeGroupsRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        DescribeGroupsResponse
+    > {
+        let denied = groups.removeDenied { access.allows(.describe, type: .group, name: $0) }
+        return .filtered { response in
             for index in response.groups.indices {
                 access.maskOperations(
                     &response.groups[index].authorizedOperations,
                     resource: Resource(.group, name: response.groups[index].groupId))
             }
-            response.groups += refused.map { .init(refusing: $0, .groupAuthorizationFailed) }
+            response.groups += denied.map { .init(refusing: $0, .groupAuthorizationFailed) }
         }
     }
 }
 
-extension ConsumerGroupDescribeRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<
+extension ConsumerGroupDescribeRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
         ConsumerGroupDescribeResponse
     > {
-        let refused = groupIds.removeRefused { access.allows(.describe, type: .group, name: $0) }
-        return .partly { response in
+        let denied = groupIds.removeDenied { access.allows(.describe, type: .group, name: $0) }
+        return .filtered { response in
             for index in response.groups.indices {
                 let group = response.groups[index]
                 let topics = Set(
@@ -162,14 +177,16 @@ extension ConsumerGroupDescribeRequest: GuardedRequest {
                         refusing: group.groupId, .topicAuthorizationFailed, isExplained: true)
                 }
             }
-            response.groups += refused.map { .init(refusing: $0, .groupAuthorizationFailed, isExplained: true) }
+            response.groups += denied.map { .init(refusing: $0, .groupAuthorizationFailed, isExplained: true) }
         }
     }
 }
 
-extension DeleteGroupsRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<DeleteGroupsResponse> {
-        let refused = groupsNames.removeRefused { access.allows(.delete, type: .group, name: $0) }
-        return .without(refused, in: \.results) { .init(refusing: $0, .groupAuthorizationFailed) }
+extension DeleteGroupsRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        DeleteGroupsResponse
+    > {
+        let denied = groupsNames.removeDenied { access.allows(.delete, type: .group, name: $0) }
+        return .appendingErrors(denied, in: \.results) { .init(refusing: $0, .groupAuthorizationFailed) }
     }
 }

@@ -11,30 +11,31 @@ import Synchronization
 package final class NodeAccess: Sendable {
     /// The operation and resource type by which denials are counted.
     package struct DenialKey: Hashable, Sendable {
-        package var operation: AccessOperation
+        package var operation: AclOperation
         package var type: ResourceType
     }
 
-    package let policy: AccessPolicy
-    private let createsTopics: Bool
+    package let policy: AuthorizerSettings
+    private let autoCreatesTopics: Bool
     private let audit: AuditLog?
     private let clock: any Clock
     private let denialCounters = Mutex([DenialKey: Int]())
-    private let recentRejections = Mutex(Rejections())
+    private let recentRejections = Mutex(RecentDenials())
 
-    /// Nil for a node without an authorizer.
+    /// Returns nil if no authorizer is configured.
     package init?(_ node: NodeConfiguration, audit: AuditLog?, clock: any Clock) {
         guard node.hasAuthorizer else { return nil }
-        policy = AccessPolicy(
-            superUsers: Set(node.superUsers), allowsWithoutRules: node[BrokerKeys.allowEveryoneIfNoAclFound])
-        createsTopics = node[BrokerKeys.autoCreateTopicsEnable]
+        policy = AuthorizerSettings(
+            superUsers: Set(node.superUsers), allowsIfNoAclFound: node[BrokerKeys.allowEveryoneIfNoAclFound])
+        autoCreatesTopics = node[BrokerKeys.autoCreateTopicsEnable]
         self.audit = audit
         self.clock = clock
     }
 
     /// Creates the authorization context for one client, using the ACLs in `image`.
     package func client(_ principal: Principal, host: String, image: ClusterImage) -> ClientAccess {
-        ClientAccess(principal, host: host, policy: policy, image: image, createsTopics: createsTopics) { [self] in
+        ClientAccess(principal, host: host, policy: policy, image: image, autoCreatesTopics: autoCreatesTopics) {
+            [self] in
             record($0)
         }
     }
@@ -43,7 +44,7 @@ package final class NodeAccess: Sendable {
     package var denialCounts: [DenialKey: Int] { denialCounters.withLock(\.self) }
 
     /// Recent denials, newest last.
-    package var rejections: [Rejections.Rejection] { recentRejections.withLock(\.all) }
+    package var rejections: [RecentDenials.Denial] { recentRejections.withLock(\.all) }
 
     private func record(_ event: AccessEvent) {
         if !event.decision.isAllowed {

@@ -6,68 +6,72 @@ import Basics
 import ClusterImage
 package import KafkaProtocol
 
-extension OffsetFetchRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<OffsetFetchResponse> {
+extension OffsetFetchRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        OffsetFetchResponse
+    > {
         form.version >= 8 ? restrictGroups(to: access) : restrictGroup(to: access, version: form.version)
     }
 
-    // MARK: Several groups
+    // MARK: Multiple groups (version 8 and later)
 
-    private mutating func restrictGroups(to access: ClientAccess) -> Restriction<OffsetFetchResponse> {
+    private mutating func restrictGroups(to access: ClientAccess) -> AuthorizationOutcome<OffsetFetchResponse> {
         typealias Group = OffsetFetchResponse.OffsetFetchResponseGroup
-        let refusedGroups = groups.removeRefused { access.allows(.describe, type: .group, name: $0.groupId) }.map {
+        let deniedGroups = groups.removeDenied { access.allows(.describe, type: .group, name: $0.groupId) }.map {
             group in
             Group {
                 $0.groupId = group.groupId
                 $0.errorCode = .groupAuthorizationFailed
             }
         }
-        var refused: [String: [OffsetFetchResponse.OffsetFetchResponseTopics]] = [:]
-        var listed: Set<String> = []
+        var denied: [String: [OffsetFetchResponse.OffsetFetchResponseTopics]] = [:]
+        var groupsRequestingAllTopics: Set<String> = []
         for index in groups.indices {
             let id = groups[index].groupId
-            if groups[index].topics == nil { listed.insert(id) }
+            if groups[index].topics == nil { groupsRequestingAllTopics.insert(id) }
             let topics =
-                groups[index].topics?.removeRefused { access.allows(.describe, topic: $0.name, id: $0.topicId) } ?? []
-            refused[id, default: []] += topics.map { .init(refusing: $0, .topicAuthorizationFailed) }
+                groups[index].topics?.removeDenied { access.allows(.describe, topic: $0.name, id: $0.topicId) } ?? []
+            denied[id, default: []] += topics.map { .init(refusing: $0, .topicAuthorizationFailed) }
         }
-        return .partly { response in
+        return .filtered { response in
             for index in response.groups.indices where !response.groups[index].errorCode.isError {
                 let id = response.groups[index].groupId
-                // A client that asks for all topics gets those that it may describe.
-                if listed.contains(id) {
+                // A request for all topics returns only those that the client may describe.
+                if groupsRequestingAllTopics.contains(id) {
                     response.groups[index].topics.removeAll { topic in
                         let name = topic.topicId == .zero ? topic.name : access.image.topics[topic.topicId]?.name ?? ""
                         return !access.allows(.describe, type: .topic, name: name, isListing: true)
                     }
                 }
-                response.groups[index].topics += refused[id] ?? []
+                response.groups[index].topics += denied[id] ?? []
             }
-            response.groups += refusedGroups
+            response.groups += deniedGroups
         }
     }
 
-    // MARK: One group
+    // MARK: Single group (before version 8)
 
-    private mutating func restrictGroup(to access: ClientAccess, version: Int16) -> Restriction<OffsetFetchResponse> {
+    private mutating func restrictGroup(to access: ClientAccess, version: Int16) -> AuthorizationOutcome<
+        OffsetFetchResponse
+    > {
         guard access.allows(.describe, type: .group, name: groupId) else {
-            return .refused(
+            return .denied(
                 OffsetFetchResponse(only: .error(onlyGroup, code: .groupAuthorizationFailed), version: version))
         }
         guard topics != nil else {
-            return .partly { response in
+            return .filtered { response in
                 response.topics.removeAll { !access.allows(.describe, type: .topic, name: $0.name, isListing: true) }
             }
         }
-        var refused = self
-        refused.topics = topics?.removeRefused { access.allows(.describe, type: .topic, name: $0.name) }
-        guard refused.topics?.isEmpty == false else { return .none }
+        var denied = self
+        denied.topics = topics?.removeDenied { access.allows(.describe, type: .topic, name: $0.name) }
+        guard denied.topics?.isEmpty == false else { return .none }
         let response = OffsetFetchResponse(
-            only: .error(refused.onlyGroup, code: .topicAuthorizationFailed), version: version)
-        return .partly { $0.topics += response.topics }
+            only: .error(denied.onlyGroup, code: .topicAuthorizationFailed), version: version)
+        return .filtered { $0.topics += response.topics }
     }
 
-    /// The single group of an old request, in the multi-group form.
+    /// The single group of a request before version 8, converted to the multi-group form.
     package var onlyGroup: OffsetFetchRequestGroup {
         OffsetFetchRequestGroup {
             $0.groupId = groupId
@@ -84,10 +88,10 @@ extension OffsetFetchRequest: GuardedRequest {
 }
 
 extension OffsetFetchResponse {
-    /// The first version with an error for the whole group.
+    /// The first version with a group-level error code.
     private static let firstVersionWithGroupError: Int16 = 2
 
-    /// The response to an old request, which has a single group.
+    /// Creates a single-group response, for versions before 8.
     package init(only group: OffsetFetchResponseGroup, version: Int16) {
         self.init {
             $0.errorCode = version >= OffsetFetchResponse.firstVersionWithGroupError ? group.errorCode : .none
@@ -110,14 +114,14 @@ extension OffsetFetchResponse {
 }
 
 extension OffsetFetchResponse.OffsetFetchResponseGroup {
-    /// A group-level error. Each requested partition gets `ofPartitions`, which defaults to the same code.
+    /// A group-level error. Each requested partition gets `partitionCode`, which defaults to the same code.
     package static func error(
-        _ requested: OffsetFetchRequest.OffsetFetchRequestGroup, code: ErrorCode, ofPartitions: ErrorCode? = nil
+        _ requested: OffsetFetchRequest.OffsetFetchRequestGroup, code: ErrorCode, partitionCode: ErrorCode? = nil
     ) -> Self {
         Self {
             $0.groupId = requested.groupId
             $0.errorCode = code
-            $0.topics = (requested.topics ?? []).map { .init(refusing: $0, ofPartitions ?? code) }
+            $0.topics = (requested.topics ?? []).map { .init(refusing: $0, partitionCode ?? code) }
         }
     }
 }

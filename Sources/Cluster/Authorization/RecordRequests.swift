@@ -4,82 +4,95 @@ import Acl
 import Basics
 package import KafkaProtocol
 
-extension ProduceRequest: GuardedRequest {
+extension ProduceRequest: AuthorizableRequest {
     /// Checks the transactional ID first; a denial fails the whole request.
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<ProduceResponse> {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        ProduceResponse
+    > {
         if let transactionalId, !access.allows(.write, type: .transactionalId, name: transactionalId) {
-            return refuse(topicData.removeRefused { _ in false }, code: .transactionalIdAuthorizationFailed)
+            return deny(topicData.removeDenied { _ in false }, code: .transactionalIdAuthorizationFailed)
         }
-        return refuse(
-            topicData.removeRefused { access.allows(.write, topic: $0.name, id: $0.topicId) },
+        return deny(
+            topicData.removeDenied { access.allows(.write, topic: $0.name, id: $0.topicId) },
             code: .topicAuthorizationFailed)
     }
 
-    private func refuse(_ topics: [TopicProduceData], code: ErrorCode) -> Restriction<ProduceResponse> {
+    private func deny(_ topics: [TopicProduceData], code: ErrorCode) -> AuthorizationOutcome<ProduceResponse> {
         guard !topics.isEmpty else { return .none }
-        guard acks != 0 else { return .partlyWithoutResponse }
-        return .without(topics, in: \.responses) { .init(refusing: $0, code) }
+        guard acks != 0 else { return .filteredWithoutResponse }
+        return .appendingErrors(topics, in: \.responses) { .init(refusing: $0, code) }
     }
 }
 
 /// An incremental fetch omits the partitions of its session, so the fetch handler checks topic permissions itself.
-extension FetchRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<FetchResponse> {
+extension FetchRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        FetchResponse
+    > {
         guard form.isForControllers, !access.allows(.clusterAction, resource: .cluster) else { return .none }
-        return .refused(FetchResponse { $0.errorCode = .clusterAuthorizationFailed })
+        return .denied(FetchResponse { $0.errorCode = .clusterAuthorizationFailed })
     }
 }
 
-extension ListOffsetsRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<ListOffsetsResponse> {
-        let refused = topics.removeRefused { access.allows(.describe, type: .topic, name: $0.name) }
-        return .without(refused, in: \.topics) { .init(refusing: $0, .topicAuthorizationFailed) }
+extension ListOffsetsRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        ListOffsetsResponse
+    > {
+        let denied = topics.removeDenied { access.allows(.describe, type: .topic, name: $0.name) }
+        return .appendingErrors(denied, in: \.topics) { .init(refusing: $0, .topicAuthorizationFailed) }
     }
 }
 
-extension DeleteRecordsRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<DeleteRecordsResponse> {
-        let refused = topics.removeRefused { access.allows(.delete, type: .topic, name: $0.name) }
-        return .without(refused, in: \.topics) { .init(refusing: $0, .topicAuthorizationFailed) }
+extension DeleteRecordsRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        DeleteRecordsResponse
+    > {
+        let denied = topics.removeDenied { access.allows(.delete, type: .topic, name: $0.name) }
+        return .appendingErrors(denied, in: \.topics) { .init(refusing: $0, .topicAuthorizationFailed) }
     }
 }
 
-extension OffsetForLeaderEpochRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<
+extension OffsetForLeaderEpochRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
         OffsetForLeaderEpochResponse
     > {
         guard !access.allows(.clusterAction, resource: .cluster, hasAlternative: true) else { return .none }
-        let refused = topics.removeRefused { access.allows(.describe, type: .topic, name: $0.topic) }
-        return .without(refused, in: \.topics) { .init(refusing: $0, .topicAuthorizationFailed) }
+        let denied = topics.removeDenied { access.allows(.describe, type: .topic, name: $0.topic) }
+        return .appendingErrors(denied, in: \.topics) { .init(refusing: $0, .topicAuthorizationFailed) }
     }
 }
 
 extension InitProducerIdResponse: ResponseWithErrorCode {}
 
-extension InitProducerIdRequest: GuardedRequest {
-    /// A producer without a transactional ID needs IDEMPOTENT_WRITE on the cluster or WRITE on any topic.
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<InitProducerIdResponse> {
+extension InitProducerIdRequest: AuthorizableRequest {
+    /// A producer without a transactional ID needs IDEMPOTENT_WRITE on the cluster or WRITE on any topic. If it has
+    /// neither, the first check is repeated so that the denial is audited.
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        InitProducerIdResponse
+    > {
         guard let transactionalId else {
             guard !access.allows(.idempotentWrite, resource: .cluster, hasAlternative: true),
-                !access.allowsAny(.write, type: .topic),
-                !access.allows(.idempotentWrite, resource: .cluster)
+                !access.allowsAny(.write, type: .topic), !access.allows(.idempotentWrite, resource: .cluster)
             else { return .none }
-            return .refused(InitProducerIdResponse(errorCode: .clusterAuthorizationFailed))
+            return .denied(InitProducerIdResponse(errorCode: .clusterAuthorizationFailed))
         }
         let resource = Resource(.transactionalId, name: transactionalId)
         guard access.allows(.write, resource: resource),
             !enable2Pc || access.allows(.twoPhaseCommit, resource: resource)
         else {
-            return .refused(InitProducerIdResponse(errorCode: .transactionalIdAuthorizationFailed))
+            return .denied(InitProducerIdResponse(errorCode: .transactionalIdAuthorizationFailed))
         }
         return .none
     }
 }
 
-extension DescribeProducersRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<DescribeProducersResponse>
-    {
-        let refused = topics.removeRefused { access.allows(.read, type: .topic, name: $0.name) }
-        return .without(refused, in: \.topics) { .init(refusing: $0, .topicAuthorizationFailed, isExplained: true) }
+extension DescribeProducersRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        DescribeProducersResponse
+    > {
+        let denied = topics.removeDenied { access.allows(.read, type: .topic, name: $0.name) }
+        return .appendingErrors(denied, in: \.topics) {
+            .init(refusing: $0, .topicAuthorizationFailed, isExplained: true)
+        }
     }
 }

@@ -7,12 +7,12 @@ extension ShareGroupHeartbeatResponse: ResponseWithErrorCode {}
 
 extension ShareGroupHeartbeatRequest: MemberRequest {}
 
-extension ShareGroupDescribeRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<
+extension ShareGroupDescribeRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
         ShareGroupDescribeResponse
     > {
-        let refused = groupIds.removeRefused { access.allows(.describe, type: .group, name: $0) }
-        return .partly { response in
+        let denied = groupIds.removeDenied { access.allows(.describe, type: .group, name: $0) }
+        return .filtered { response in
             for index in response.groups.indices {
                 let group = response.groups[index]
                 let topics = Set(
@@ -26,63 +26,67 @@ extension ShareGroupDescribeRequest: GuardedRequest {
                         refusing: group.groupId, .topicAuthorizationFailed, isExplained: true)
                 }
             }
-            response.groups += refused.map { .init(refusing: $0, .groupAuthorizationFailed, isExplained: true) }
+            response.groups += denied.map { .init(refusing: $0, .groupAuthorizationFailed, isExplained: true) }
         }
     }
 }
 
 // MARK: Offsets
 
-extension DescribeShareGroupOffsetsRequest: GuardedRequest {
+extension DescribeShareGroupOffsetsRequest: AuthorizableRequest {
     package mutating func restrict(
-        to access: ClientAccess, form: RequestForm
-    ) -> Restriction<DescribeShareGroupOffsetsResponse> {
+        to access: ClientAccess, form: AuthorizationContext
+    ) -> AuthorizationOutcome<DescribeShareGroupOffsetsResponse> {
         typealias Topic = DescribeShareGroupOffsetsResponse.DescribeShareGroupOffsetsResponseTopic
-        let refused = groups.removeRefused { access.allows(.describe, type: .group, name: $0.groupId) }
-        var hidden: [String: [Topic]] = [:]
+        let denied = groups.removeDenied { access.allows(.describe, type: .group, name: $0.groupId) }
+        var deniedTopics: [String: [Topic]] = [:]
         for index in groups.indices {
             let topics =
-                groups[index].topics?.removeRefused { access.allows(.describe, type: .topic, name: $0.topicName) } ?? []
+                groups[index].topics?.removeDenied { access.allows(.describe, type: .topic, name: $0.topicName) } ?? []
             guard !topics.isEmpty else { continue }
-            hidden[groups[index].groupId] = topics.map {
+            deniedTopics[groups[index].groupId] = topics.map {
                 .init(refusing: $0, .topicAuthorizationFailed, isExplained: true)
             }
         }
-        return .partly { [hidden] response in
+        return .filtered { [deniedTopics] response in
             for index in response.groups.indices {
                 response.groups[index].topics.removeAll {
                     !access.allows(.describe, type: .topic, name: $0.topicName, isListing: true)
                 }
-                response.groups[index].topics += hidden[response.groups[index].groupId] ?? []
+                response.groups[index].topics += deniedTopics[response.groups[index].groupId] ?? []
             }
-            response.groups += refused.map { group in
-                .init(refused: .groupAuthorizationFailed) { $0.groupId = group.groupId }
+            response.groups += denied.map { group in
+                .init(denied: .groupAuthorizationFailed) { $0.groupId = group.groupId }
             }
         }
     }
 }
 
-extension AlterShareGroupOffsetsRequest: GuardedRequest {
+extension AlterShareGroupOffsetsRequest: AuthorizableRequest {
     package mutating func restrict(
-        to access: ClientAccess, form: RequestForm
-    ) -> Restriction<AlterShareGroupOffsetsResponse> {
+        to access: ClientAccess, form: AuthorizationContext
+    ) -> AuthorizationOutcome<AlterShareGroupOffsetsResponse> {
         guard access.allows(.read, type: .group, name: groupId) else {
-            return .refused(.init(refused: .groupAuthorizationFailed))
+            return .denied(.init(denied: .groupAuthorizationFailed))
         }
-        let refused = topics.removeRefused { access.allows(.read, type: .topic, name: $0.topicName) }
-        return .without(refused, in: \.responses) { .init(refusing: $0, .topicAuthorizationFailed, isExplained: true) }
+        let denied = topics.removeDenied { access.allows(.read, type: .topic, name: $0.topicName) }
+        return .appendingErrors(denied, in: \.responses) {
+            .init(refusing: $0, .topicAuthorizationFailed, isExplained: true)
+        }
     }
 }
 
-extension DeleteShareGroupOffsetsRequest: GuardedRequest {
+extension DeleteShareGroupOffsetsRequest: AuthorizableRequest {
     package mutating func restrict(
-        to access: ClientAccess, form: RequestForm
-    ) -> Restriction<DeleteShareGroupOffsetsResponse> {
+        to access: ClientAccess, form: AuthorizationContext
+    ) -> AuthorizationOutcome<DeleteShareGroupOffsetsResponse> {
         guard access.allows(.delete, type: .group, name: groupId) else {
-            return .refused(.init(refused: .groupAuthorizationFailed))
+            return .denied(.init(denied: .groupAuthorizationFailed))
         }
-        let refused = topics.removeRefused { access.allows(.read, type: .topic, name: $0.topicName) }
-        return .without(refused, in: \.responses) { .init(refusing: $0, .topicAuthorizationFailed, isExplained: true) }
+        let denied = topics.removeDenied { access.allows(.read, type: .topic, name: $0.topicName) }
+        return .appendingErrors(denied, in: \.responses) {
+            .init(refusing: $0, .topicAuthorizationFailed, isExplained: true)
+        }
     }
 }
 

@@ -4,17 +4,20 @@
 import Acl
 package import KafkaProtocol
 
-extension ShareFetchRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<ShareFetchResponse> {
+extension ShareFetchRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        ShareFetchResponse
+    > {
         guard let groupId, !access.allows(.read, type: .group, name: groupId) else { return .none }
-        return .refused(ShareFetchResponse { $0.errorCode = .groupAuthorizationFailed })
+        return .denied(ShareFetchResponse { $0.errorCode = .groupAuthorizationFailed })
     }
 }
 
-extension ShareAcknowledgeRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<ShareAcknowledgeResponse>
-    {
+extension ShareAcknowledgeRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        ShareAcknowledgeResponse
+    > {
         guard let groupId, !access.allows(.read, type: .group, name: groupId) else { return .none }
-        return .refused(ShareAcknowledgeResponse { $0.errorCode = .groupAuthorizationFailed })
+        return .denied(ShareAcknowledgeResponse { $0.errorCode = .groupAuthorizationFailed })
     }
 }

@@ -3,16 +3,18 @@
 import Acl
 package import KafkaProtocol
 
-package protocol GuardedShareStateRequest: GuardedRequest {}
+package protocol AuthorizableShareStateRequest: AuthorizableRequest {}
 
-extension GuardedShareStateRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<Response> {
-        access.allows(.clusterAction, resource: .cluster) ? .none : .refused(Response())
+extension AuthorizableShareStateRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        Response
+    > {
+        access.allows(.clusterAction, resource: .cluster) ? .none : .denied(Response())
     }
 }
 
-extension InitializeShareGroupStateRequest: GuardedShareStateRequest {}
-extension ReadShareGroupStateRequest: GuardedShareStateRequest {}
-extension WriteShareGroupStateRequest: GuardedShareStateRequest {}
-extension DeleteShareGroupStateRequest: GuardedShareStateRequest {}
-extension ReadShareGroupStateSummaryRequest: GuardedShareStateRequest {}
+extension InitializeShareGroupStateRequest: AuthorizableShareStateRequest {}
+extension ReadShareGroupStateRequest: AuthorizableShareStateRequest {}
+extension WriteShareGroupStateRequest: AuthorizableShareStateRequest {}
+extension DeleteShareGroupStateRequest: AuthorizableShareStateRequest {}
+extension ReadShareGroupStateSummaryRequest: AuthorizableShareStateRequest {}

@@ -11,27 +11,27 @@ extension StreamsGroupTopologyDescriptionUpdateResponse: ResponseWithErrorCode {
 
 extension StreamsGroupHeartbeatRequest: MemberRequest {
     package var subscribedTopicNames: [String]? {
-        topology?.subtopologies.flatMap { part -> [String] in
-            let internalTopics = part.repartitionSourceTopics + part.stateChangelogTopics
+        topology?.subtopologies.flatMap { subtopology -> [String] in
+            let internalTopics = subtopology.repartitionSourceTopics + subtopology.stateChangelogTopics
             let names: [String] = internalTopics.map(\.name)
-            return part.sourceTopics + part.repartitionSinkTopics + names
+            return subtopology.sourceTopics + subtopology.repartitionSinkTopics + names
         }
     }
 }
 
 extension StreamsGroupTopologyDescriptionUpdateRequest: MemberRequest {}
 
-extension StreamsGroupDescribeRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<
+extension StreamsGroupDescribeRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
         StreamsGroupDescribeResponse
     > {
-        let refused = groupIds.removeRefused { access.allows(.describe, type: .group, name: $0) }
-        return .partly { response in
+        let denied = groupIds.removeDenied { access.allows(.describe, type: .group, name: $0) }
+        return .filtered { response in
             for (index, group) in response.groups.enumerated() {
-                let topics = (group.topology?.subtopologies ?? []).flatMap { part -> [String] in
-                    let internalTopics = part.repartitionSourceTopics + part.stateChangelogTopics
+                let topics = (group.topology?.subtopologies ?? []).flatMap { subtopology -> [String] in
+                    let internalTopics = subtopology.repartitionSourceTopics + subtopology.stateChangelogTopics
                     let names: [String] = internalTopics.map(\.name)
-                    return part.sourceTopics + part.repartitionSinkTopics + names
+                    return subtopology.sourceTopics + subtopology.repartitionSinkTopics + names
                 }
                 if topics.allSatisfy({ access.allows(.describe, type: .topic, name: $0, isListing: true) }) {
                     access.maskOperations(
@@ -42,13 +42,13 @@ extension StreamsGroupDescribeRequest: GuardedRequest {
                         "The described group uses topics that the client is not authorized to describe."
                 }
             }
-            response.groups += refused.map { .init(failing: $0, code: .groupAuthorizationFailed) }
+            response.groups += denied.map { .init(failing: $0, code: .groupAuthorizationFailed) }
         }
     }
 }
 
 extension StreamsGroupDescribeResponse.DescribedGroup {
-    /// The result for a group that has only an error.
+    /// Creates a result that contains only the group ID and an error code.
     fileprivate init(failing groupId: String, code: ErrorCode) {
         self.init()
         self.groupId = groupId

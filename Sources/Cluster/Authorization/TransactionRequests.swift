@@ -8,20 +8,20 @@ extension AddPartitionsToTxnResponse: ResponseWithErrorCode {}
 extension AddOffsetsToTxnResponse: ResponseWithErrorCode {}
 extension EndTxnResponse: ResponseWithErrorCode {}
 
-extension AddPartitionsToTxnRequest: GuardedRequest {
-    /// Clients send versions up to 3. If one topic is refused, no partition is added.
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<
+extension AddPartitionsToTxnRequest: AuthorizableRequest {
+    /// Producers send versions 0 to 3; later versions are inter-broker. If any topic is denied, no partition is added.
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
         AddPartitionsToTxnResponse
     > {
         guard form.version < 4 else { return requirePermission(.clusterAction, resource: .cluster, of: access) }
         let topics = v3AndBelowTopics
         guard access.allows(.write, type: .transactionalId, name: v3AndBelowTransactionalId) else {
-            return .refused(.rejecting(topics) { _ in .transactionalIdAuthorizationFailed })
+            return .denied(.rejecting(topics) { _ in .transactionalIdAuthorizationFailed })
         }
-        let refused = Set(topics.map(\.name).filter { !access.allows(.write, type: .topic, name: $0) })
-        guard !refused.isEmpty else { return .none }
-        return .refused(
-            .rejecting(topics) { refused.contains($0) ? .topicAuthorizationFailed : .operationNotAttempted })
+        let denied = Set(topics.map(\.name).filter { !access.allows(.write, type: .topic, name: $0) })
+        guard !denied.isEmpty else { return .none }
+        return .denied(
+            .rejecting(topics) { denied.contains($0) ? .topicAuthorizationFailed : .operationNotAttempted })
     }
 }
 
@@ -35,50 +35,59 @@ extension AddPartitionsToTxnResponse {
     }
 }
 
-extension AddOffsetsToTxnRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<AddOffsetsToTxnResponse> {
+extension AddOffsetsToTxnRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        AddOffsetsToTxnResponse
+    > {
         let id = requirePermission(.write, resource: Resource(.transactionalId, name: transactionalId), of: access)
         guard case .none = id else { return id }
         return requirePermission(.read, resource: Resource(.group, name: groupId), of: access)
     }
 }
 
-extension EndTxnRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<EndTxnResponse> {
+extension EndTxnRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        EndTxnResponse
+    > {
         requirePermission(.write, resource: Resource(.transactionalId, name: transactionalId), of: access)
     }
 }
 
-extension TxnOffsetCommitRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<TxnOffsetCommitResponse> {
-        func refuse(_ code: ErrorCode) -> Restriction<Response> {
-            .refused(Response { $0.topics = topics.map { .init(refusing: $0, code) } })
+extension TxnOffsetCommitRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        TxnOffsetCommitResponse
+    > {
+        func deny(_ code: ErrorCode) -> AuthorizationOutcome<Response> {
+            .denied(Response { $0.topics = topics.map { .init(refusing: $0, code) } })
         }
         guard access.allows(.write, type: .transactionalId, name: transactionalId) else {
-            return refuse(.transactionalIdAuthorizationFailed)
+            return deny(.transactionalIdAuthorizationFailed)
         }
-        guard access.allows(.read, type: .group, name: groupId) else { return refuse(.groupAuthorizationFailed) }
-        let refused = topics.removeRefused { access.allows(.read, topic: $0.name, id: $0.topicId) }
-        return .without(refused, in: \.topics) { .init(refusing: $0, .topicAuthorizationFailed) }
+        guard access.allows(.read, type: .group, name: groupId) else { return deny(.groupAuthorizationFailed) }
+        let denied = topics.removeDenied { access.allows(.read, topic: $0.name, id: $0.topicId) }
+        return .appendingErrors(denied, in: \.topics) { .init(refusing: $0, .topicAuthorizationFailed) }
     }
 }
 
-extension WriteTxnMarkersRequest: GuardedRequest {
+extension WriteTxnMarkersRequest: AuthorizableRequest {
     /// ALTER on the cluster also suffices, so that operators can abort a hanging transaction.
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<WriteTxnMarkersResponse> {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        WriteTxnMarkersResponse
+    > {
         guard !access.allows(.alter, resource: .cluster, hasAlternative: true),
             !access.allows(.clusterAction, resource: .cluster)
         else { return .none }
-        return .refused(Response { $0.markers = markers.map { .init(refusing: $0, .clusterAuthorizationFailed) } })
+        return .denied(Response { $0.markers = markers.map { .init(refusing: $0, .clusterAuthorizationFailed) } })
     }
 }
 
-// MARK: Tools
+// MARK: Administration
 
-extension ListTransactionsRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<ListTransactionsResponse>
-    {
-        .partly { response in
+extension ListTransactionsRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
+        ListTransactionsResponse
+    > {
+        .filtered { response in
             response.transactionStates.removeAll {
                 !access.allows(.describe, type: .transactionalId, name: $0.transactionalId, isListing: true)
             }
@@ -86,18 +95,18 @@ extension ListTransactionsRequest: GuardedRequest {
     }
 }
 
-extension DescribeTransactionsRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<
+extension DescribeTransactionsRequest: AuthorizableRequest {
+    package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
         DescribeTransactionsResponse
     > {
-        let refused = transactionalIds.removeRefused { access.allows(.describe, type: .transactionalId, name: $0) }
-        return .partly { response in
+        let denied = transactionalIds.removeDenied { access.allows(.describe, type: .transactionalId, name: $0) }
+        return .filtered { response in
             for index in response.transactionStates.indices {
                 response.transactionStates[index].topics.removeAll {
                     !access.allows(.describe, type: .topic, name: $0.topic, isListing: true)
                 }
             }
-            response.transactionStates += refused.map { .init(refusing: $0, .transactionalIdAuthorizationFailed) }
+            response.transactionStates += denied.map { .init(refusing: $0, .transactionalIdAuthorizationFailed) }
         }
     }
 }

@@ -1,8 +1,9 @@
-// What the balance decides on: the brokers and partitions of a cluster with their load, and the settings.
+// The input to the balancer, which moves leaders and replicas between brokers: the cluster's brokers and partitions,
+// their load, and the balancer settings.
 
 package import Basics
 
-/// The keys `martlet.balance…` that hold for the whole cluster.
+/// The cluster-wide `martlet.balance…` settings.
 package struct BalanceSettings: Equatable, Sendable {
     package enum Mode: String, Sendable {
         case off, suggest, on
@@ -12,10 +13,11 @@ package struct BalanceSettings: Equatable, Sendable {
     package var interval: Duration = .seconds(30)
     package var bytesPerSecond = 32 << 20
     package var maxMoves = 4
-    /// Nil if no broker is ever replaced.
+    /// How long a broker may be down before it is considered lost and its replicas are reassigned. Nil means never.
     package var replaceAfter: Duration?
-    package var stay: Duration = .seconds(86_400)
-    /// The part of the average by which the use of two disks may differ.
+    /// How long a partition's move history is kept to prevent moving it back and forth.
+    package var moveCooldown: Duration = .seconds(86_400)
+    /// The allowed difference in disk utilization between two brokers, as a fraction of the average.
     package var tolerance = 0.1
     package var excludedTopics: Set<String> = []
 
@@ -25,13 +27,13 @@ package struct BalanceSettings: Equatable, Sendable {
 package struct BalanceBroker: Sendable {
     package enum State: Equatable, Sendable {
         case serving
-        /// It is in controlled shutdown.
+        /// The broker is in controlled shutdown.
         case stopping
-        /// It has been fenced, or not registered, for this time.
+        /// The broker has been fenced or unregistered for this long.
         case down(Duration)
     }
 
-    /// What a broker shall not have (`martlet.balance.drain`).
+    /// What to move off the broker (`martlet.balance.drain`).
     package enum Drain: String, Sendable {
         case none, leaders, replicas
     }
@@ -41,11 +43,11 @@ package struct BalanceBroker: Sendable {
     package var state = State.serving
     package var drain = Drain.none
     package var isCordoned = false
-    /// The size of its disks; 0 if it has not reported it lately.
+    /// Total disk size in bytes, or 0 if the broker has not reported it recently.
     package var capacity = 0
-    /// The part of the capacity that no other files take.
-    package var usable = 0
-    /// The number of replicas that it has files for.
+    /// The capacity in bytes, minus the space taken by other files.
+    package var usableBytes = 0
+    /// The number of replicas that the broker's file descriptor limit allows.
     package var replicaLimit = Int.max
 
     package init(_ id: NodeId) { self.id = id }
@@ -54,17 +56,17 @@ package struct BalanceBroker: Sendable {
 package struct BalancePartition: Sendable {
     package var id: TopicIdPartition
     package var topic: String
-    /// With those that a reassignment adds and removes.
+    /// Includes the replicas being added and removed by a reassignment.
     package var replicas: [NodeId]
     package var inSync: [NodeId]
     package var leader: NodeId
     package var adding: [NodeId] = []
     package var removing: [NodeId] = []
-    /// Whether a replica that is added lies in a log directory that is offline.
+    /// Whether a replica being added is in an offline log directory.
     package var hasFailedCopy = false
     /// The size of one replica.
     package var bytes = 0
-    /// Bytes a second that clients write and read.
+    /// Bytes per second produced and consumed by clients.
     package var traffic = 0
 
     package init(_ id: TopicIdPartition, topic: String, replicas: [NodeId], inSync: [NodeId], leader: NodeId) {
@@ -76,19 +78,19 @@ package struct BalancePartition: Sendable {
     }
 
     package var name: TopicPartition { TopicPartition(topic, id.partition) }
-    package var isReassigned: Bool { !adding.isEmpty || !removing.isEmpty }
+    package var isReassigning: Bool { !adding.isEmpty || !removing.isEmpty }
 }
 
 package struct BalanceCluster: Sendable {
     package var settings: BalanceSettings
-    /// Sorted by id. Each replica is on one of them.
+    /// Sorted by ID. Includes every broker that has a replica.
     package var brokers: [BalanceBroker]
     /// Sorted by name.
     package var partitions: [BalancePartition]
     package var ledger = BalanceLedger()
     package var now = Timestamp(milliseconds: 0)
-    /// When all nodes will have the balance, as the end of a sentence; nil if they have it.
-    package var awaitedNodes: String?
+    /// Nil if all nodes support the balancer. Otherwise a clause for the status message that says when they will.
+    package var pendingUpgradeCondition: String?
 
     package init(_ settings: BalanceSettings, brokers: [BalanceBroker], partitions: [BalancePartition]) {
         self.settings = settings
@@ -96,16 +98,17 @@ package struct BalanceCluster: Sendable {
         self.partitions = partitions
     }
 
-    /// Whether the broker has been down for so long that others get its replicas. A new controller takes that from the
-    /// ledger.
+    /// Whether the broker has been down long enough for its replicas to be reassigned. The ledger preserves this across
+    /// controller failovers.
     func isLost(_ broker: BalanceBroker) -> Bool {
         guard case .down(let time) = broker.state, let limit = settings.replaceAfter else { return false }
         return time >= limit || ledger.lost.contains(broker.id)
     }
 
-    /// The copy that the balance has begun for the partition and that goes on; nil also if somebody has replaced it.
+    /// Returns the balancer's in-progress replica move for the partition. Returns nil if there is none or another
+    /// reassignment has superseded it.
     func runningCopy(of partition: BalancePartition) -> MoveHistory.Copy? {
-        guard partition.isReassigned else { return nil }
+        guard partition.isReassigning else { return nil }
         return ledger.histories[partition.id]?.copy(adding: partition.adding, removing: partition.removing)
     }
 }

@@ -1,13 +1,13 @@
-// What the balance has done, as the metadata keep it: a new controller goes on with it, and brokers learn which copies
-// to throttle.
+// The balancer's move history, stored in the cluster metadata. A new controller resumes from it, and brokers use it to
+// determine which reassignments to throttle. Entries:
 //
-//     brokers             1,2,4            the brokers among which the partitions were moved
-//     lost                3
-//     <topic id>:<index>  <time> <brokers that gave or got a replica> <1 if the leader was moved> [<from> <to> <reason>]
+//     brokers             1,2,4            the set of brokers at the time of the moves
+//     lost                3                brokers that are down and being replaced
+//     <topic id>:<index>  <time> <source and target brokers> <1 if the leader moved> [<from> <to> <reason>]
 
 package import Basics
 
-/// What the balance has done to one partition.
+/// The balancer's recent moves of one partition.
 package struct MoveHistory: Equatable, Sendable {
     package struct Copy: Equatable, Sendable {
         package var from: NodeId
@@ -17,23 +17,25 @@ package struct MoveHistory: Equatable, Sendable {
 
     /// When the last move began.
     var time: Timestamp
-    /// The brokers that have given or got a replica. They do neither again, unless they must.
+    /// Brokers that were the source or target of a replica move. They are excluded from further optional moves of this
+    /// partition.
     var brokers: [NodeId] = []
     var hasMovedLeader = false
-    /// The copy that has begun, until the balance has seen its end.
+    /// The replica move in progress. Cleared once the balancer sees that it has ended.
     var copy: Copy?
 
     init(time: Timestamp) { self.time = time }
 
     /// Returns nil if the text is invalid.
     package init?(_ text: String) {
-        let words = text.split(separator: " ", omittingEmptySubsequences: false)
-        guard words.count >= 3, let time = Int64(words[0]), time >= 0 else { return nil }
+        let tokens = text.split(separator: " ", omittingEmptySubsequences: false)
+        guard tokens.count >= 3, let time = Int64(tokens[0]), time >= 0 else { return nil }
         self.time = Timestamp(milliseconds: time)
-        brokers = [NodeId](list: words[1])
-        hasMovedLeader = words[2] == "1"
-        guard words.count >= 6, let from = Int32(words[3]), let to = Int32(words[4]) else { return }
-        copy = Copy(from: NodeId(from), to: NodeId(to), reason: BalanceMove.Reason(rawValue: String(words[5])) ?? .disk)
+        brokers = [NodeId](list: tokens[1])
+        hasMovedLeader = tokens[2] == "1"
+        guard tokens.count >= 6, let from = Int32(tokens[3]), let to = Int32(tokens[4]) else { return }
+        copy = Copy(
+            from: NodeId(from), to: NodeId(to), reason: BalanceMove.Reason(rawValue: String(tokens[5])) ?? .disk)
     }
 
     var text: String {
@@ -48,7 +50,7 @@ package struct MoveHistory: Equatable, Sendable {
 }
 
 package struct BalanceLedger: Equatable, Sendable {
-    /// The oldest histories beyond these are dropped, so that one batch of records can remove all.
+    /// The oldest histories beyond this limit are dropped, so that the whole ledger can be deleted in one record batch.
     static let maxHistories = 5000
 
     var brokers: [NodeId] = []
@@ -57,7 +59,7 @@ package struct BalanceLedger: Equatable, Sendable {
 
     package init() {}
 
-    /// Leaves out what is invalid.
+    /// Parses the stored entries, skipping invalid ones.
     package init(_ entries: [String: String]) {
         brokers = [NodeId](list: entries["brokers"] ?? "")
         lost = [NodeId](list: entries["lost"] ?? "")
@@ -83,7 +85,7 @@ package struct BalanceLedger: Equatable, Sendable {
 
     mutating func record(_ planned: PlannedMove, at now: Timestamp) {
         let move = planned.move
-        // Such an election only restores what was.
+        // A preferred leader election only restores the existing assignment, so it is not recorded.
         guard move.reason != .preferred else { return }
         var history = histories[planned.id] ?? MoveHistory(time: now)
         history.time = now
@@ -105,7 +107,7 @@ package struct BalanceLedger: Equatable, Sendable {
 }
 
 extension [NodeId] {
-    /// Reads a text such as `1,2,4`.
+    /// Parses a list such as `1,2,4`.
     init(list: some StringProtocol) { self = list.split(separator: ",").compactMap { Int32($0) }.map(NodeId.init) }
 
     var list: String { map(\.description).joined(separator: ",") }

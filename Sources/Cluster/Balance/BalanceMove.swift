@@ -1,10 +1,10 @@
-// One move of a plan: another leader for a partition, or another broker for one of its replicas.
+// One move in a balancer plan: changing a partition's leader, or moving one of its replicas to another broker.
 
 package import Basics
 
 package struct BalanceMove: Equatable, Sendable {
     package enum Kind: String, Sendable {
-        /// Another replica becomes the preferred leader, and leads. Nothing is copied.
+        /// Another replica becomes the preferred leader and is elected. No data is copied.
         case leader
         /// A new replica is copied, and the old one is removed when the new one is in sync.
         case replica
@@ -14,11 +14,11 @@ package struct BalanceMove: Equatable, Sendable {
         /// The broker has been down for `martlet.balance.replace.after.ms`.
         case lost
         case drain
-        /// The preferred leader does not lead.
+        /// The current leader is not the preferred leader.
         case preferred
         /// One broker leads more traffic, or more partitions, than another one.
         case load
-        /// Replicas share a rack, and need not.
+        /// Replicas share a rack although they could be spread out.
         case rack
         /// One disk is fuller than another one.
         case disk
@@ -29,20 +29,20 @@ package struct BalanceMove: Equatable, Sendable {
     package var from: NodeId
     package var to: NodeId
     package var reason: Reason
-    /// What is copied.
+    /// The number of bytes to copy.
     package var bytes: Int
-    /// The reason with its figures, for people.
+    /// A human-readable reason, with the relevant figures.
     package var explanation: String
 }
 
-/// A move with what is needed to carry it out.
+/// A move together with the information needed to execute it.
 package struct PlannedMove: Sendable {
     package var move: BalanceMove
     package var id: TopicIdPartition
-    /// The replicas afterwards, the preferred leader first.
+    /// The replica assignment after the move, preferred leader first.
     package var replicas: [NodeId]
-    /// Whether it can begin before the other moves of the plan have ended.
-    var isDue: Bool
-    /// Whether the partition gets another preferred leader.
+    /// Whether the move can start without waiting for other moves in the plan.
+    var canStartNow: Bool
+    /// Whether the preferred leader changes.
     var changesLeader: Bool
 }

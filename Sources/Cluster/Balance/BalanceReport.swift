@@ -1,26 +1,26 @@
-// What the balance says of itself, for people: its state, the brokers now and after the plan, and the plan with its
-// cost.
+// The balancer's status report for operators: its state, each broker's current and planned load, and the planned moves
+// with their cost.
 
 package import Basics
 
 package struct BalanceReport: Equatable, Sendable {
     package enum State: String, CaseIterable, Sendable {
         case off
-        /// The cluster is not well, or not known well enough.
+        /// The cluster is unhealthy, or the balancer lacks information about it.
         case paused
         /// No move would help.
         case balanced
-        /// There is a plan, and nothing carries it out.
+        /// There is a plan, but the balancer only suggests it.
         case suggesting
         case moving
     }
 
-    /// What a broker has.
+    /// A broker's disk usage, replica and leader counts, and client traffic.
     package struct Load: Equatable, Sendable {
         package var bytes = 0
         package var replicas = 0
         package var leaders = 0
-        /// Bytes a second that clients write and read in the partitions that it leads.
+        /// Bytes per second produced to and consumed from the partitions that the broker leads.
         package var traffic = 0
     }
 
@@ -28,9 +28,9 @@ package struct BalanceReport: Equatable, Sendable {
         package var id: NodeId
         /// `serving`, `cordoned`, `drained`, `stopping`, `down` or `lost`.
         package var state: String
-        /// 0 if it is not known.
+        /// Disk size in bytes, or 0 if unknown.
         package var capacity: Int
-        package var now = Load()
+        package var current = Load()
         package var planned = Load()
         package var rack: String?
     }
@@ -45,21 +45,21 @@ package struct BalanceReport: Equatable, Sendable {
 
     package var mode: BalanceSettings.Mode
     package var state: State
-    /// Why it is paused, or cannot be turned on; otherwise empty.
+    /// Why the balancer is paused or cannot be enabled; otherwise empty.
     package var reason = ""
     package var bytesPerSecond: Int
     package var brokers: [Broker] = []
-    /// The copies in progress.
+    /// The replica moves in progress.
     package var copies: [BalanceMove] = []
-    /// The moves that have not begun, in their order.
+    /// The moves that have not started, in plan order.
     package var moves: [BalanceMove] = []
-    /// Whether more moves follow than a plan has.
+    /// Whether the plan was cut off at the maximum number of moves.
     package var isPartial = false
-    /// The first of `obstacleCount`.
+    /// At most `maxObstacles` entries. `obstacleCount` is the total.
     package var obstacles: [Obstacle] = []
     package var obstacleCount = 0
 
-    /// A report without a plan. Unless the balance is off, it is paused for `reason`.
+    /// Creates a report without a plan. Unless the balancer is off, it is reported as paused for `reason`.
     package init(_ settings: BalanceSettings, reason: String = "") {
         mode = settings.mode
         state = settings.mode == .off ? .off : .paused
@@ -67,16 +67,16 @@ package struct BalanceReport: Equatable, Sendable {
         if state == .paused { self.reason = reason }
     }
 
-    mutating func complete(_ planner: Planner, cluster: BalanceCluster, pause: String?) {
+    mutating func fillIn(_ planner: Planner, cluster: BalanceCluster, pauseReason: String?) {
         moves = planner.moves.map(\.move)
-        isPartial = planner.isFull
+        isPartial = planner.hasReachedMoveLimit
         obstacles = Array(planner.obstacles.prefix(BalanceReport.maxObstacles))
         obstacleCount = planner.obstacles.count
         if !moves.isEmpty {
             state = mode == .on ? .moving : .suggesting
-        } else if let pause, !(cluster.settings.mode == .on && isReplacing(planner)) {
+        } else if let pauseReason, !(cluster.settings.mode == .on && isReplacingLostBroker(planner)) {
             state = .paused
-            reason = pause
+            reason = pauseReason
         } else {
             state = copies.isEmpty ? .balanced : .moving
         }
@@ -91,32 +91,34 @@ package struct BalanceReport: Equatable, Sendable {
         }
         brokers = planner.brokers.map { broker in
             Broker(
-                id: broker.id, state: broker.stateName, capacity: broker.given.capacity,
-                now: loads[broker.id] ?? Load(),
+                id: broker.id, state: broker.stateName, capacity: broker.input.capacity,
+                current: loads[broker.id] ?? Load(),
                 planned: Load(
                     bytes: broker.bytes, replicas: broker.replicaCount, leaders: broker.leaderCount,
                     traffic: broker.traffic),
-                rack: broker.given.rack)
+                rack: broker.input.rack)
         }
     }
 
-    /// Whether the last replicas of a lost broker are being copied: then it is no pause that they are missing.
-    private func isReplacing(_ planner: Planner) -> Bool {
-        copies.contains { $0.reason == .lost } && planner.brokers.allSatisfy { $0.isLost || $0.given.state == .serving }
+    /// Whether the last replicas of a lost broker are being copied. The under-replication is expected then and is not
+    /// reported as a pause.
+    private func isReplacingLostBroker(_ planner: Planner) -> Bool {
+        copies.contains { $0.reason == .lost } && planner.brokers.allSatisfy { $0.isLost || $0.input.state == .serving }
     }
 
     // MARK: Cost
 
-    /// What the copies in progress and those of the plan take from one broker to another.
+    /// The total size of all in-progress and planned replica moves.
     package var bytesToCopy: Int { (copies + moves).reduce(0) { $0 + $1.bytes } }
 
-    /// The time in which the broker that gets the most can copy it.
-    package var leastTime: Duration {
+    /// A lower bound on the plan's duration: the time that the broker receiving the most data needs at the throttled
+    /// rate.
+    package var minimumDuration: Duration {
         let received = Dictionary((copies + moves).map { ($0.to, $0.bytes) }, uniquingKeysWith: +)
         return .seconds(((received.values.max() ?? 0) + bytesPerSecond - 1) / bytesPerSecond)
     }
 
-    /// Returns a text such as `41.5%`.
+    /// Formats a percentage, such as `41.5%`.
     package static func percent(_ bytes: Int, of capacity: Int) -> String {
         guard capacity > 0 else { return "-" }
         let tenths = Int(min(1e9, (Double(bytes) / Double(capacity) * 1000).rounded()))
@@ -126,10 +128,10 @@ package struct BalanceReport: Equatable, Sendable {
 
 extension Planner.Broker {
     fileprivate var stateName: String {
-        switch given.state {
+        switch input.state {
         case .down: isLost ? "lost" : "down"
         case .stopping: "stopping"
-        case .serving: given.drain != .none ? "drained" : given.isCordoned ? "cordoned" : "serving"
+        case .serving: input.drain != .none ? "drained" : input.isCordoned ? "cordoned" : "serving"
         }
     }
 }

@@ -1,69 +1,71 @@
-// One decision of the balance: what it plans, which moves of the plan begin now, and which copies it gives up.
+// One iteration of the balancer: computes a plan, selects the moves to start now, and selects the in-progress moves to
+// cancel.
 //
-// While a broker is down that is not lost yet, nothing begins. While replicas are missing, only those of lost brokers
-// are replaced.
+// No move starts while a broker is down but not yet considered lost, that is, down for less than
+// `martlet.balance.replace.after.ms`. While partitions are under-replicated, only the replicas of lost brokers are
+// moved.
 
 import Basics
 
 package struct BalanceStep: Sendable {
     package private(set) var report: BalanceReport
-    package private(set) var starts: [PlannedMove] = []
-    /// Copies that cannot end, or should not. Their partitions go back to the replicas that they had.
+    package private(set) var movesToStart: [PlannedMove] = []
+    /// Replica moves that cannot or should not finish. Their partitions revert to the original assignment.
     package private(set) var cancellations: [PlannedMove] = []
-    /// The ledger with all of this.
+    /// The ledger, updated with the started and canceled moves.
     package private(set) var ledger: BalanceLedger
 
-    package init(_ given: BalanceCluster) {
-        var cluster = given
-        cluster.ledger = given.updatedLedger
+    package init(_ input: BalanceCluster) {
+        var cluster = input
+        cluster.ledger = input.updatedLedger
         ledger = cluster.ledger
         report = BalanceReport(cluster.settings)
         var planner = Planner(cluster)
         let running = cluster.runningCopies
         report.copies = running.map(\.move)
-        let pause = cluster.reasonToWait ?? BalanceStep.plan(&planner, cluster: cluster)
-        report.complete(planner, cluster: cluster, pause: pause)
+        let pauseReason = cluster.reasonToWait ?? BalanceStep.plan(&planner, cluster: cluster)
+        report.fillIn(planner, cluster: cluster, pauseReason: pauseReason)
         guard cluster.settings.mode == .on else { return }
         cancellations = running.compactMap { BalanceStep.cancellation(of: $0, planner: planner) }
         for planned in cancellations {
-            // The replica stays, and may go elsewhere.
+            // The replica stays on the source broker and may be moved elsewhere later.
             ledger.histories[planned.id]?.copy = nil
             ledger.histories[planned.id]?.brokers.removeAll { $0 == planned.move.from }
         }
-        starts = BalanceStep.due(of: planner.moves, beside: running, cluster: cluster)
-        for planned in starts { ledger.record(planned, at: cluster.now) }
+        movesToStart = BalanceStep.startableMoves(of: planner.moves, beside: running, cluster: cluster)
+        for planned in movesToStart { ledger.record(planned, at: cluster.now) }
         ledger.dropOldest()
     }
 
-    /// Returns why the brokers are not evened out now; nil if they are.
+    /// Plans all moves. Returns the reason if load balancing was skipped, and nil otherwise.
     private static func plan(_ planner: inout Planner, cluster: BalanceCluster) -> String? {
         planner.replaceLostBrokers()
         if let healthProblem = cluster.healthProblem { return healthProblem }
         planner.restoreLeaders()
         planner.balanceLeaders()
         planner.hasPlannedCopies = true
-        planner.emptyDrainedBrokers()
+        planner.evacuateDrainedBrokers()
         planner.spreadOverRacks()
         planner.balanceDisks()
         planner.balanceLeaders()
         return nil
     }
 
-    /// Returns the moves that begin now: leaders, and only without them replicas. A leader sends copies to one broker
-    /// at a time, so that the throttle of that broker holds for both.
-    private static func due(of moves: [PlannedMove], beside running: [PlannedMove], cluster: BalanceCluster)
+    /// Selects the moves to start now: leader moves if there are any, and otherwise replica moves. Each leader copies
+    /// to one target broker at a time, so that the target's throttle also limits the leader.
+    private static func startableMoves(of moves: [PlannedMove], beside running: [PlannedMove], cluster: BalanceCluster)
         -> [PlannedMove]
     {
-        let due = moves.filter(\.isDue)
-        let leaderMoves = due.filter { $0.move.kind == .leader }
+        let startableMoves = moves.filter(\.canStartNow)
+        let leaderMoves = startableMoves.filter { $0.move.kind == .leader }
         guard leaderMoves.isEmpty else { return Array(leaderMoves.prefix(cluster.settings.maxMoves)) }
-        let wanted = Set((due + running).map(\.id))
+        let partitionIds = Set((startableMoves + running).map(\.id))
         let leaders = Dictionary(
-            uniqueKeysWithValues: cluster.partitions.filter { wanted.contains($0.id) }.map { ($0.id, $0.leader) })
-        // A copy without a leader stands still.
+            uniqueKeysWithValues: cluster.partitions.filter { partitionIds.contains($0.id) }.map { ($0.id, $0.leader) })
+        // A move whose partition has no leader makes no progress, so it does not count toward the limit.
         let active = running.filter { leaders[$0.id] != NodeId.none }
         var copies = active
-        for planned in due where copies.count < cluster.settings.maxMoves {
+        for planned in startableMoves where copies.count < cluster.settings.maxMoves {
             guard !copies.contains(where: { leaders[$0.id] == leaders[planned.id] && $0.move.to != planned.move.to })
             else {
                 continue
@@ -78,11 +80,11 @@ package struct BalanceStep: Sendable {
         var cancelled = copy
         if target.isLost {
             cancelled.move.explanation = "broker \(target.id) is lost"
-        } else if planner.partitions.contains(where: { $0.given.hasFailedCopy && $0.given.id == copy.id }) {
+        } else if planner.partitions.contains(where: { $0.input.hasFailedCopy && $0.input.id == copy.id }) {
             cancelled.move.explanation = "its log directory on broker \(target.id) is offline"
-        } else if target.given.drain == .replicas || target.given.isCordoned {
+        } else if target.input.drain == .replicas || target.input.isCordoned {
             cancelled.move.explanation = "broker \(target.id) takes no more replicas"
-        } else if target.given.capacity > 0, target.bytes > target.given.usable - target.given.capacity / 20 {
+        } else if target.input.capacity > 0, target.bytes > target.input.usableBytes - target.input.capacity / 20 {
             cancelled.move.explanation = "broker \(target.id) has no more room"
         } else {
             return nil
@@ -92,7 +94,8 @@ package struct BalanceStep: Sendable {
 }
 
 extension BalanceCluster {
-    /// The ledger without what has ended. With other brokers, all that was moved may move again.
+    /// The ledger without finished moves and expired histories. When the set of brokers changes, the histories are
+    /// dropped so that partitions may move again.
     fileprivate var updatedLedger: BalanceLedger {
         var updated = BalanceLedger()
         updated.lost = brokers.filter(isLost).map(\.id)
@@ -101,7 +104,7 @@ extension BalanceCluster {
         for partition in partitions {
             guard var history = ledger.histories[partition.id] else { continue }
             history.copy = runningCopy(of: partition)
-            let isRecent = Duration.milliseconds(now.milliseconds - history.time.milliseconds) < settings.stay
+            let isRecent = Duration.milliseconds(now.milliseconds - history.time.milliseconds) < settings.moveCooldown
             if history.copy != nil || isRecent && updated.brokers == ledger.brokers {
                 updated.histories[partition.id] = history
             }
@@ -109,22 +112,22 @@ extension BalanceCluster {
         return updated
     }
 
-    /// The copies in progress, each with the replicas that its partition had before.
+    /// The replica moves in progress, each with its partition's original assignment.
     fileprivate var runningCopies: [PlannedMove] {
         partitions.compactMap { partition in
             guard let copy = runningCopy(of: partition) else { return nil }
             let move = BalanceMove(
                 partition: partition.name, kind: .replica, from: copy.from, to: copy.to, reason: copy.reason,
-                bytes: partition.bytes,
-                explanation: "is being copied")
-            let former = partition.replicas.filter { $0 != copy.from }.map { $0 == copy.to ? copy.from : $0 }
-            return PlannedMove(move: move, id: partition.id, replicas: former, isDue: false, changesLeader: false)
+                bytes: partition.bytes, explanation: "is being copied")
+            let originalReplicas = partition.replicas.filter { $0 != copy.from }.map { $0 == copy.to ? copy.from : $0 }
+            return PlannedMove(
+                move: move, id: partition.id, replicas: originalReplicas, canStartNow: false, changesLeader: false)
         }
     }
 
     /// Why no plan can be made; nil if one can.
     fileprivate var reasonToWait: String? {
-        if let awaitedNodes { return "not all nodes know the balance until \(awaitedNodes)" }
+        if let pendingUpgradeCondition { return "not all nodes know the balance until \(pendingUpgradeCondition)" }
         for broker in brokers {
             switch broker.state {
             case .stopping: return "broker \(broker.id) stops"
@@ -136,11 +139,11 @@ extension BalanceCluster {
             case .down, .serving: continue
             }
         }
-        let silent = brokers.first { $0.state == .serving && $0.capacity == 0 }
-        return silent.map { "broker \($0.id) has not reported its load yet" }
+        let unreported = brokers.first { $0.state == .serving && $0.capacity == 0 }
+        return unreported.map { "broker \($0.id) has not reported its load yet" }
     }
 
-    /// What is not well with the partitions; nil if all is.
+    /// Describes the first partition problem that prevents balancing, or nil if all partitions are healthy.
     fileprivate var healthProblem: String? {
         if let offline = partitions.first(where: { $0.leader == .none }) { return "\(offline.name) has no leader" }
         for partition in partitions {
@@ -150,7 +153,7 @@ extension BalanceCluster {
                 return "\(partition.name) lacks the replica on broker \(missing)"
             }
         }
-        let foreign = partitions.first { $0.isReassigned && runningCopy(of: $0) == nil }
-        return foreign.map { "somebody else reassigns \($0.name)" }
+        let externallyReassigned = partitions.first { $0.isReassigning && runningCopy(of: $0) == nil }
+        return externallyReassigned.map { "somebody else reassigns \($0.name)" }
     }
 }

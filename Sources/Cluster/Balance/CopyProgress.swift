@@ -1,6 +1,6 @@
-// Whether a throttled copy gains on its leader. One whose partition gets records about as fast as the throttle lets
-// them through would never end, and would hold up the balance. So it may go twice as fast after each half minute of
-// that, and slows down again when it gains easily.
+// Adapts the throttle of a replica move so that the new replica can catch up with its leader. If producers write about
+// as fast as the throttle allows, the move would never finish and would block the balancer. The rate therefore doubles
+// after every 30 seconds in that state, and halves again once the replica is catching up comfortably.
 
 package import Basics
 
@@ -8,13 +8,13 @@ package struct CopyProgress: Sendable {
     private static let period: Duration = .seconds(30)
     private static let maxSpeedup = 1024
 
-    /// How many times as fast as the throttle the copy may be.
+    /// The multiplier applied to the throttled rate.
     package private(set) var speedup = 1
     private var periodStart: (time: Instant, end: Offset, leaderEnd: Offset)?
 
     package init() {}
 
-    /// Records the log end offset of the copy, and the high watermark of its leader.
+    /// Records the new replica's log end offset and the leader's high watermark.
     package mutating func record(end: Offset, leaderEnd: Offset, at now: Instant) {
         guard let start = periodStart else {
             periodStart = (now, end, leaderEnd)

@@ -16,6 +16,7 @@ package enum UnversionedSoftware: Sendable {
     case unreachable
 }
 
+/// A feature that is enabled only when the other nodes in the cluster support it.
 package enum ClusterFeature: Int, CaseIterable, Sendable {
     case transactions
     case shareGroups
@@ -28,12 +29,12 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
     case queueRecovery
     case bucketWriters
 
-    /// The name of the level in registrations.
+    /// The feature name under which nodes register their level.
     package static let levelName = "martlet.version"
     /// The level of this release.
     package static let latestLevel: Int16 = 4
 
-    /// The first level of `martlet.version` with the feature; 0 for one that all releases have.
+    /// The lowest `martlet.version` level that supports the feature; 0 if all releases do.
     var level: Int16 {
         switch self {
         case .topicSettings: 0
@@ -44,11 +45,11 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
         }
     }
 
-    /// Whether a broker of Apache Kafka would go on without obeying the feature.
+    /// Whether an Apache Kafka broker would silently ignore the feature.
     var isIgnoredByKafka: Bool { [.delaysAndIds, .objectStorage, .balance].contains(self) }
 
-    /// Whether voters that run Apache Kafka forget what the feature stores in the metadata.
-    var isForgottenByKafka: Bool { [.topicSettings, .groupSettings, .objectStorage, .balance].contains(self) }
+    /// Whether Apache Kafka voters drop the metadata that the feature stores.
+    var isDroppedByKafka: Bool { [.topicSettings, .groupSettings, .objectStorage, .balance].contains(self) }
 
     /// The display name.
     package var name: String {
@@ -68,19 +69,19 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
 }
 
 /// The nodes that prevent a feature from being enabled.
-package struct FeatureGap: Sendable, Equatable {
-    /// Nodes with an older release of Martlet.
-    package var older: [NodeId] = []
-    /// Voters of Apache Kafka that would forget what the feature stores.
+package struct FeatureBlockers: Sendable, Equatable {
+    /// Nodes that run an older Martlet release.
+    package var olderNodes: [NodeId] = []
+    /// Apache Kafka voters that would drop the feature's metadata.
     package var kafkaVoters: [NodeId] = []
-    /// Brokers of Apache Kafka that would not obey the feature.
+    /// Apache Kafka brokers that would ignore the feature.
     package var kafkaBrokers: [NodeId] = []
-    /// Nodes that have not responded yet.
-    package var unknown: [NodeId] = []
+    /// Nodes that have not responded to the version probe yet.
+    package var unknownNodes: [NodeId] = []
 
-    package var isEmpty: Bool { !isCertain && unknown.isEmpty }
+    package var isEmpty: Bool { !isConfirmed && unknownNodes.isEmpty }
     /// Whether a node is known to lack the feature.
-    package var isCertain: Bool { !older.isEmpty || !kafkaVoters.isEmpty || !kafkaBrokers.isEmpty }
+    package var isConfirmed: Bool { !olderNodes.isEmpty || !kafkaVoters.isEmpty || !kafkaBrokers.isEmpty }
 
     /// The condition for enabling the feature, phrased to follow "until".
     package var enablingCondition: String {
@@ -88,46 +89,51 @@ package struct FeatureGap: Sendable, Equatable {
             (ids.count == 1 ? "node " : "nodes ") + ids.map(\.description).joined(separator: ", ")
         }
         var parts: [String] = []
-        if !older.isEmpty { parts.append("\(nodes(older)) \(older.count == 1 ? "is" : "are") upgraded") }
+        if !olderNodes.isEmpty { parts.append("\(nodes(olderNodes)) \(olderNodes.count == 1 ? "is" : "are") upgraded") }
         if !kafkaVoters.isEmpty {
             parts.append("\(nodes(kafkaVoters)) of Apache Kafka \(kafkaVoters.count == 1 ? "votes" : "vote") no more")
         }
         if !kafkaBrokers.isEmpty {
             parts.append("\(nodes(kafkaBrokers)) of Apache Kafka \(kafkaBrokers.count == 1 ? "is" : "are") replaced")
         }
-        if !unknown.isEmpty { parts.append("\(nodes(unknown)) \(unknown.count == 1 ? "responds" : "respond")") }
+        if !unknownNodes.isEmpty {
+            parts.append("\(nodes(unknownNodes)) \(unknownNodes.count == 1 ? "responds" : "respond")")
+        }
         return parts.joined(separator: ", and ")
     }
 }
 
-/// The features that the cluster does not have yet.
-package struct FeatureGaps: Sendable, Equatable {
-    private var gaps: [ClusterFeature: FeatureGap] = [:]
+/// The features that are not enabled yet, each with the nodes that block it.
+package struct BlockedFeatures: Sendable, Equatable {
+    private var blockers: [ClusterFeature: FeatureBlockers] = [:]
 
     package init() {}
 
-    /// `voters` are those of the metadata quorum. `software` has what is known of nodes without `martlet.version`.
+    /// `voters` are the metadata quorum's voters. `software` holds the probe results for nodes without
+    /// `martlet.version`.
     package init(_ image: ClusterImage, voters: Set<NodeId>, local: NodeId, software: [NodeId: UnversionedSoftware]) {
         for id in image.registeredNodes(voters: voters) where id != local {
             let level = image.martletVersion(of: id)
             for feature in ClusterFeature.allCases {
                 if let level {
-                    if level < feature.level { gaps[feature, default: FeatureGap()].older.append(id) }
+                    if level < feature.level { blockers[feature, default: FeatureBlockers()].olderNodes.append(id) }
                     continue
                 }
-                let isForgotten = feature.isForgottenByKafka && voters.contains(id)
+                let isDropped = feature.isDroppedByKafka && voters.contains(id)
                 switch software[id] {
                 case .kafka:
-                    if isForgotten { gaps[feature, default: FeatureGap()].kafkaVoters.append(id) }
+                    if isDropped { blockers[feature, default: FeatureBlockers()].kafkaVoters.append(id) }
                     if feature.isIgnoredByKafka, image.brokers[id] != nil {
-                        gaps[feature, default: FeatureGap()].kafkaBrokers.append(id)
+                        blockers[feature, default: FeatureBlockers()].kafkaBrokers.append(id)
                     }
-                case .olderMartlet: if feature.level > 0 { gaps[feature, default: FeatureGap()].older.append(id) }
+                case .olderMartlet:
+                    if feature.level > 0 { blockers[feature, default: FeatureBlockers()].olderNodes.append(id) }
                 // The node may be permanently down.
-                case .unreachable: if isForgotten { gaps[feature, default: FeatureGap()].unknown.append(id) }
+                case .unreachable:
+                    if isDropped { blockers[feature, default: FeatureBlockers()].unknownNodes.append(id) }
                 case nil:
-                    if isForgotten || feature.level > 0 && image.isUnfenced(id) {
-                        gaps[feature, default: FeatureGap()].unknown.append(id)
+                    if isDropped || feature.level > 0 && image.isUnfenced(id) {
+                        blockers[feature, default: FeatureBlockers()].unknownNodes.append(id)
                     }
                 }
             }
@@ -135,21 +141,21 @@ package struct FeatureGaps: Sendable, Equatable {
     }
 
     /// The nodes that block `feature`; nil if it is enabled.
-    package subscript(feature: ClusterFeature) -> FeatureGap? { gaps[feature] }
+    package subscript(feature: ClusterFeature) -> FeatureBlockers? { blockers[feature] }
 
     /// The features that the cluster is known to lack.
-    package var certain: [(feature: ClusterFeature, gap: FeatureGap)] {
+    package var confirmed: [(feature: ClusterFeature, gap: FeatureBlockers)] {
         ClusterFeature.allCases.compactMap { feature in
-            gaps[feature].flatMap { $0.isCertain ? (feature, $0) : nil }
+            blockers[feature].flatMap { $0.isConfirmed ? (feature, $0) : nil }
         }
     }
 }
 
 extension BrokerImage {
-    /// The feature in the registration of a broker that is configured for object storage.
+    /// The feature that a broker registers if it is configured for object storage.
     package static let bucketFeature = "martlet.bucket"
 
-    /// Older releases do not report it, and are assumed to have a bucket.
+    /// Whether the broker is configured for object storage. Older releases do not report this and are assumed to be.
     package var hasBucket: Bool { features[BrokerImage.bucketFeature] != nil || !supports(.bucketWriters) }
 
     /// Whether the broker runs a Martlet release that has `feature`.
@@ -159,8 +165,9 @@ extension BrokerImage {
 }
 
 extension ClusterImage {
-    /// Returns the brokers, and the controllers among `voters`, sorted by id. A voter that never registered has never
-    /// run, and the registration of a controller stays when it votes no more.
+    /// Returns the registered brokers and the registered controllers among `voters`, sorted by ID. A voter that never
+    /// registered has never run. Other controllers are skipped because a registration remains after its node stops
+    /// being a voter.
     package func registeredNodes(voters: Set<NodeId>) -> [NodeId] {
         Set(brokers.keys).union(voters.intersection(controllers.keys)).sorted()
     }

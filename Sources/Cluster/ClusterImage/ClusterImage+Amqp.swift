@@ -6,10 +6,10 @@ import Configuration
 package enum StoredDefinitions {
     /// A special key in a definition change that deletes the topic whose ID is the value. If a space and a leader epoch
     /// follow the ID, the deletion is skipped when the leader has since changed.
-    package static let topicKey = "topic"
+    package static let deleteTopicKey = "topic"
 
-    /// The guest policy does not count as a definition: it is never deleted, and must not block the way back to Apache
-    /// Kafka.
+    /// The guest policy is not treated as a definition: it is never deleted, and must not block migrating back to
+    /// Apache Kafka.
     fileprivate static func hasDefinitions(_ group: String, values: [String: String]) -> Bool {
         MetadataKeyValueStore(owning: group) == .amqpDefinitions
             && values.keys.contains { $0 != GuestPolicy.definitionKey }
@@ -29,7 +29,7 @@ extension ClusterImage {
         value(of: key, in: .amqpDefinitions)
     }
 
-    /// Whether there is a definition, or a topic that a client of AMQP has declared. It looks at all configurations.
+    /// Whether any AMQP definition or AMQP-declared topic exists. Scans all dynamic configurations.
     package var hasAmqpDefinitions: Bool {
         configurations.contains { resource, values in
             resource.kind == .group
@@ -38,7 +38,7 @@ extension ClusterImage {
         }
     }
 
-    /// The groups that have definitions, in order.
+    /// The sorted names of the shard groups that contain definitions.
     package var definitionShards: [String] {
         configurations.filter {
             $0.key.kind == .group && StoredDefinitions.hasDefinitions($0.key.name, values: $0.value)

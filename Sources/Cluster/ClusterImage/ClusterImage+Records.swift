@@ -1,7 +1,8 @@
-// The metadata image as records, for a snapshot of the metadata log (KIP-630).
+// Converts the metadata image to records for a metadata snapshot (KIP-630).
 //
-// Invariant: an empty image that replays `records` equals this one, except for `endOffset`. The order is Kafka's:
-// features, nodes, topics with their partitions, configurations, then the records of features that are not served.
+// Invariant: replaying `records` into an empty image reproduces this image, except for `endOffset`. The order matches
+// Kafka's: features, nodes, topics with their partitions, configurations, then producer IDs, quotas and security
+// records.
 
 import Basics
 package import KafkaProtocol
@@ -17,9 +18,9 @@ package struct VersionedRecord: Sendable, Equatable {
     }
 }
 
-/// The versions of records that depend on the level of `metadata.version`.
+/// The record versions that depend on the `metadata.version` level.
 package struct RecordVersions: Hashable, Sendable {
-    /// Level 8 added the migration flag, 17 several log directories, 30 cordoned ones.
+    /// Level 8 added the migration flag, level 17 multiple log directories, and level 30 cordoned directories.
     package let registerBroker: Int16
     /// Level 17 added the log directories of replicas, 23 eligible leader replicas.
     package let partition: Int16
@@ -32,10 +33,11 @@ package struct RecordVersions: Hashable, Sendable {
 
 extension ClusterImage {
     package var recordVersions: RecordVersions { RecordVersions(level: level(of: "metadata.version")) }
-    /// Whether records can have cordoned log directories (KIP-1066).
-    package var knowsCordonedDirectories: Bool { recordVersions.registerBroker >= 4 }
+    /// Whether the metadata version supports cordoned log directories (KIP-1066).
+    package var supportsCordonedDirectories: Bool { recordVersions.registerBroker >= 4 }
 
-    /// The whole image, each part sorted. No metadata transaction may be open: its records are not applied yet.
+    /// The whole image as records, sorted within each category. No metadata transaction may be open, because its
+    /// records are not applied yet.
     package var records: [VersionedRecord] {
         precondition(!isInTransaction, "no metadata transaction is open")
         return featureRecords + nodeRecords + topicRecords + configurationRecords + otherRecords
@@ -128,7 +130,7 @@ extension BrokerImage {
             $0.fenced = isFenced
             $0.inControlledShutdown = isShuttingDown
             $0.logDirs = directories
-            $0.cordonedLogDirs = cordoned
+            $0.cordonedLogDirs = cordonedDirectories
         }
     }
 }

@@ -1,7 +1,8 @@
-// The metadata image: the state of the cluster as one value, made by replaying metadata records. Every event loop has
-// one and reads it without a lock. The controller has the newest one and bases its decisions on it.
+// The metadata image: the cluster state as a single value, built by replaying metadata records (Kafka's MetadataImage).
+// Each event loop has its own copy and reads it without locking. The active controller validates requests against the
+// newest image.
 //
-// Rule: only `replay` changes the state, at start and at run time, on every node.
+// Invariant: only `replay` changes the state, on every node, both at startup and at run time.
 
 package import Acl
 package import Basics
@@ -18,7 +19,7 @@ package struct ConfigurationResource: Hashable, Comparable, Sendable {
     }
 
     package var kind: Kind
-    /// The name of a topic or group, or the id of a broker; empty for the default of all brokers.
+    /// A topic name, group name or broker ID; empty for the cluster-wide broker defaults.
     package var name: String
 
     package init(_ kind: Kind, name: String) {
@@ -41,34 +42,34 @@ package struct ClusterImage: Sendable, Equatable {
     package private(set) var topics = SharedDictionary<Uuid, TopicImage>()
     package private(set) var topicIds = SharedDictionary<String, Uuid>()
     package private(set) var configurations = SharedDictionary<ConfigurationResource, [String: String]>()
-    /// The number of replicas on each broker that has some.
+    /// The number of replicas per broker. Brokers without replicas are omitted.
     package private(set) var replicaCounts: [NodeId: Int] = [:]
-    /// The number of topics for each name with underscores in place of dots, if it has either.
-    private var foldedNames = SharedDictionary<String, Int>()
+    /// Topic counts by normalized name (dots replaced with underscores), for detecting name collisions. Names with
+    /// neither character are omitted.
+    private var normalizedNameCounts = SharedDictionary<String, Int>()
     package private(set) var features: [String: Int16] = [:]
-    /// The first id of the next block of producer ids.
+    /// The first ID of the next producer ID block.
     package private(set) var nextProducerId: Int64 = 0
     /// The cluster's ACLs.
-    package private(set) var accessRules = AccessRules()
+    package private(set) var acls = AclIndex()
     package private(set) var quotas = QuotaRules()
-    /// Records of access rules, credentials and delegation tokens, for snapshots, by resource.
+    /// The ACL, SCRAM credential and delegation token records, keyed by resource and retained for snapshots.
     package private(set) var securityRecords = SharedDictionary<String, MetadataRecord>()
     /// The records of an open metadata transaction.
     private var openTransaction: [MetadataRecord]?
-    private var fencings = Fencings()
+    private var fencingHistory = FencingHistory()
 
-    /// The offset after the record that last fenced each broker. Snapshots do not have it, so it does not distinguish
-    /// images.
-    private struct Fencings: Equatable {
+    /// The offset after the record that last fenced each broker. Snapshots do not store these offsets, so image
+    /// equality ignores them.
+    private struct FencingHistory: Equatable {
         var offsets: [NodeId: Offset] = [:]
 
-        static func == (left: Fencings, right: Fencings) -> Bool { true }
+        static func == (left: FencingHistory, right: FencingHistory) -> Bool { true }
     }
 
-    /// Whether a record that was replayed after the image ended at `offset` has fenced the broker, even if it is
-    /// unfenced again.
+    /// Whether the broker was fenced by a record at or after `offset`, even if it has since been unfenced.
     package func wasFenced(_ id: NodeId, since offset: Offset) -> Bool {
-        fencings.offsets[id].map { $0 > offset } ?? false
+        fencingHistory.offsets[id].map { $0 > offset } ?? false
     }
 
     package init(clusterId: String) { self.clusterId = clusterId }
@@ -78,7 +79,8 @@ package struct ClusterImage: Sendable, Equatable {
         configurations[ConfigurationResource(kind, name: name)] ?? [:]
     }
 
-    /// The dynamic value of a broker key: that of `broker`, or of all brokers; nil if neither is set.
+    /// The dynamic value of a broker setting: the per-broker value, or else the cluster-wide default; nil if neither is
+    /// set.
     package func brokerSetting(_ key: String, of broker: Int32) -> String? {
         configuration(.broker, name: String(broker))[key] ?? configuration(.broker, name: "")[key]
     }
@@ -94,13 +96,13 @@ package struct ClusterImage: Sendable, Equatable {
         }
     }
 
-    /// Whether a metadata transaction is open: its records take effect at its end.
+    /// Whether a metadata transaction is open. Its records take effect when it ends.
     package var isInTransaction: Bool { openTransaction != nil }
 
     /// The finalized level of a feature; 0 if it has none.
     package func level(of feature: String) -> Int16 { features[feature] ?? 0 }
 
-    /// Applies one record. Records between the begin and the end of a transaction take effect together, or not at all.
+    /// Applies one record. The records of a metadata transaction take effect atomically.
     package mutating func replay(_ record: MetadataRecord, at offset: Offset) {
         endOffset = offset + 1
         switch record {
@@ -124,11 +126,11 @@ package struct ClusterImage: Sendable, Equatable {
         case .unregisterBroker(let record): brokers[NodeId(record.brokerId)] = nil
         case .fenceBroker(let record):
             brokers[NodeId(record.id)]?.isFenced = true
-            fencings.offsets[NodeId(record.id)] = endOffset
+            fencingHistory.offsets[NodeId(record.id)] = endOffset
         case .unfenceBroker(let record): brokers[NodeId(record.id)]?.isFenced = false
         case .brokerRegistrationChange(let record):
             brokers[NodeId(record.brokerId)]?.apply(record)
-            if record.fenced > 0 { fencings.offsets[NodeId(record.brokerId)] = endOffset }
+            if record.fenced > 0 { fencingHistory.offsets[NodeId(record.brokerId)] = endOffset }
         case .registerController(let record): controllers[NodeId(record.controllerId)] = record
         case .unregisterController(let record): controllers[NodeId(record.controllerId)] = nil
         case .topic, .partition, .partitionChange, .removeTopic, .clearElr: applyTopic(record)
@@ -143,8 +145,8 @@ package struct ClusterImage: Sendable, Equatable {
     private mutating func applyTopic(_ record: MetadataRecord) {
         switch record {
         case .topic(let record):
-            if let former = topics[record.topicId] { count(former, change: -1) }
-            countName(record.name, change: 1)
+            if let previous = topics[record.topicId] { adjustCounts(previous, change: -1) }
+            adjustNameCount(record.name, change: 1)
             topics[record.topicId] = TopicImage(name: record.name, id: record.topicId)
             topicIds[record.name] = record.topicId
         case .partition(let record):
@@ -153,10 +155,10 @@ package struct ClusterImage: Sendable, Equatable {
             changePartition(record.topicId, index: record.partitionId) { $0?.apply(record) }
         case .removeTopic(let record):
             guard let topic = topics.removeValue(forKey: record.topicId) else { return }
-            count(topic, change: -1)
+            adjustCounts(topic, change: -1)
             topicIds[topic.name] = nil
             configurations[ConfigurationResource(.topic, name: topic.name)] = nil
-        case .clearElr(let record): clearEligible(topicNamed: record.topicName)
+        case .clearElr(let record): clearEligibleLeaders(topicNamed: record.topicName)
         default: break
         }
     }
@@ -171,8 +173,8 @@ package struct ClusterImage: Sendable, Equatable {
         count(after, change: 1)
     }
 
-    private mutating func count(_ topic: TopicImage, change: Int) {
-        countName(topic.name, change: change)
+    private mutating func adjustCounts(_ topic: TopicImage, change: Int) {
+        adjustNameCount(topic.name, change: change)
         for partition in topic.partitions.values { count(partition.replicas, change: change) }
     }
 
@@ -183,28 +185,30 @@ package struct ClusterImage: Sendable, Equatable {
         }
     }
 
-    private mutating func countName(_ name: String, change: Int) {
-        guard let folded = ClusterImage.folded(name) else { return }
-        let count = (foldedNames[folded] ?? 0) + change
-        foldedNames[folded] = count == 0 ? nil : count
+    private mutating func adjustNameCount(_ name: String, change: Int) {
+        guard let normalized = ClusterImage.normalized(name) else { return }
+        let count = (normalizedNameCounts[normalized] ?? 0) + change
+        normalizedNameCounts[normalized] = count == 0 ? nil : count
     }
 
-    /// The name with underscores in place of dots; nil if it has neither.
-    private static func folded(_ name: String) -> String? {
+    /// Replaces dots with underscores. Returns nil if the name contains neither.
+    private static func normalized(_ name: String) -> String? {
         guard name.utf8.contains(where: { $0 == 0x2e || $0 == 0x5f }) else { return nil }
         return String(decoding: name.utf8.map { $0 == 0x2e ? 0x5f : $0 }, as: UTF8.self)
     }
 
-    /// Whether a topic has a name that is the same as `name` with underscores in place of dots.
-    package func hasTopic(like name: String) -> Bool { ClusterImage.folded(name).flatMap { foldedNames[$0] } != nil }
+    /// Whether an existing topic's name equals `name` when dots and underscores are treated as the same character.
+    package func hasCollidingTopic(like name: String) -> Bool {
+        ClusterImage.normalized(name).flatMap { normalizedNameCounts[$0] } != nil
+    }
 
     /// Clears the eligible leader replicas after a change of `min.insync.replicas` (KIP-966). An empty name stands for
     /// all topics.
-    private mutating func clearEligible(topicNamed name: String) {
+    private mutating func clearEligibleLeaders(topicNamed name: String) {
         let ids = name.isEmpty ? Array(topics.keys) : topicIds[name].map { [$0] } ?? []
         for id in ids {
             for index in topics[id]?.partitions.keys.sorted() ?? [] {
-                topics[id]?.partitions[index]?.clearEligible()
+                topics[id]?.partitions[index]?.clearEligibleLeaders()
             }
         }
     }
@@ -218,19 +222,20 @@ package struct ClusterImage: Sendable, Equatable {
 
     /// A credential's key in `securityRecords`. Swift compares strings by Unicode canonical equivalence, but user names
     /// must compare bytewise, so each UTF-8 byte becomes one character of the key.
-    private static func key(_ mechanism: Int8, user: String) -> String {
+    private static func scramKey(_ mechanism: Int8, user: String) -> String {
         "scram \(mechanism) " + String(String.UnicodeScalarView(user.utf8.map { Unicode.Scalar($0) }))
     }
 
-    /// The credential of `user` for a mechanism of SCRAM: 1 for SHA-256, 2 for SHA-512.
+    /// The SCRAM credential of `user`. `mechanism` is 1 for SHA-256 and 2 for SHA-512.
     package func scramCredential(_ mechanism: Int8, user: String) -> UserScramCredentialRecord? {
-        guard case .userScramCredential(let record) = securityRecords[ClusterImage.key(mechanism, user: user)] else {
+        guard case .userScramCredential(let record) = securityRecords[ClusterImage.scramKey(mechanism, user: user)]
+        else {
             return nil
         }
         return record
     }
 
-    /// All credentials of SCRAM, sorted by user and mechanism.
+    /// All SCRAM credentials, sorted by user and mechanism.
     package var scramCredentials: [UserScramCredentialRecord] {
         securityRecords.compactMap { _, record in
             guard case .userScramCredential(let credential) = record else { return nil }
@@ -243,14 +248,14 @@ package struct ClusterImage: Sendable, Equatable {
         case .accessControlEntry(let entry):
             securityRecords["acl \(entry.id)"] = record
             // Ignore unknown ACL types from a newer Kafka version; they cannot apply to any supported request.
-            if let rule = AccessRule(entry) { accessRules.insert(rule, id: entry.id) }
+            if let rule = AclBinding(entry) { acls.insert(rule, id: entry.id) }
         case .removeAccessControlEntry(let entry):
             securityRecords["acl \(entry.id)"] = nil
-            accessRules.remove(entry.id)
+            acls.remove(entry.id)
         case .userScramCredential(let entry):
-            securityRecords[ClusterImage.key(entry.mechanism, user: entry.name)] = record
+            securityRecords[ClusterImage.scramKey(entry.mechanism, user: entry.name)] = record
         case .removeUserScramCredential(let entry):
-            securityRecords[ClusterImage.key(entry.mechanism, user: entry.name)] = nil
+            securityRecords[ClusterImage.scramKey(entry.mechanism, user: entry.name)] = nil
         case .delegationToken(let entry): securityRecords["token \(entry.tokenId)"] = record
         case .removeDelegationToken(let entry): securityRecords["token \(entry.tokenId)"] = nil
         default: break

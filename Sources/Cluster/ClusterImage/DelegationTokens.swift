@@ -1,10 +1,9 @@
-// The delegation tokens in the metadata.
+// Looks up delegation tokens (KIP-48) in the metadata image.
 
 package import Basics
 package import KafkaProtocol
 
 extension ClusterImage {
-    /// The token with the id `id`.
     package func delegationToken(_ id: String) -> DelegationTokenRecord? {
         guard case .delegationToken(let token) = securityRecords["token \(id)"] else { return nil }
         return token
@@ -21,8 +20,8 @@ extension DelegationTokenRecord {
     package func isExpired(at now: Timestamp) -> Bool { min(maxTimestamp, expirationTimestamp) < now.milliseconds }
 
     /// The principals that may renew or expire the token.
-    package var mayRenew: [Principal] { ([owner] + renewers).compactMap { Principal($0) } }
+    package var allowedRenewers: [Principal] { ([owner] + renewers).compactMap { Principal($0) } }
 
     /// The principals that may describe the token without an ACL, including its requester.
-    package var maySee: [Principal] { mayRenew + [requester].compactMap { Principal($0) } }
+    package var allowedDescribers: [Principal] { allowedRenewers + [requester].compactMap { Principal($0) } }
 }

@@ -5,9 +5,9 @@
 // ignore it.
 
 package enum GuestPolicy: String, Sendable {
-    /// A secured node admits `guest` only if its configuration asks for that.
+    /// A secured node admits `guest` only if explicitly configured to.
     case explicit
-    /// Applications may depend on `guest`, so it stays until the operator decides.
+    /// Existing applications may depend on `guest`, so it stays enabled until the operator configures otherwise.
     case legacy
 
     package static let definitionKey = "guest-policy"

@@ -4,26 +4,26 @@
 package import Basics
 
 package struct ImageChanges: Sendable {
-    /// The end offset of the former image.
-    package let since: Offset
+    /// The end offset of the previous image.
+    package let previousEndOffset: Offset
     /// Topics that are new, deleted, or have changed partitions.
     package let topics: [Uuid]
-    /// Topics that are gone, by name. Another one may have the name now.
-    package let deleted: [String: Uuid]
-    /// Groups whose configuration has changed, in order.
+    /// The IDs of deleted topics, by name. A new topic may already have reused the name.
+    package let deletedTopics: [String: Uuid]
+    /// The sorted names of the groups whose configuration changed.
     package let groups: [String]
-    /// Whether the configuration of a broker, or of all, or the level of a feature has changed.
-    package let hasClusterSettings: Bool
+    /// Whether a per-broker setting, a cluster-wide broker setting or a feature level changed.
+    package let clusterSettingsChanged: Bool
 
     package init(from old: ClusterImage, to new: ClusterImage) {
-        since = old.endOffset
+        previousEndOffset = old.endOffset
         topics = new.topics.changedKeys(since: old.topics)
-        let gone = topics.compactMap { id in
+        let removed = topics.compactMap { id in
             old.topics[id].flatMap { new.topicIds[$0.name] == id ? nil : ($0.name, id) }
         }
-        deleted = Dictionary(gone) { first, _ in first }
+        deletedTopics = Dictionary(removed) { first, _ in first }
         let resources = new.configurations.changedKeys(since: old.configurations)
         groups = resources.filter { $0.kind == .group }.map(\.name).sorted()
-        hasClusterSettings = old.features != new.features || resources.contains { $0.kind == .broker }
+        clusterSettingsChanged = old.features != new.features || resources.contains { $0.kind == .broker }
     }
 }

@@ -3,7 +3,7 @@
 package import KafkaProtocol
 
 extension QuotaRules {
-    /// What a filter asks of one part of an entity.
+    /// A filter's condition on one entity type (user, client ID or IP).
     private enum Condition: Equatable {
         /// The name, or nil for the default.
         case name(String?)
@@ -21,7 +21,8 @@ extension QuotaRules {
             return DescribeClientQuotasResponse { response in
                 response.entries = sorted.filter { entry in
                     let names = entry.entity.names
-                    // A strict filter without components matches nothing, as no entity is without a part.
+                    // A strict filter without components matches nothing, because every entity has at least one
+                    // component.
                     guard !request.strict || names.count == filter.count else { return false }
                     return filter.allSatisfy { type, condition in
                         guard let name = names[type] else { return false }

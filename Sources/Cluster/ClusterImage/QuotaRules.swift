@@ -3,17 +3,17 @@
 import Basics
 package import KafkaProtocol
 
-/// What a quota limits.
+/// The quota types. Raw values are Kafka's quota keys.
 package enum QuotaKind: String, CaseIterable, Sendable {
     /// Bytes per second of produce requests.
     case produce = "producer_byte_rate"
     /// Bytes per second of records that consumers fetch.
     case fetch = "consumer_byte_rate"
-    /// Share of the time of one thread, in percent.
+    /// Request processing time, as a percentage of one thread.
     case request = "request_percentage"
-    /// Partitions per second that are created and deleted.
+    /// Partition creations and deletions per second.
     case mutation = "controller_mutation_rate"
-    /// New connections per second of one IP address.
+    /// New connections per second from one IP address.
     case connection = "connection_creation_rate"
 }
 
@@ -39,7 +39,7 @@ package struct QuotaEntity: Hashable, Sendable {
         names.map { (type: $0.key, name: $0.value) }.sorted { $0.type > $1.type }
     }
 
-    /// Whether `other` comes later in a list. Defaults stand before names.
+    /// The sort order of entities. Default entities sort before named ones.
     fileprivate func precedes(_ other: QuotaEntity) -> Bool {
         let mine = sorted
         let others = other.sorted
@@ -53,11 +53,11 @@ package struct QuotaEntity: Hashable, Sendable {
     }
 }
 
-/// A client, as quotas tell them apart, or all clients that share a quota.
+/// Identifies a client for quota purposes, or a set of clients that share a quota.
 package struct QuotaClient: Hashable, Sendable {
     /// Empty if the clients of all users share the quota.
     package var user: String
-    /// Empty if the client names none, or if all clients of the user share the quota.
+    /// Empty if the client sends no client ID, or if all of the user's clients share the quota.
     package var clientId: String
 
     package init(user: String, clientId: String) {
@@ -69,9 +69,9 @@ package struct QuotaClient: Hashable, Sendable {
 /// All quotas of the cluster.
 package struct QuotaRules: Sendable, Equatable {
     private var limits: [QuotaEntity: [String: Double]] = [:]
-    /// How many entities have a quota, by its name.
+    /// The number of entities that have each quota key.
     private var counts: [String: Int] = [:]
-    /// Connections per second, by address. An address can be written in several ways.
+    /// Connection rate limits, keyed by parsed address because one IP address can have several textual forms.
     private var connectionRates: [HostAddress: Double] = [:]
 
     package init() {}
@@ -88,10 +88,10 @@ package struct QuotaRules: Sendable, Equatable {
 
     package mutating func apply(_ record: ClientQuotaRecord) {
         let entity = QuotaEntity(Dictionary(record.entity.map { ($0.entityType, $0.entityName) }) { _, last in last })
-        let former = limits[entity, default: [:]].updateValue(record.value, forKey: record.key)
+        let previous = limits[entity, default: [:]].updateValue(record.value, forKey: record.key)
         if record.remove { limits[entity]?[record.key] = nil }
         if limits[entity]?.isEmpty ?? false { limits[entity] = nil }
-        let change = (record.remove ? 0 : 1) - (former == nil ? 0 : 1)
+        let change = (record.remove ? 0 : 1) - (previous == nil ? 0 : 1)
         let count = counts[record.key, default: 0] + change
         counts[record.key] = count > 0 ? count : nil
         if record.key == QuotaKind.connection.rawValue,
@@ -101,7 +101,7 @@ package struct QuotaRules: Sendable, Equatable {
         }
     }
 
-    /// A limit, and the clients that share it: all of a user, all with a client id, or those with both.
+    /// A limit and the clients that share it: those with the same user, the same client ID, or both.
     package struct Match: Hashable, Sendable {
         package var limit: Double
         package var sharedBy: QuotaClient
@@ -112,14 +112,14 @@ package struct QuotaRules: Sendable, Equatable {
     package func match(_ kind: QuotaKind, client: QuotaClient) -> Match? {
         let user = client.user
         let id = client.clientId
-        let userAlone = QuotaClient(user: user, clientId: "")
-        let idAlone = QuotaClient(user: "", clientId: id)
+        let userOnly = QuotaClient(user: user, clientId: "")
+        let clientIdOnly = QuotaClient(user: "", clientId: id)
         let candidates: [(rule: QuotaEntity, sharedBy: QuotaClient)] = [
             (QuotaEntity(user: user, clientId: id), client), (QuotaEntity(user: user, clientId: nil), client),
-            (QuotaEntity(user: user), userAlone),
+            (QuotaEntity(user: user), userOnly),
             (QuotaEntity(user: nil, clientId: id), client), (QuotaEntity(user: nil, clientId: nil), client),
-            (QuotaEntity(user: nil), userAlone),
-            (QuotaEntity(clientId: id), idAlone), (QuotaEntity(clientId: nil), idAlone),
+            (QuotaEntity(user: nil), userOnly),
+            (QuotaEntity(clientId: id), clientIdOnly), (QuotaEntity(clientId: nil), clientIdOnly),
         ]
         for (rule, sharedBy) in candidates where !id.isEmpty || rule.names[QuotaEntity.clientId] == nil {
             if let limit = limits[rule]?[kind.rawValue] { return Match(limit: limit, sharedBy: sharedBy) }
@@ -132,7 +132,7 @@ package struct QuotaRules: Sendable, Equatable {
         HostAddress(ip).flatMap { connectionRates[$0] } ?? limits[QuotaEntity(ip: nil)]?[QuotaKind.connection.rawValue]
     }
 
-    /// The records that make these quotas.
+    /// The records that recreate these quotas in a snapshot.
     var records: [ClientQuotaRecord] {
         sorted.flatMap { entity, values in
             values.map { key, value in

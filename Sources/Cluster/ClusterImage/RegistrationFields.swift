@@ -1,5 +1,5 @@
-// Endpoints and features in the requests and records with which nodes register. Each message has a type of its own with
-// the same fields; one is made from any other.
+// Common protocols for the endpoints and features in node registration requests and records. Each generated message has
+// its own type with identical fields; these protocols convert between them.
 
 package import KafkaProtocol
 

@@ -7,14 +7,18 @@ package import KafkaProtocol
 package struct PartitionImage: Hashable, Sendable {
     package var replicas: [NodeId]
     package var inSync: [NodeId]
+    /// The replicas that an ongoing reassignment is removing.
     package var removing: [NodeId]
+    /// The replicas that an ongoing reassignment is adding.
     package var adding: [NodeId]
     package var leader: NodeId
     package var leaderEpoch: LeaderEpoch
     package var partitionEpoch: Int32
+    /// Whether the leader is recovering from an unclean election (KIP-704).
     package var isRecovering: Bool
     /// The log directory id of each replica, in the order of `replicas`.
     package var directories: [Uuid]
+    /// The eligible leader replicas (ELR, KIP-966).
     package var eligibleLeaders: [NodeId]
     package var lastKnownEligible: [NodeId]
 
@@ -32,8 +36,9 @@ package struct PartitionImage: Hashable, Sendable {
         lastKnownEligible = (record.lastKnownElr ?? []).map(NodeId.init)
     }
 
-    /// Applies a change. A change with a leader, even the same one, begins a new leader epoch; every change begins a
-    /// new partition epoch. A record may have any number, so epochs wrap around, on all nodes alike.
+    /// Applies a change record. Every change bumps the partition epoch. A change that sets the leader, even to the same
+    /// broker, also bumps the leader epoch. Records can contain arbitrary epochs, so the increments wrap on overflow,
+    /// identically on all nodes.
     package mutating func apply(_ change: PartitionChangeRecord) {
         if let ids = change.isr { inSync = ids.map(NodeId.init) }
         if let ids = change.replicas { replicas = ids.map(NodeId.init) }
@@ -50,8 +55,8 @@ package struct PartitionImage: Hashable, Sendable {
         partitionEpoch &+= 1
     }
 
-    /// Clears the eligible leader replicas (KIP-966), which begins a new partition epoch.
-    mutating func clearEligible() {
+    /// Clears the eligible leader replicas (KIP-966) and bumps the partition epoch.
+    mutating func clearEligibleLeaders() {
         guard !eligibleLeaders.isEmpty || !lastKnownEligible.isEmpty else { return }
         eligibleLeaders = []
         lastKnownEligible = []
@@ -68,7 +73,7 @@ package struct PartitionImage: Hashable, Sendable {
     package static let unchangedLeader: Int32 = -2
 }
 
-/// A topic and its partitions by number.
+/// A topic and its partitions, keyed by partition index.
 package struct TopicImage: Hashable, Sendable {
     package var name: String
     package var id: Uuid
@@ -102,7 +107,7 @@ package struct BrokerImage: Hashable, Sendable {
     package var isShuttingDown: Bool
     package var directories: [Uuid]
     /// Log directories that get no new replicas; nil if the broker has not reported any (KIP-1066).
-    package var cordoned: [Uuid]?
+    package var cordonedDirectories: [Uuid]?
     package var features: [String: ClosedRange<Int16>]
 
     package init(_ record: RegisterBrokerRecord) {
@@ -116,7 +121,7 @@ package struct BrokerImage: Hashable, Sendable {
         isFenced = record.fenced
         isShuttingDown = record.inControlledShutdown
         directories = record.logDirs
-        cordoned = record.cordonedLogDirs
+        cordonedDirectories = record.cordonedLogDirs
         features = [:]
         for feature in record.features where feature.minSupportedVersion <= feature.maxSupportedVersion {
             features[feature.name] = feature.minSupportedVersion...feature.maxSupportedVersion
@@ -127,7 +132,7 @@ package struct BrokerImage: Hashable, Sendable {
         if change.fenced != 0 { isFenced = change.fenced > 0 }
         if change.inControlledShutdown != 0 { isShuttingDown = change.inControlledShutdown > 0 }
         if !change.logDirs.isEmpty { directories = change.logDirs }
-        if let ids = change.cordonedLogDirs { cordoned = ids }
+        if let ids = change.cordonedLogDirs { cordonedDirectories = ids }
     }
 
     /// The feature that a broker registers if it enforces queue settings. It is never finalized, so Apache Kafka
@@ -138,7 +143,7 @@ package struct BrokerImage: Hashable, Sendable {
 
     /// Whether all log directories are cordoned.
     package var isCordoned: Bool {
-        cordoned.map { !directories.isEmpty && directories.allSatisfy($0.contains) } ?? false
+        cordonedDirectories.map { !directories.isEmpty && directories.allSatisfy($0.contains) } ?? false
     }
 
     /// Reserved directory ids (KIP-858): for a replica in an offline log directory, and for a replica that is not
@@ -146,11 +151,11 @@ package struct BrokerImage: Hashable, Sendable {
     package static let lostDirectory = Uuid(high: 0, low: 1)
     private static let migratingDirectory = Uuid(high: 0, low: 2)
 
-    /// Whether a replica in the log directory `directory` is online. A replica without an assigned directory is.
+    /// Whether a replica in `directory` is online. A replica without an assigned directory is considered online.
     package func isOnline(_ directory: Uuid?) -> Bool {
         guard let directory, directory != BrokerImage.migratingDirectory else { return true }
         guard directory != BrokerImage.lostDirectory else { return false }
-        // The registration of an old broker has no directory ids.
+        // Older brokers register without directory IDs.
         return directories.isEmpty || directories.contains(directory)
     }
 

@@ -11,15 +11,15 @@ package struct BalanceLoads: Sendable {
 
     /// Caps the replicas per report to keep a heartbeat below 1 MiB. Omitted replicas are treated as empty.
     package static let maxReplicas = 20_000
-    /// Larger figures are cut to these, so that no sum overflows.
+    /// Reported values are clamped to these limits so that sums cannot overflow.
     private static let maxReplicaBytes: Int64 = 1 << 43
     private static let maxCapacity: Int64 = 1 << 51
 
     struct Report: Sendable {
         var brokerEpoch: Int64
         var time: Instant
-        var capacity: Int
-        var usable: Int
+        var capacityBytes: Int
+        var usableBytes: Int
         var drain: BalanceBroker.Drain
         var sizes: [TopicIdPartition: Int] = [:]
     }
@@ -31,32 +31,33 @@ package struct BalanceLoads: Sendable {
 
     package init() {}
 
-    /// Returns whether it is the first report of this process of the broker.
+    /// Stores a load report. Returns whether it is the first report in the broker's current epoch.
     package mutating func record(_ load: Load, of broker: NodeId, in image: ClusterImage, at now: Instant) -> Bool {
         guard let epoch = image.brokers[broker]?.epoch else { return false }
-        func bounded(_ value: Int64, _ limit: Int64) -> Int { Int(min(max(0, value), limit)) }
+        func clamped(_ value: Int64, _ limit: Int64) -> Int { Int(min(max(0, value), limit)) }
         var report = Report(
-            brokerEpoch: epoch, time: now, capacity: bounded(load.capacityBytes, BalanceLoads.maxCapacity),
-            usable: bounded(load.usableBytes, BalanceLoads.maxCapacity), drain: BalanceBroker.Drain(setting: load.drain)
+            brokerEpoch: epoch, time: now, capacityBytes: clamped(load.capacityBytes, BalanceLoads.maxCapacity),
+            usableBytes: clamped(load.usableBytes, BalanceLoads.maxCapacity),
+            drain: BalanceBroker.Drain(setting: load.drain)
         )
         for replica in load.replicas.prefix(BalanceLoads.maxReplicas) {
             guard image.topics[replica.topicId]?.partitions[replica.partition] != nil else { continue }
             let id = TopicIdPartition(replica.topicId, partition: replica.partition)
-            report.sizes[id] = bounded(replica.size, BalanceLoads.maxReplicaBytes)
+            report.sizes[id] = clamped(replica.size, BalanceLoads.maxReplicaBytes)
             guard replica.traffic >= 0 else { continue }
-            let rate = bounded(replica.traffic, BalanceLoads.maxReplicaBytes)
+            let rate = clamped(replica.traffic, BalanceLoads.maxReplicaBytes)
             traffic[id] = traffic[id].map { (3 * $0 + rate) / 4 } ?? rate
         }
         return reports.updateValue(report, forKey: broker)?.brokerEpoch != epoch
     }
 
     /// Records which brokers are down: those that are fenced, and those that have replicas without being registered.
-    package mutating func recordBrokers(of image: ClusterImage, at now: Instant) {
-        let down = image.brokersAndOwners.filter { !image.isUnfenced($0) }
+    package mutating func updateDownBrokers(of image: ClusterImage, at now: Instant) {
+        let down = image.knownBrokerIds.filter { !image.isUnfenced($0) }
         downSince = Dictionary(uniqueKeysWithValues: down.map { ($0, downSince[$0] ?? now) })
     }
 
-    /// Forgets the brokers and partitions that the cluster no longer has.
+    /// Discards the data of unregistered brokers and deleted topics.
     package mutating func prune(to image: ClusterImage) {
         reports = reports.filter { image.brokers[$0.key] != nil }
         traffic = traffic.filter { image.topics[$0.key.topicId] != nil }
@@ -64,6 +65,6 @@ package struct BalanceLoads: Sendable {
 }
 
 extension ClusterImage {
-    /// The registered brokers and all others that have replicas, sorted.
-    var brokersAndOwners: [NodeId] { Set(brokers.keys).union(replicaCounts.keys).sorted() }
+    /// The sorted IDs of all brokers that are registered or still have replicas assigned.
+    var knownBrokerIds: [NodeId] { Set(brokers.keys).union(replicaCounts.keys).sorted() }
 }

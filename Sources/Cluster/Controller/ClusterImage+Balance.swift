@@ -11,7 +11,7 @@ extension BalanceSettings {
     package static let drainKey = BrokerKeys.balanceDrain.name
 
     /// Whether `key` is a cluster-wide balancer setting.
-    static func isForAllBrokers(_ key: String) -> Bool {
+    static func isClusterWide(_ key: String) -> Bool {
         KeyTable.broker[key] != nil && key.hasPrefix(modeKey) && key != capacityKey && key != drainKey
     }
 }
@@ -32,10 +32,11 @@ extension ClusterImage {
             setting: configuration(.broker, name: "")[BalanceSettings.modeKey] ?? node[BalanceSettings.modeKey])
     }
 
-    /// The values of the cluster, or else those of the configuration of `node`.
+    /// The effective balancer settings: cluster-wide dynamic values, falling back to the static configuration of
+    /// `node`.
     package func balanceSettings(_ node: NodeConfiguration) -> BalanceSettings {
         let dynamic = configuration(.broker, name: "")
-        // A controller that does not know the keys has not checked their values.
+        // Validate each value, because a controller that does not know these settings stores them unchecked.
         func value<Value>(_ setting: Setting<Value>) -> Value {
             guard let text = dynamic[setting.name], setting.key.validationError(for: text) == nil else {
                 return node[setting]
@@ -46,23 +47,23 @@ extension ClusterImage {
         settings.mode = balanceMode(node)
         settings.interval = .milliseconds(value(BrokerKeys.balanceIntervalMs))
         settings.bytesPerSecond = min(value(BrokerKeys.balanceBytesPerSecond), 1 << 50)
-        settings.maxMoves = value(BrokerKeys.balanceMovesMax)
+        settings.maxMoves = value(BrokerKeys.maxBalanceMoves)
         let replaceAfter = value(BrokerKeys.balanceReplaceAfterMs)
         settings.replaceAfter = replaceAfter < 0 ? nil : .milliseconds(replaceAfter)
-        settings.stay = .milliseconds(value(BrokerKeys.balanceStayMs))
+        settings.moveCooldown = .milliseconds(value(BrokerKeys.balanceStayMs))
         settings.tolerance = Double(value(BrokerKeys.balanceTolerancePercent)) / 100
         settings.excludedTopics = Set(value(BrokerKeys.balanceExcludedTopics))
         return settings
     }
 
-    var balanceEntries: [String: String] { entries(ofShard: MetadataKeyValueStore.ledgerShard) }
+    var balanceLedgerEntries: [String: String] { entries(ofShard: MetadataKeyValueStore.ledgerShard) }
 
     /// The broker to which the balancer is copying the partition, if any.
     package func balanceTarget(of id: TopicIdPartition) -> NodeId? {
         guard let partition = topics[id.topicId]?.partitions[id.partition], !partition.adding.isEmpty else {
             return nil
         }
-        let history = balanceEntries[BalanceLedger.key(id)].flatMap(MoveHistory.init)
+        let history = balanceLedgerEntries[BalanceLedger.key(id)].flatMap(MoveHistory.init)
         return history?.copy(adding: partition.adding, removing: partition.removing)?.to
     }
 }

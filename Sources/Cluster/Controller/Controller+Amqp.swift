@@ -1,10 +1,11 @@
-// Changes to AMQP definitions. Brokers interpret the definitions; the controller only serializes the changes from all
-// brokers:
+// Changes to AMQP definitions, which are stored as key-value pairs in the cluster metadata. Brokers interpret the
+// definitions; the controller only serializes the changes from all brokers. The IncrementalAlterConfigs operations
+// mean:
 //
-//     set        gives a key its value
-//     append     does so unless it has one
-//     delete     removes the key
-//     subtract   does so if it has this value
+//     set        put
+//     append     put if absent
+//     delete     remove
+//     subtract   remove if the current value matches
 
 package import Basics
 package import ClusterImage
@@ -13,27 +14,30 @@ import KafkaProtocol
 
 extension Controller {
     /// Applies definition changes atomically. A named resource instead creates a queue's topic with the given settings.
-    package mutating func changeDefinitions(_ resource: ResourceChange, limits: [NodeId: Int]) -> Decision<
-        ResourceResult
-    > {
-        var decision = Decision(
-            reply: ResourceResult(type: resource.type, name: resource.name, code: .none, message: nil))
+    package mutating func alterAmqpDefinitions(_ resource: ResourceChange, replicaLimits: [NodeId: Int])
+        -> ControllerResult<
+            ResourceResult
+        >
+    {
+        var decision = ControllerResult(
+            response: ResourceResult(type: resource.type, name: resource.name, code: .none, message: nil))
         do throws(ApiError) {
-            // Voters of Apache Kafka leave unknown keys out of their snapshots.
-            if let gap = featureGaps[.topicSettings],
+            // Apache Kafka voters omit unknown settings from their snapshots.
+            if let blockers = blockedFeatures[.topicSettings],
                 resource.changes.contains(where: { [.set, .append].contains($0.operation) })
             {
                 throw ApiError(
                     .policyViolation,
-                    message: "nothing can be declared until \(gap.enablingCondition): not all nodes would keep it")
+                    message: "nothing can be declared until \(blockers.enablingCondition): not all nodes would keep it")
             }
             decision.records =
-                try resource.name.isEmpty ? records(resource.changes) : createQueue(resource, limits: limits)
-            if let error = decision.sizeError() { throw error }
+                try resource.name.isEmpty
+                ? records(resource.changes) : createQueue(resource, replicaLimits: replicaLimits)
+            if let error = decision.batchSizeError() { throw error }
         } catch {
             decision.records = []
-            decision.reply.code = error.code
-            decision.reply.message = error.message
+            decision.response.code = error.code
+            decision.response.message = error.message
         }
         return decision
     }
@@ -63,7 +67,7 @@ extension Controller {
         var records: [VersionedRecord] = []
         var changed = [String: String?]()
         for change in changes {
-            guard change.key != StoredDefinitions.topicKey else {
+            guard change.key != StoredDefinitions.deleteTopicKey else {
                 let tokens = (change.value ?? "").split(separator: " ").map(String.init)
                 if changed.updateValue(nil, forKey: tokens.first ?? "") == nil { records += try deleteQueue(tokens) }
                 continue
@@ -90,7 +94,7 @@ extension Controller {
     }
 
     /// An existing topic is not an error: the broker then checks whether it matches the declared queue.
-    private mutating func createQueue(_ resource: ResourceChange, limits: [NodeId: Int]) throws(ApiError)
+    private mutating func createQueue(_ resource: ResourceChange, replicaLimits: [NodeId: Int]) throws(ApiError)
         -> [VersionedRecord]
     {
         guard image.topicIds[resource.name] == nil else { return [] }
@@ -108,20 +112,22 @@ extension Controller {
                 $0.value = value
             }
         }
-        let decision = createTopics(CreateTopicsRequest { $0.topics = [topic] }, limits: limits)
-        if let result = decision.reply.topics.first, result.errorCode.isError {
+        let decision = createTopics(CreateTopicsRequest { $0.topics = [topic] }, replicaLimits: replicaLimits)
+        if let result = decision.response.topics.first, result.errorCode.isError {
             throw ApiError(result.errorCode, message: result.errorMessage)
         }
         return decision.records
     }
 
+    /// Deletes a queue's topic. `tokens` holds the topic ID and, optionally, the leader epoch that must still be
+    /// current.
     private func deleteQueue(_ tokens: [String]) throws(ApiError) -> [VersionedRecord] {
         guard let topic = tokens.first.flatMap({ Uuid($0) }).flatMap({ image.topics[$0] }),
             tokens.count == 1 || topic.partitions[0].map({ "\($0.leaderEpoch.rawValue)" }) == tokens[1]
         else { return [] }
         guard queue(topic.name).isQueue || queue(topic.name).isDeclared else { throw ApiError(.invalidRequest) }
         let decision = deleteTopics(DeleteTopicsRequest { $0.topicNames = [topic.name] })
-        if let result = decision.reply.responses.first, result.errorCode.isError {
+        if let result = decision.response.responses.first, result.errorCode.isError {
             throw ApiError(result.errorCode, message: result.errorMessage)
         }
         return decision.records

@@ -7,48 +7,50 @@ package import ClusterImage
 import Configuration
 import KafkaProtocol
 
-/// A step with its records.
+/// A planned balancer step and the metadata records that carry it out.
 package struct BalanceDecision: Sendable {
     package let step: BalanceStep
     package fileprivate(set) var records: [VersionedRecord] = []
-    /// The image that it was made on.
+    /// The image on which the step was planned.
     fileprivate let image: ClusterImage
 }
 
 extension Controller {
-    /// Plans one balancer step. Scans all partitions and may run on any thread. `limits` holds each broker's replica
-    /// capacity.
-    package func balance(_ loads: BalanceLoads, limits: [NodeId: Int], now: Instant, wallClock: Timestamp)
+    /// Plans one balancer step. Scans all partitions and may run on any thread. `replicaLimits` holds each broker's
+    /// replica capacity.
+    package func planBalanceStep(
+        _ loads: BalanceLoads, replicaLimits: [NodeId: Int], now: Instant, wallClock: Timestamp
+    )
         -> BalanceDecision
     {
         let settings = image.balanceSettings(node)
-        let brokers = image.brokersAndOwners.map {
-            balanceBroker($0, loads: loads, limit: limits[$0], settings: settings, now: now)
+        let brokers = image.knownBrokerIds.map {
+            balanceBroker($0, loads: loads, limit: replicaLimits[$0], settings: settings, now: now)
         }
         var cluster = BalanceCluster(settings, brokers: brokers, partitions: balancePartitions(loads))
-        cluster.ledger = BalanceLedger(image.balanceEntries)
+        cluster.ledger = BalanceLedger(image.balanceLedgerEntries)
         cluster.now = wallClock
-        cluster.awaitedNodes = featureGaps[.balance]?.enablingCondition
+        cluster.pendingUpgradeCondition = blockedFeatures[.balance]?.enablingCondition
         var decision = BalanceDecision(step: BalanceStep(cluster), image: image)
-        guard settings.mode == .on || !image.balanceEntries.isEmpty else { return decision }
+        guard settings.mode == .on || !image.balanceLedgerEntries.isEmpty else { return decision }
         let step = decision.step
-        decision.records = step.starts.compactMap(startRecord) + step.cancellations.compactMap(cancellationRecord)
-        // Voters of Apache Kafka would forget the ledger.
-        if cluster.awaitedNodes == nil { decision.records += ledgerRecords(step.ledger.entries) }
+        decision.records = step.movesToStart.compactMap(startRecord) + step.cancellations.compactMap(cancellationRecord)
+        // Apache Kafka voters would drop the ledger from their snapshots.
+        if cluster.pendingUpgradeCondition == nil { decision.records += ledgerRecords(step.ledger.entries) }
         return decision
     }
 
-    /// Whether all is unchanged that the records of `decision` rely on.
+    /// Whether the brokers and partitions that `decision` depends on are unchanged since it was planned.
     package func isCurrent(_ decision: BalanceDecision) -> Bool {
-        let former = decision.image
+        let plannedImage = decision.image
         let step = decision.step
-        return hasSameBrokers(as: former)
-            && (step.starts + step.cancellations).allSatisfy {
-                partition($0.id, in: former) == partition($0.id, in: image)
+        return hasSameBrokers(as: plannedImage)
+            && (step.movesToStart + step.cancellations).allSatisfy {
+                partition($0.id, in: plannedImage) == partition($0.id, in: image)
             }
     }
 
-    /// Whether the brokers and their settings are those of `other`.
+    /// Whether the broker registrations and dynamic broker settings equal those in `other`.
     package func hasSameBrokers(as other: ClusterImage) -> Bool {
         let names = [""] + image.brokers.keys.map(\.description)
         return image.brokers == other.brokers
@@ -56,32 +58,33 @@ extension Controller {
     }
 
     /// Returns the records that clear a disabled balancer's ledger, or none while its moves are in progress.
-    package func endBalance() -> [VersionedRecord] {
-        let isCopying = image.balanceEntries.keys.contains {
+    package func clearBalanceLedger() -> [VersionedRecord] {
+        let isCopying = image.balanceLedgerEntries.keys.contains {
             BalanceLedger.partition($0).flatMap(image.balanceTarget) != nil
         }
         return isCopying ? [] : ledgerRecords([:])
     }
 
-    /// Checks a new value of a key of brokers. `broker` is empty for all of them.
+    /// Validates a new value for a cluster-wide balancer setting. `broker` is empty for the cluster-wide default.
     func checkBalanceSetting(_ key: String, value: String, of broker: String) throws(ApiError) {
-        guard BalanceSettings.isForAllBrokers(key) else { return }
+        guard BalanceSettings.isClusterWide(key) else { return }
         guard broker.isEmpty else {
             throw ApiError(
                 .invalidRequest,
                 message: "\(key) holds for the whole cluster. Set it for all brokers, not for broker \(broker).")
         }
-        if key == BalanceSettings.modeKey, BalanceSettings.Mode(setting: value) != .off, let gap = featureGaps[.balance]
+        if key == BalanceSettings.modeKey, BalanceSettings.Mode(setting: value) != .off,
+            let blockers = blockedFeatures[.balance]
         {
             throw ApiError(
                 .invalidConfig,
                 message:
-                    "\(key) must be off until \(gap.enablingCondition): not all nodes would report their load and throttle the copies."
+                    "\(key) must be off until \(blockers.enablingCondition): not all nodes would report their load and throttle the copies."
             )
         }
     }
 
-    // MARK: The cluster
+    // MARK: Balancer input
 
     private func balanceBroker(
         _ id: NodeId, loads: BalanceLoads, limit: Int?, settings: BalanceSettings, now: Instant
@@ -98,27 +101,27 @@ extension Controller {
         broker.drain = drain.map { BalanceBroker.Drain(setting: $0) } ?? report?.drain ?? .none
         if let report, report.brokerEpoch == registered?.epoch, now - report.time < settings.interval * 3 + .seconds(10)
         {
-            broker.capacity = report.capacity
-            broker.usable = report.usable
+            broker.capacity = report.capacityBytes
+            broker.usableBytes = report.usableBytes
         }
         return broker
     }
 
     private func balancePartitions(_ loads: BalanceLoads) -> [BalancePartition] {
         image.topics.values.sorted { $0.name < $1.name }.flatMap { topic in
-            topic.sortedPartitions.map { index, known in
+            topic.sortedPartitions.map { index, state in
                 let id = TopicIdPartition(topic.id, partition: index)
                 var partition = BalancePartition(
-                    id, topic: topic.name, replicas: known.replicas, inSync: known.inSync, leader: known.leader)
-                partition.adding = known.adding
-                partition.removing = known.removing
+                    id, topic: topic.name, replicas: state.replicas, inSync: state.inSync, leader: state.leader)
+                partition.adding = state.adding
+                partition.removing = state.removing
                 partition.traffic = loads.traffic[id] ?? 0
-                partition.hasFailedCopy = known.adding.contains {
-                    image.brokers[$0]?.isOnline(known.directory(of: $0)) == false
+                partition.hasFailedCopy = state.adding.contains {
+                    image.brokers[$0]?.isOnline(state.directory(of: $0)) == false
                 }
-                // The report of a new replica may be from before it was complete. That of a broker which is down is
-                // old.
-                let current = known.inSync.isEmpty ? known.replicas : known.inSync
+                // Use the largest size that an in-sync replica reported. A new replica may have reported before it
+                // caught up, and a down broker's report is stale.
+                let current = state.inSync.isEmpty ? state.replicas : state.inSync
                 partition.bytes = current.compactMap { loads.reports[$0]?.sizes[id] }.max() ?? 0
                 return partition
             }
@@ -144,7 +147,8 @@ extension Controller {
         }
     }
 
-    /// The new replica is not in sync, or the reassignment would be complete.
+    /// Cancels a replica move. The ISR needs no change: if the new replica were in sync, the reassignment would have
+    /// completed.
     private func cancellationRecord(_ planned: PlannedMove) -> VersionedRecord? {
         record(for: planned.id) { change in
             change.replicas = planned.replicas
@@ -162,7 +166,7 @@ extension Controller {
     }
 
     private func ledgerRecords(_ after: [String: String]) -> [VersionedRecord] {
-        let before = image.balanceEntries
+        let before = image.balanceLedgerEntries
         return Set(before.keys).union(after.keys).filter { before[$0] != after[$0] }.sorted()
             .map { MetadataKeyValueStore.balanceLedger.record(key: $0, value: after[$0]) }
     }

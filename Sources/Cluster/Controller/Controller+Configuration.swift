@@ -1,5 +1,5 @@
-// Changes and descriptions of dynamic configurations: which keys exist, which values they accept, and which layer a
-// value comes from.
+// Controller logic for dynamic configuration (AlterConfigs, IncrementalAlterConfigs): validates setting names and
+// values, and resolves a topic's effective settings and their sources.
 
 import Balance
 import Basics
@@ -7,7 +7,7 @@ package import ClusterImage
 package import Configuration
 package import KafkaProtocol
 
-/// One change of one key.
+/// A change to one setting.
 package struct ConfigurationChange: Sendable {
     package enum Operation: Int8, Sendable {
         case set = 0
@@ -28,12 +28,12 @@ package struct ConfigurationChange: Sendable {
     }
 }
 
-/// The changes of one resource.
+/// The configuration changes for one resource.
 package struct ResourceChange: Sendable {
     package var type: Int8
     package var name: String
     package var changes: [ConfigurationChange]
-    /// Whether keys without a change lose their value, as in AlterConfigs.
+    /// Whether settings missing from `changes` are deleted, as in the legacy AlterConfigs API.
     package var replacesAll: Bool
 
     package init(type: Int8, name: String, changes: [ConfigurationChange], replacesAll: Bool) {
@@ -72,49 +72,49 @@ extension Controller {
         return VersionedRecord(.config(record), version: 0)
     }
 
-    /// Decides the changes of several resources. Each resource succeeds or fails alone.
+    /// Handles configuration changes for several resources. Each resource succeeds or fails independently.
     package func alterConfigurations(
         _ resources: [ResourceChange], validateOnly: Bool
-    ) -> Decision<[ResourceResult]> {
-        var decision = Decision<[ResourceResult]>(reply: [])
-        var clearing: [VersionedRecord] = []
+    ) -> ControllerResult<[ResourceResult]> {
+        var decision = ControllerResult<[ResourceResult]>(response: [])
+        var elrRecords: [VersionedRecord] = []
         var counts: [ConfigurationResource?: Int] = [:]
-        for resource in resources { counts[Controller.identity(resource), default: 0] += 1 }
+        for resource in resources { counts[Controller.resourceKey(resource), default: 0] += 1 }
         for resource in resources {
             var result = ResourceResult(type: resource.type, name: resource.name, code: .none, message: nil)
             do throws(ApiError) {
-                if Controller.identity(resource).map({ counts[$0, default: 0] > 1 }) ?? false {
+                if Controller.resourceKey(resource).map({ counts[$0, default: 0] > 1 }) ?? false {
                     throw ApiError(.invalidRequest, message: "Each resource must appear at most once.")
                 }
                 let records = try change(resource)
                 if !validateOnly {
                     decision.records += records
-                    clearing += clearingEligible(records)
+                    elrRecords += clearElrRecords(records)
                 }
             } catch {
                 result.code = error.code
                 result.message = error.message
             }
-            decision.reply.append(result)
+            decision.response.append(result)
         }
         // The derived ELR records are exempt from the size limit, because the client cannot split them.
-        if let error = decision.sizeError() {
-            return Decision(
-                reply: resources.map {
+        if let error = decision.batchSizeError() {
+            return ControllerResult(
+                response: resources.map {
                     ResourceResult(type: $0.type, name: $0.name, code: error.code, message: error.message)
                 })
         }
-        decision.records += clearing
+        decision.records += elrRecords
         return decision
     }
 
-    /// The eligible leader replicas depend on `min.insync.replicas`, so a change of it clears them (KIP-966). A
-    /// partition with an empty ISR keeps them: it commits nothing meanwhile, and without them it could never elect a
-    /// leader. Kafka clears them there, too.
-    private func clearingEligible(_ records: [VersionedRecord]) -> [VersionedRecord] {
-        guard hasEligibleLeaders else { return [] }
+    /// Returns the records that clear the eligible leader replicas (ELR) if `records` change `min.insync.replicas`
+    /// (KIP-966). Unlike in Kafka, a partition with an empty ISR keeps its ELR: it commits nothing in the meantime, and
+    /// could never elect a leader without it.
+    private func clearElrRecords(_ records: [VersionedRecord]) -> [VersionedRecord] {
+        guard isElrEnabled else { return [] }
         return records.flatMap { entry -> [VersionedRecord] in
-            guard case .config(let config) = entry.record, config.name == Controller.minimumInSync else { return [] }
+            guard case .config(let config) = entry.record, config.name == Controller.minIsrKey else { return [] }
             let isTopic = config.resourceType == ConfigurationResource.Kind.topic.rawValue
             let affected = image.topics.values.filter { !isTopic || $0.name == config.resourceName }.sorted {
                 $0.id < $1.id
@@ -123,14 +123,14 @@ extension Controller {
                 let record = ClearElrRecord { $0.topicName = isTopic ? config.resourceName : "" }
                 return [VersionedRecord(.clearElr(record), version: 0)]
             }
-            return affected.flatMap(clearingEligible)
+            return affected.flatMap(clearElrRecords)
         }
     }
 
-    private func clearingEligible(_ topic: TopicImage) -> [VersionedRecord] {
+    private func clearElrRecords(_ topic: TopicImage) -> [VersionedRecord] {
         topic.sortedPartitions.compactMap { index, partition in
-            let hasSome = !partition.eligibleLeaders.isEmpty || !partition.lastKnownEligible.isEmpty
-            guard hasSome, !partition.inSync.isEmpty else { return nil }
+            let hasElr = !partition.eligibleLeaders.isEmpty || !partition.lastKnownEligible.isEmpty
+            guard hasElr, !partition.inSync.isEmpty else { return nil }
             let change = PartitionChangeRecord {
                 $0.topicId = topic.id
                 $0.partitionId = index
@@ -141,11 +141,11 @@ extension Controller {
         }
     }
 
-    static let minimumInSync = TopicKeys.minInsyncReplicas.name
+    static let minIsrKey = TopicKeys.minInsyncReplicas.name
 
     /// All leaders and the controller must use the same `min.insync.replicas` (KIP-966).
-    private func checkMinimum(_ kind: ConfigurationResource.Kind, name: String, value: String?) throws(ApiError) {
-        guard kind == .broker, hasEligibleLeaders else { return }
+    private func checkMinIsrChange(_ kind: ConfigurationResource.Kind, name: String, value: String?) throws(ApiError) {
+        guard kind == .broker, isElrEnabled else { return }
         if !name.isEmpty {
             throw ApiError(
                 .invalidConfig, message: "Broker-level min.insync.replicas cannot be altered while ELR is enabled.")
@@ -156,10 +156,11 @@ extension Controller {
         }
     }
 
-    private static func identity(_ resource: ResourceChange) -> ConfigurationResource? {
+    private static func resourceKey(_ resource: ResourceChange) -> ConfigurationResource? {
         ConfigurationResource.Kind(rawValue: resource.type).map { ConfigurationResource($0, name: resource.name) }
     }
 
+    /// Validates the changes to one resource and returns their records.
     private func change(_ resource: ResourceChange) throws(ApiError) -> [VersionedRecord] {
         let kind = try checkResource(resource)
         guard Set(resource.changes.map(\.key)).count == resource.changes.count else {
@@ -170,8 +171,8 @@ extension Controller {
         for change in resource.changes {
             after[change.key] = try value(of: change, kind: kind, before: before)
         }
-        let minimum = Controller.minimumInSync
-        if before[minimum] != after[minimum] { try checkMinimum(kind, name: resource.name, value: after[minimum]) }
+        let minimum = Controller.minIsrKey
+        if before[minimum] != after[minimum] { try checkMinIsrChange(kind, name: resource.name, value: after[minimum]) }
         for (key, value) in after.sorted(by: { $0.key < $1.key }) where before[key] != value {
             try checkValue(kind, name: resource.name, key: key, value: value)
         }
@@ -183,17 +184,17 @@ extension Controller {
         }
         var records: [VersionedRecord] = []
         if kind == .topic {
-            try checkTopic(after)
+            try checkTopicConflicts(after)
             guard let replicas = image.topic(named: resource.name)?.partitions.values.map(\.replicas) else {
                 throw ApiError(.unknownTopicOrPartition, message: "The topic '\(resource.name)' does not exist.")
             }
-            let former = QueueConfiguration(before)
+            let previousQueue = QueueConfiguration(before)
             let queue = QueueConfiguration(after)
-            after = withQueueDefaults(after, replicas: replicas, isNew: !former.isQueue)
-            if queue != former || queue.isQueue {
+            after = withQueueDefaults(after, replicas: replicas, isNew: !previousQueue.isQueue)
+            if queue != previousQueue || queue.isQueue {
                 try checkQueue(resource.name, configuration: after, replicas: replicas)
             }
-            if queue.isQueue, !former.isQueue { records = groupRecords(ofQueue: resource.name) }
+            if queue.isQueue, !previousQueue.isQueue { records = groupRecords(ofQueue: resource.name) }
             records += try changeTiering(resource.name, after: &after, before: before)
         }
         for key in Set(before.keys).union(after.keys).sorted() where before[key] != after[key] {
@@ -217,7 +218,7 @@ extension Controller {
             guard let id = Int32(resource.name), id >= 0 else {
                 throw ApiError(.invalidRequest, message: "Node id must be an integer, but it is: \(resource.name)")
             }
-            // Brokers forward requests, so the controller may decide about another registered broker.
+            // Brokers forward requests to the controller, so any registered broker ID is valid.
             guard id == node.nodeId || image.brokers[NodeId(id)] != nil else {
                 throw ApiError(
                     .invalidRequest,
@@ -239,6 +240,7 @@ extension Controller {
         return kind
     }
 
+    /// Returns a setting's value after applying `change`; nil if the setting is deleted.
     private func value(
         of change: ConfigurationChange, kind: ConfigurationResource.Kind, before: [String: String]
     ) throws(ApiError) -> String? {
@@ -280,7 +282,7 @@ extension Controller {
         }
     }
 
-    /// Keys that Kafka can change while a broker runs. Martlet reads them at a start only, and rejects a change that
+    /// Settings that Kafka can change dynamically but Martlet reads only at startup. Changes are rejected because they
     /// would have no effect.
     private static let restartOnlySettings: Set<String> = ["listeners", "listener.security.protocol.map"]
 
@@ -290,9 +292,9 @@ extension Controller {
         switch kind {
         case .topic: try checkTopicValue(key, value: value)
         case .broker where key.hasPrefix(TieringConfiguration.removalPrefix):
-            try checkRemoval(key, value: value, of: name)
+            try checkObjectRemovalSetting(key, value: value, of: name)
         case .broker where key.hasPrefix(TieringConfiguration.writerPrefix):
-            try checkWriter(key, value: value, of: name)
+            try checkTrustedWriterSetting(key, value: value, of: name)
         case .broker where ListenerKey.isStore(key):
             guard !name.isEmpty else {
                 throw ApiError(
@@ -332,9 +334,10 @@ extension Controller {
         }
     }
 
-    /// Checks cordoned log directories (KIP-1066). Only the controller's own node knows its directories.
+    /// Validates `cordoned.log.dirs` (KIP-1066). The paths are checked only for the controller's own node, because
+    /// other brokers' paths are unknown here.
     private func checkCordoned(_ broker: String, value: String) throws(ApiError) {
-        guard image.knowsCordonedDirectories else {
+        guard image.supportsCordonedDirectories else {
             throw ApiError(
                 .invalidConfig,
                 message:
@@ -346,29 +349,31 @@ extension Controller {
         }
     }
 
-    /// Checks values that exclude each other.
-    func checkTopic(_ configuration: [String: String]) throws(ApiError) {
+    /// Rejects topic settings that conflict with each other.
+    func checkTopicConflicts(_ configuration: [String: String]) throws(ApiError) {
         let layers = layers(topic: configuration)
-        let shortest = TopicKeys.minCompactionLagMs.name
-        let longest = TopicKeys.maxCompactionLagMs.name
-        guard let least = layers[shortest].flatMap(parseInteger), let most = layers[longest].flatMap(parseInteger),
-            least > most
+        let minLagKey = TopicKeys.minCompactionLagMs.name
+        let maxLagKey = TopicKeys.maxCompactionLagMs.name
+        guard let minLag = layers[minLagKey].flatMap(parseInteger),
+            let maxLag = layers[maxLagKey].flatMap(parseInteger),
+            minLag > maxLag
         else { return }
         throw ApiError(
-            .invalidConfig, message: "conflict topic config setting \(shortest) (\(least)) > \(longest) (\(most))")
+            .invalidConfig, message: "conflict topic config setting \(minLagKey) (\(minLag)) > \(maxLagKey) (\(maxLag))"
+        )
     }
 
     func checkTopicValue(_ key: String, value: String) throws(ApiError) {
         try check(key, value: value, in: .topic, as: "topic")
     }
 
-    private func check(_ name: String, value: String, in table: KeyTable, as what: String) throws(ApiError) {
-        if what == "broker", KeyTable.isCustom(name), max(name.utf8.count, value.utf8.count) <= Int(Int16.max) {
+    private func check(_ name: String, value: String, in table: KeyTable, as resourceKind: String) throws(ApiError) {
+        if resourceKind == "broker", KeyTable.isCustom(name), max(name.utf8.count, value.utf8.count) <= Int(Int16.max) {
             return
         }
         guard let key = table[name] else {
             let hint = table.suggestion(for: name).map { ", did you mean \($0)?" } ?? ""
-            throw ApiError(.invalidConfig, message: "Unknown \(what) config name: \(name)\(hint)")
+            throw ApiError(.invalidConfig, message: "Unknown \(resourceKind) config name: \(name)\(hint)")
         }
         try checkLength(value)
         if let problem = key.validationError(for: value) {
@@ -378,12 +383,14 @@ extension Controller {
             throw ApiError(
                 .invalidConfig, message: "\(name) is not supported, and ignoring it could weaken durability.")
         }
-        let feature: ClusterFeature? = what == "topic" ? .topicSettings : what == "group" ? .groupSettings : nil
-        let ofKey = name == TopicConfiguration.dedupKey ? featureGaps[.delaysAndIds] : nil
-        if key.isExtension, let feature, let gap = ofKey ?? featureGaps[feature] {
+        let feature: ClusterFeature? =
+            resourceKind == "topic" ? .topicSettings : resourceKind == "group" ? .groupSettings : nil
+        let dedupBlockers = name == TopicConfiguration.dedupKey ? blockedFeatures[.delaysAndIds] : nil
+        if key.isExtension, let feature, let blockers = dedupBlockers ?? blockedFeatures[feature] {
             throw ApiError(
                 .invalidConfig,
-                message: "\(name) cannot be set until \(gap.enablingCondition): not all nodes would keep and obey it.")
+                message:
+                    "\(name) cannot be set until \(blockers.enablingCondition): not all nodes would keep and obey it.")
         }
     }
 
@@ -396,9 +403,9 @@ extension Controller {
         )
     }
 
-    // MARK: Layers
+    // MARK: Effective configuration
 
-    /// The layers of configuration that apply to a topic.
+    /// The configuration sources that apply to a topic with the given overrides.
     package func layers(topic: [String: String]) -> TopicLayers {
         TopicLayers(
             topic: topic, brokerDynamic: image.configuration(.broker, name: String(node.nodeId)),
@@ -406,7 +413,7 @@ extension Controller {
     }
 
     /// All settings of a new topic with `configuration`, for the CreateTopics response.
-    func describeTopic(_ configuration: [String: String]) -> [CreateTopicsResponse.CreatableTopicConfigs] {
+    func describeTopicConfigs(_ configuration: [String: String]) -> [CreateTopicsResponse.CreatableTopicConfigs] {
         let layers = layers(topic: configuration)
         return KeyTable.topic.keys.filter { !$0.isListedOnlyIfSet || configuration[$0.name] != nil }.map { key in
             let found = layers.all(key.name).first

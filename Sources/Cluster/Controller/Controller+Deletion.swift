@@ -1,4 +1,4 @@
-// Deletion of topics.
+// Controller logic for DeleteTopics.
 
 import Basics
 import ClusterImage
@@ -12,27 +12,27 @@ extension Controller {
         var id = Uuid.zero
     }
 
-    /// Decides a DeleteTopics request. `quota` counts the partitions of the topics.
+    /// Handles DeleteTopics. `quota` is charged for the deleted partitions.
     package func deleteTopics(
         _ request: DeleteTopicsRequest, quota: PartitionQuota = { _ in true }
-    ) -> Decision<DeleteTopicsResponse> {
-        var decision = Decision(reply: DeleteTopicsResponse())
+    ) -> ControllerResult<DeleteTopicsResponse> {
+        var decision = ControllerResult(response: DeleteTopicsResponse())
         let requested =
             request.topicNames.map { TopicReference(name: $0) }
             + request.topics.map { TopicReference(name: $0.name, id: $0.topicId) }
         let counts = Dictionary(requested.map { ($0, 1) }, uniquingKeysWith: +)
-        var left = counts
+        var unprocessed = counts
         for entry in requested {
-            guard left.removeValue(forKey: entry) != nil else { continue }
+            guard unprocessed.removeValue(forKey: entry) != nil else { continue }
             let topic = entry.name.map { image.topic(named: $0) } ?? image.topics[entry.id]
-            // A topic that the request has by name and by id gets one result, under its name.
+            // A topic requested by both name and ID gets a single result, under its name.
             if entry.name == nil, let topic, counts[TopicReference(name: topic.name)] == 1 { continue }
             var (code, message) = deletionError(for: entry, topic: topic, counts: counts)
             if code == .none, let topic, !quota(topic.partitions.count) {
                 code = ApiError.quotaExceeded.code
                 message = ApiError.quotaExceeded.message
             }
-            decision.reply.responses.append(
+            decision.response.responses.append(
                 DeleteTopicsResponse.DeletableTopicResult {
                     $0.name = entry.name ?? topic?.name
                     $0.topicId = entry.id == .zero ? topic?.id ?? .zero : entry.id
@@ -42,13 +42,13 @@ extension Controller {
             guard let topic, code == .none else { continue }
             decision.records.append(
                 VersionedRecord(.removeTopic(RemoveTopicRecord { $0.topicId = topic.id }), version: 0))
-            decision.records += groupRemoval(ofDeleted: topic.name) + objectRemoval(ofDeleted: topic)
+            decision.records += groupRemovalRecords(ofDeleted: topic.name) + objectRemovalRecords(ofDeleted: topic)
         }
         return decision
     }
 
-    /// Returns why a topic is not deleted. A topic that the request has twice is not deleted: one of the two may be a
-    /// mistake.
+    /// Returns the error that prevents deleting a topic, or `none`. A topic listed twice is not deleted, because one of
+    /// the entries may be a mistake.
     private func deletionError(
         for entry: TopicReference, topic: TopicImage?, counts: [TopicReference: Int]
     ) -> (ErrorCode, String?) {

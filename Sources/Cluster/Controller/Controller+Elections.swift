@@ -1,8 +1,8 @@
-// Elections: new leaders, in-sync replicas and eligible leader replicas of partitions when the state of a broker
-// changes.
+// Partition leader elections. Updates leaders, ISRs and eligible leader replicas (ELR) when a broker's state changes,
+// and handles periodic and requested elections.
 //
-// Each event returns the records for all affected partitions, sorted by topic id and partition. `PartitionChange`
-// derives the record of one partition.
+// Each event returns the records for all affected partitions, sorted by topic ID and partition. `PartitionChange`
+// builds the record for one partition.
 
 package import Basics
 package import ClusterImage
@@ -10,96 +10,98 @@ import Configuration
 package import KafkaProtocol
 
 extension Controller {
-    /// A change of a broker that affects its partitions. The image does not have it yet.
+    /// A broker state change that affects partitions and is not yet reflected in the image.
     struct BrokerChange {
-        /// The broker cannot lead any more and leaves every ISR.
+        /// The broker can no longer lead and leaves every ISR.
         var removed: NodeId?
         /// The broker can lead from now on.
         var added: NodeId?
         /// The broker restarted after an unclean shutdown: it may lack records.
         var uncleanlyStopped: NodeId?
-        /// Whether the broker stays in the ISR of partitions without another replica.
-        var staysAlone = false
+        /// Whether the broker stays in the ISR of single-replica partitions.
+        var keepsSoleReplicaInSync = false
         /// The new log directory of a replica.
-        var moved: (broker: NodeId, folder: Uuid)?
+        var moved: (broker: NodeId, directory: Uuid)?
     }
 
-    // MARK: Events
+    // MARK: Broker events
 
-    /// Returns the changes when the broker is fenced: it leaves every ISR, and other replicas lead.
-    package func partitionsFenced(from broker: NodeId) -> [VersionedRecord] {
-        changes(BrokerChange(removed: broker)) { $0.inSync.contains(broker) || $0.leader == broker }
+    /// Returns the partition changes for a fenced broker: it leaves every ISR, and new leaders are elected.
+    package func partitionChangesOnFence(from broker: NodeId) -> [VersionedRecord] {
+        partitionChanges(BrokerChange(removed: broker)) { $0.inSync.contains(broker) || $0.leader == broker }
     }
 
-    /// Returns the changes when the broker begins a controlled shutdown: it leaves the ISR and loses the leadership of
-    /// partitions with other replicas. It serves the others until it stops.
-    package func partitionsMovedFrom(_ broker: NodeId) -> [VersionedRecord] {
-        changes(BrokerChange(removed: broker)) {
+    /// Returns the partition changes for a broker entering controlled shutdown. It gives up leadership and ISR
+    /// membership of replicated partitions, and keeps serving single-replica partitions until it stops.
+    package func partitionChangesOnShutdown(_ broker: NodeId) -> [VersionedRecord] {
+        partitionChanges(BrokerChange(removed: broker)) {
             $0.replicas.count > 1 && ($0.inSync.contains(broker) || $0.leader == broker)
         }
     }
 
-    /// Returns the changes when the broker is unfenced: partitions without a leader hold an election.
-    package func partitionsUnfenced(for broker: NodeId) -> [VersionedRecord] {
-        changes(BrokerChange(added: broker)) { $0.leader == .none }
+    /// Returns the partition changes for an unfenced broker: leaderless partitions hold an election.
+    package func partitionChangesOnUnfence(for broker: NodeId) -> [VersionedRecord] {
+        partitionChanges(BrokerChange(added: broker)) { $0.leader == .none }
     }
 
-    /// Returns the changes when a new incarnation of the broker registers. After an unclean shutdown its replicas may
-    /// lack records, and are no eligible leaders any more (KIP-966).
-    package func partitionsOfFormer(_ broker: NodeId, hadCleanShutdown: Bool) -> [VersionedRecord] {
-        let isClean = hadCleanShutdown || !hasEligibleLeaders
+    /// Returns the partition changes for a broker that registers a new incarnation. After an unclean shutdown its
+    /// replicas may be missing records, so they also leave the ELR (KIP-966).
+    package func partitionChangesOnRestart(_ broker: NodeId, hadCleanShutdown: Bool) -> [VersionedRecord] {
+        let isClean = hadCleanShutdown || !isElrEnabled
         let change = BrokerChange(
-            removed: isClean ? broker : nil, uncleanlyStopped: isClean ? nil : broker, staysAlone: true)
-        return changes(change) {
+            removed: isClean ? broker : nil, uncleanlyStopped: isClean ? nil : broker, keepsSoleReplicaInSync: true)
+        return partitionChanges(change) {
             $0.inSync.contains(broker) || $0.leader == broker || (!isClean && $0.eligibleLeaders.contains(broker))
         }
     }
 
-    /// Returns the changes when the broker is unregistered: it leaves every ISR and is no eligible leader any more.
-    package func partitionsUnregistered(from broker: NodeId) -> [VersionedRecord] {
-        changes(BrokerChange(removed: broker, uncleanlyStopped: broker)) {
+    /// Returns the partition changes for an unregistered broker: it leaves every ISR and ELR.
+    package func partitionChangesOnUnregister(from broker: NodeId) -> [VersionedRecord] {
+        partitionChanges(BrokerChange(removed: broker, uncleanlyStopped: broker)) {
             $0.inSync.contains(broker) || $0.eligibleLeaders.contains(broker) || $0.leader == broker
         }
     }
 
-    /// The most elections in one decision. The next decision continues.
+    /// The maximum number of periodic elections per batch. The next batch handles the rest.
     static let maxElections = 1000
 
     /// Elects preferred leaders (`leader.imbalance.check.interval.seconds`).
-    package func balanceLeaders() -> [VersionedRecord] {
-        changes(BrokerChange(), election: .preferred, limit: Controller.maxElections) { partition in
+    package func electPreferredLeaders() -> [VersionedRecord] {
+        partitionChanges(BrokerChange(), election: .preferred, limit: Controller.maxElections) { partition in
             partition.leader != partition.replicas.first && partition.leader != .none
         }
     }
 
-    /// Holds elections for partitions without a leader. A replica out of sync can win only if
+    /// Holds elections for leaderless partitions. An out-of-sync replica can win only if
     /// `unclean.leader.election.enable` is set.
     package func electUncleanLeaders() -> [VersionedRecord] {
-        changes(BrokerChange(), limit: Controller.maxElections) { $0.leader == .none }
+        partitionChanges(BrokerChange(), limit: Controller.maxElections) { $0.leader == .none }
     }
 
-    // MARK: Changes
+    // MARK: Partition changes
 
     /// Returns the changes of all partitions for which `isAffected` is true.
-    func changes(
+    func partitionChanges(
         _ broker: BrokerChange, election: PartitionChange.Election? = nil, limit: Int = .max,
         where isAffected: (PartitionImage) -> Bool
     ) -> [VersionedRecord] {
         var records: [VersionedRecord] = []
-        // Thousands of topics have the same few values.
-        var known: [[String?]: ChangeRules] = [:]
+        // Cache the resolved settings, because thousands of topics share the same few values.
+        var cachedRules: [[String?]: ElectionRules] = [:]
         for topic in image.topics.values.sorted(by: { $0.id < $1.id }) {
             let affected = topic.partitions.filter { isAffected($0.value) }.sorted { $0.key < $1.key }
             guard !affected.isEmpty else { continue }
-            let own = image.configuration(.topic, name: topic.name)
-            let values = [own[TopicKeys.minInsyncReplicas.name], own[TopicKeys.uncleanLeaderElectionEnable.name]]
-            let rules = known[values] ?? rules(for: topic)
-            known[values] = rules
+            let overrides = image.configuration(.topic, name: topic.name)
+            let values = [
+                overrides[TopicKeys.minInsyncReplicas.name], overrides[TopicKeys.uncleanLeaderElectionEnable.name],
+            ]
+            let rules = cachedRules[values] ?? rules(for: topic)
+            cachedRules[values] = rules
             for (index, partition) in affected {
                 guard records.count < limit else { return records }
                 var change = change(of: partition, rules: rules, broker: broker)
                 if let election { change.election = election }
-                if !broker.staysAlone || partition.replicas.count > 1 {
+                if !broker.keepsSoleReplicaInSync || partition.replicas.count > 1 {
                     change.inSync.removeAll { $0 == broker.removed || $0 == broker.uncleanlyStopped }
                 }
                 if let id = broker.uncleanlyStopped { change.uncleanlyStopped = [id] }
@@ -109,20 +111,20 @@ extension Controller {
         return records
     }
 
-    /// The settings that the changes of all partitions of a topic share, computed once.
-    struct ChangeRules {
+    /// The settings that govern partition changes, computed once per topic.
+    struct ElectionRules {
         fileprivate var context: PartitionChangeContext
         fileprivate var mayElectUnclean: Bool
     }
 
-    func rules(for topic: TopicImage) -> ChangeRules {
+    func rules(for topic: TopicImage) -> ElectionRules {
         let layers = layers(topic: image.configuration(.topic, name: topic.name))
         let context = PartitionChangeContext(
             acceptable: [], minimumInSync: layers[TopicKeys.minInsyncReplicas],
-            hasEligibleLeaders: hasEligibleLeaders, hasDirectories: image.recordVersions.partition >= 1,
-            epochRisesWithShrink: image.level(of: "metadata.version") < Controller.levelWithoutEpochOfShrink,
+            isElrEnabled: isElrEnabled, supportsDirectories: image.recordVersions.partition >= 1,
+            bumpsEpochOnIsrShrink: image.level(of: "metadata.version") < Controller.noShrinkEpochBumpMetadataVersion,
             defaultDirectories: defaultDirectories)
-        return ChangeRules(
+        return ElectionRules(
             context: context, mayElectUnclean: layers[TopicKeys.uncleanLeaderElectionEnable])
     }
 
@@ -130,13 +132,13 @@ extension Controller {
         change(of: partition, rules: rules(for: topic), broker: BrokerChange())
     }
 
-    /// Begins a change of `partition`. The election may be unclean if the topic's configuration allows it.
-    func change(of partition: PartitionImage, rules: ChangeRules, broker: BrokerChange) -> PartitionChange {
+    /// Returns a change builder for `partition`. It allows an unclean election if the topic's configuration does.
+    func change(of partition: PartitionImage, rules: ElectionRules, broker: BrokerChange) -> PartitionChange {
         let acceptable = partition.replicas.filter { id in
             guard id != broker.removed, id != broker.uncleanlyStopped, let registered = image.brokers[id] else {
                 return false
             }
-            let directory = id == broker.moved?.broker ? broker.moved?.folder : partition.directory(of: id)
+            let directory = id == broker.moved?.broker ? broker.moved?.directory : partition.directory(of: id)
             return (id == broker.added || isActive(id)) && registered.isOnline(directory)
         }
         var context = rules.context
@@ -153,10 +155,10 @@ extension Controller {
         }
     }
 
-    /// The level 3.6-IV0 of `metadata.version`. From it on a smaller ISR needs no new leader epoch.
-    private static let levelWithoutEpochOfShrink: Int16 = 12
+    /// `metadata.version` 3.6-IV0, the first level at which shrinking the ISR needs no leader epoch bump.
+    private static let noShrinkEpochBumpMetadataVersion: Int16 = 12
 
-    var hasEligibleLeaders: Bool { image.level(of: Controller.eligibleLeaders) > 0 }
+    var isElrEnabled: Bool { image.level(of: Controller.elrFeatureName) > 0 }
 
     /// Whether the broker is neither fenced nor in controlled shutdown.
     func isActive(_ id: NodeId) -> Bool {
@@ -164,18 +166,18 @@ extension Controller {
         return !registered.isFenced && !registered.isShuttingDown
     }
 
-    /// The log directories of brokers that have only one.
+    /// The log directory of each broker that has exactly one.
     private var defaultDirectories: [NodeId: Uuid] {
         image.brokers.compactMapValues { $0.directories.count == 1 ? $0.directories[0] : nil }
     }
 
-    // MARK: Elections on request
+    // MARK: Requested elections
 
-    /// Decides an ElectLeaders request. Without a list of partitions it is for all partitions (KIP-460).
-    package func electLeaders(_ request: ElectLeadersRequest) -> Decision<ElectLeadersResponse> {
-        var decision = Decision(reply: ElectLeadersResponse())
+    /// Handles ElectLeaders. A request without a partition list applies to all partitions (KIP-460).
+    package func electLeaders(_ request: ElectLeadersRequest) -> ControllerResult<ElectLeadersResponse> {
+        var decision = ControllerResult(response: ElectLeadersResponse())
         guard let election = Controller.election(request.electionType) else {
-            decision.reply.errorCode = .invalidRequest
+            decision.response.errorCode = .invalidRequest
             return decision
         }
         let requested =
@@ -194,7 +196,7 @@ extension Controller {
                         $0.errorMessage = error?.message
                     })
             }
-            decision.reply.replicaElectionResults.append(result)
+            decision.response.replicaElectionResults.append(result)
         }
         return decision
     }

@@ -1,7 +1,7 @@
-// Finalized feature levels of the cluster (KIP-584, KIP-778), and the unregistration of controllers.
+// Controller logic for finalized feature levels (KIP-584, KIP-778) and for unregistering controllers.
 //
-// Rule: a request changes all its features or none. This controller, every registered broker and every registered
-// controller must support a level.
+// Invariant: a request updates all of its features or none. A level must be supported by this controller and by every
+// registered broker and controller.
 
 package import Basics
 import ClusterImage
@@ -9,23 +9,23 @@ import Configuration
 package import KafkaProtocol
 
 extension Controller {
-    /// Decides an UpdateFeatures request. Each rejection has the code INVALID_UPDATE_VERSION and a text. `kraftVersion`
-    /// is the present level of the quorum, which is no metadata record: the caller raises it if the decision has no
-    /// error. `voters` are those of the quorum.
+    /// Handles UpdateFeatures. Every rejection is INVALID_UPDATE_VERSION with a message. `kraftVersion` is the current
+    /// kraft.version, which is not stored in a metadata record: the caller upgrades it if the response has no error.
+    /// `voters` are the metadata quorum's voters.
     package func updateFeatures(
         _ request: UpdateFeaturesRequest, kraftVersion: Int16 = 1, voters: [NodeId] = []
-    ) -> Decision<UpdateFeaturesResponse> {
+    ) -> ControllerResult<UpdateFeaturesResponse> {
         var records: [VersionedRecord] = []
         // A feature may depend on a level that the same request sets.
-        let wanted = Dictionary(request.featureUpdates.map { ($0.feature, $0.maxVersionLevel) }) { _, last in last }
+        let requested = Dictionary(request.featureUpdates.map { ($0.feature, $0.maxVersionLevel) }) { _, last in last }
         for update in request.featureUpdates {
             let isKraftVersion = update.feature == "kraft.version"
             let current = isKraftVersion ? kraftVersion : image.level(of: update.feature)
             if let reason = updateError(for: update, current: current, voters: voters)
-                ?? missingDependency(of: update, wanted: wanted)
+                ?? missingDependency(of: update, requested: requested)
             {
-                return Decision(
-                    reply: UpdateFeaturesResponse {
+                return ControllerResult(
+                    response: UpdateFeaturesResponse {
                         $0.errorCode = .invalidUpdateVersion
                         $0.errorMessage =
                             "The update failed for all features since the following feature had an error:"
@@ -38,7 +38,7 @@ extension Controller {
                 $0.featureLevel = update.maxVersionLevel
             }
             records.append(VersionedRecord(.featureLevel(record), version: 0))
-            if update.feature == Controller.eligibleLeaders, update.maxVersionLevel > 0 {
+            if update.feature == Controller.elrFeatureName, update.maxVersionLevel > 0 {
                 records += clusterWideMinIsrRecords
             }
         }
@@ -51,12 +51,12 @@ extension Controller {
                 }
             }
         }
-        return Decision(records: request.validateOnly ? [] : records, reply: reply)
+        return ControllerResult(records: request.validateOnly ? [] : records, response: reply)
     }
 
-    static let eligibleLeaders = "eligible.leader.replicas.version"
-    /// The first level of `metadata.version` whose records have eligible leader replicas.
-    private static let levelOfEligibleLeaders: Int16 = 23
+    static let elrFeatureName = "eligible.leader.replicas.version"
+    /// The first `metadata.version` level that supports eligible leader replicas.
+    private static let elrMetadataVersion: Int16 = 23
 
     /// Records that give the whole cluster one `min.insync.replicas`: with eligible leader replicas, all leaders and
     /// the controller must use the same value (KIP-966).
@@ -74,66 +74,71 @@ extension Controller {
     }
 
     private func missingDependency(
-        of update: UpdateFeaturesRequest.FeatureUpdateKey, wanted: [String: Int16]
+        of update: UpdateFeaturesRequest.FeatureUpdateKey, requested: [String: Int16]
     ) -> String? {
         let name = "metadata.version"
-        guard update.feature == Controller.eligibleLeaders, update.maxVersionLevel > 0,
-            wanted[name] ?? image.level(of: name) < Controller.levelOfEligibleLeaders
+        guard update.feature == Controller.elrFeatureName, update.maxVersionLevel > 0,
+            requested[name] ?? image.level(of: name) < Controller.elrMetadataVersion
         else { return nil }
         return "\(update.feature) could not be set to \(update.maxVersionLevel) because it depends on \(name) level"
-            + " \(Controller.levelOfEligibleLeaders)"
+            + " \(Controller.elrMetadataVersion)"
     }
 
-    /// Levels of `metadata.version` that changed the format of records. A downgrade must not cross one of them.
+    /// The `metadata.version` levels that changed a record format. A downgrade must not cross any of them.
     private static let formatChangingLevels: Set<Int16> = [7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33]
 
     private func updateError(
         for update: UpdateFeaturesRequest.FeatureUpdateKey, current: Int16, voters: [NodeId]
     ) -> String? {
         let name = update.feature
-        let wanted = update.maxVersionLevel
+        let requested = update.maxVersionLevel
         // Version 0 has only a flag, which allows a safe downgrade.
         let kind = update.allowDowngrade ? FeatureUpgrade.safeDowngrade : FeatureUpgrade(rawValue: update.upgradeType)
         guard let kind else { return "The controller does not support the given upgrade type." }
-        if wanted < 0 { return "A feature version cannot be less than 0." }
-        guard let known = SupportedFeatures.all.first(where: { $0.name == name })?.range else {
+        if requested < 0 { return "A feature version cannot be less than 0." }
+        guard let supported = SupportedFeatures.all.first(where: { $0.name == name })?.range else {
             return "Local controller \(node.nodeId) does not support this feature."
         }
-        guard wanted == 0 && known.lowerBound == 0 || known.contains(wanted) else {
-            return "Local controller \(node.nodeId) only supports versions \(known.lowerBound)-\(known.upperBound)"
+        guard requested == 0 && supported.lowerBound == 0 || supported.contains(requested) else {
+            return
+                "Local controller \(node.nodeId) only supports versions \(supported.lowerBound)-\(supported.upperBound)"
         }
-        if let reason = unsupportedReason(on: nodesWithout(name, level: wanted), level: wanted) ?? unregistered(voters)
+        if let reason = unsupportedReason(on: nodesNotSupporting(name, level: requested), level: requested)
+            ?? unregisteredVoterError(voters)
         {
             return reason
         }
-        if name == "kraft.version", wanted < current { return "The level of the quorum cannot be lowered." }
-        if wanted < current {
+        if name == "kraft.version", requested < current { return "The level of the quorum cannot be lowered." }
+        if requested < current {
             if kind == .upgrade {
                 return "Can't downgrade the version of this feature without setting the upgrade type to either safe or"
                     + " unsafe downgrade."
             }
-            if name == "metadata.version", !Controller.formatChangingLevels.isDisjoint(with: (wanted + 1)...current) {
+            if name == "metadata.version", !Controller.formatChangingLevels.isDisjoint(with: (requested + 1)...current)
+            {
                 return kind == .unsafeDowngrade
                     ? "Unsafe metadata downgrade is not supported in this version."
                     : "Refusing to perform the requested downgrade because it might delete metadata information."
             }
         }
-        if wanted > current, kind != .upgrade { return "Can't downgrade to a newer version." }
+        if requested > current, kind != .upgrade { return "Can't downgrade to a newer version." }
         return nil
     }
 
     /// The first level of `metadata.version` at which controllers register (KIP-919).
-    private static let levelOfControllers: Int16 = 15
+    private static let controllerRegistrationMetadataVersion: Int16 = 15
 
-    /// Returns an error if a voter has not registered: the features that it supports are unknown.
-    private func unregistered(_ voters: [NodeId]) -> String? {
-        guard image.level(of: "metadata.version") >= Controller.levelOfControllers else { return nil }
+    /// Returns an error message if a voter has not registered, because its supported features are then unknown.
+    private func unregisteredVoterError(_ voters: [NodeId]) -> String? {
+        guard image.level(of: "metadata.version") >= Controller.controllerRegistrationMetadataVersion else {
+            return nil
+        }
         let missing = voters.sorted().first { $0.rawValue != node.nodeId && image.controllers[$0] == nil }
         return missing.map { "Controller \($0) has not registered, so it is unknown whether it supports this feature." }
     }
 
     /// Returns the registered nodes that do not support `level`, sorted by id.
-    private func nodesWithout(_ feature: String, level: Int16) -> [String] {
+    private func nodesNotSupporting(_ feature: String, level: Int16) -> [String] {
         guard level > 0, feature != "kraft.version" else { return [] }
         let brokers = image.brokers.values.sorted { $0.id < $1.id }
             .filter { !($0.features[feature]?.contains(level) ?? false) }
@@ -149,19 +154,19 @@ extension Controller {
         nodes.first.map { "\($0) does not support version \(level) of this feature." }
     }
 
-    /// Decides an UnregisterController request (KIP-1073).
-    package func unregisterController(_ controller: NodeId) -> Decision<UnregisterControllerResponse> {
+    /// Handles UnregisterController (KIP-1073).
+    package func unregisterController(_ controller: NodeId) -> ControllerResult<UnregisterControllerResponse> {
         guard image.controllers[controller] != nil else {
-            return Decision(
-                reply: UnregisterControllerResponse {
+            return ControllerResult(
+                response: UnregisterControllerResponse {
                     $0.errorCode = .controllerIdNotRegistered
                     $0.errorMessage = "Controller ID \(controller) is not currently registered."
                 })
         }
         let record = UnregisterControllerRecord { $0.controllerId = controller.rawValue }
-        return Decision(
+        return ControllerResult(
             records: [VersionedRecord(.unregisterController(record), version: 0)],
-            reply: UnregisterControllerResponse { $0.errorMessage = "" })
+            response: UnregisterControllerResponse { $0.errorMessage = "" })
     }
 }
 

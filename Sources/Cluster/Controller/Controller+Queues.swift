@@ -19,8 +19,8 @@ extension Controller {
         return configuration.merging(defaults) { own, _ in own }
     }
 
-    /// Gives a new queue or its dead-letter topic up to three replicas, unless the request or the operator has chosen a
-    /// number. AMQP clients cannot ask for replicas, and expect a queue to outlive a node.
+    /// Gives a new queue or dead-letter topic up to three replicas, unless the request or the operator has chosen a
+    /// replication factor. AMQP clients cannot request one, and expect a queue to survive a node failure.
     func applyQueueReplication(
         to topic: inout CreateTopicsRequest.CreatableTopic, configuration: inout [String: String]
     ) {
@@ -31,11 +31,11 @@ extension Controller {
         else { return }
         let count = image.brokers.values.count { $0.supportsQueues && !$0.isCordoned }
         topic.replicationFactor = Int16(clamping: min(max(count, 1), 3))
-        let key = Controller.minimumInSync
+        let key = Controller.minIsrKey
         if count >= 3, configuration[key] == nil, layers(topic: [:])[key] == "1" { configuration[key] = "2" }
     }
 
-    /// Checks the settings of queues in the configuration of the topic `name`, whose partitions have these replicas.
+    /// Validates the queue settings of topic `name`. `replicas` lists the replicas of each partition.
     func checkQueue(_ name: String, configuration: [String: String], replicas: [[NodeId]]) throws(ApiError) {
         let queue = QueueConfiguration(configuration)
         guard queue.usesQueueFeatures else { return }
@@ -73,30 +73,30 @@ extension Controller {
                 + " can share it.")
     }
 
-    /// The settings of queues that a topic has.
+    /// The topic's queue settings.
     func queue(_ topic: String) -> QueueConfiguration { QueueConfiguration(image.configuration(.topic, name: topic)) }
 
     /// Throws if any of `brokers` lacks queue support.
     func requireQueueSupport(_ brokers: some Sequence<NodeId>, code: ErrorCode) throws(ApiError) {
-        let others = Set(brokers).filter { image.brokers[$0]?.supportsQueues == false }.sorted()
-        guard !others.isEmpty else { return }
-        let names = others.map(\.description).joined(separator: ", ")
+        let unsupported = Set(brokers).filter { image.brokers[$0]?.supportsQueues == false }.sorted()
+        guard !unsupported.isEmpty else { return }
+        let names = unsupported.map(\.description).joined(separator: ", ")
         throw ApiError(
             code,
             message:
-                "\(others.count == 1 ? "Broker \(names) runs" : "Brokers \(names) run") Apache Kafka or an older release of Martlet, and"
+                "\(unsupported.count == 1 ? "Broker \(names) runs" : "Brokers \(names) run") Apache Kafka or an older release of Martlet, and"
                 + " would not obey the settings of queues. Upgrade first, or use other brokers.")
     }
 
     /// Returns the records that set missing defaults on the queue's share group.
     func groupRecords(ofQueue name: String) -> [VersionedRecord] {
-        let known = image.configuration(.group, name: name)
-        return QueueConfiguration.groupDefaults.filter { known[$0.key] == nil }.sorted { $0.key < $1.key }
+        let existing = image.configuration(.group, name: name)
+        return QueueConfiguration.groupDefaults.filter { existing[$0.key] == nil }.sorted { $0.key < $1.key }
             .map { Controller.configRecord(.group, name: name, key: $0.key, value: $0.value) }
     }
 
-    /// A new queue must not take over the group of somebody else.
-    func checkGroupIsFree(forQueue name: String) throws(ApiError) {
+    /// Keeps a new queue from taking over an existing group of the same name.
+    func checkGroupIsUnused(forQueue name: String) throws(ApiError) {
         guard !image.configuration(.group, name: name).isEmpty else { return }
         throw ApiError(
             .invalidConfig,
@@ -105,8 +105,8 @@ extension Controller {
         )
     }
 
-    /// The records that remove the settings of the group of a deleted topic, if that was a queue.
-    func groupRemoval(ofDeleted name: String) -> [VersionedRecord] {
+    /// Returns the records that remove a deleted queue's share group settings; none if the topic is not a queue.
+    func groupRemovalRecords(ofDeleted name: String) -> [VersionedRecord] {
         guard queue(name).isQueue else { return [] }
         return image.configuration(.group, name: name).keys.sorted().map {
             Controller.configRecord(.group, name: name, key: $0, value: nil)
@@ -121,9 +121,9 @@ extension ClusterImage {
         return queue.isQueue || queue.isDeclared
     }
 
-    /// Whether the default `durability` of a topic is `fsync`. Users of queues expect a confirmed message to survive a
-    /// power loss on all nodes, and that includes its delay, its dead letter and its acknowledgement. A transaction
-    /// that its coordinator has forgotten would block the queue.
+    /// Whether a topic's `durability` defaults to `fsync`. Queue users expect a confirmed message to survive a power
+    /// loss on all nodes, including while it is delayed or dead-lettered, and expect the same of acknowledgements.
+    /// Transaction state is included because a transaction lost by its coordinator would block the queue.
     package func syncsByDefault(topic name: String) -> Bool {
         if TopicName.queueState.contains(name) { return topics.values.contains { isQueue(topic: $0.name) } }
         return isQueue(topic: name) || TopicName.day(ofDelayed: name) != nil

@@ -1,12 +1,12 @@
-// Changes of client quotas (KIP-546). Each entity succeeds or fails alone.
+// Controller logic for client quota changes (KIP-546). Each entity succeeds or fails independently.
 
 import Basics
 import ClusterImage
 package import KafkaProtocol
 
 extension Controller {
-    /// Decides an AlterClientQuotas request.
-    package func alterQuotas(_ request: AlterClientQuotasRequest) -> Decision<AlterClientQuotasResponse> {
+    /// Handles AlterClientQuotas.
+    package func alterQuotas(_ request: AlterClientQuotasRequest) -> ControllerResult<AlterClientQuotasResponse> {
         var order: [QuotaEntity] = []
         var results: [QuotaEntity: Result<[ClientQuotaRecord], ApiError>] = [:]
         for entry in request.entries {
@@ -14,13 +14,13 @@ extension Controller {
                 Dictionary(entry.entity.map { ($0.entityType, $0.entityName) }) { _, last in last })
             guard results[entity] == nil else {
                 results[entity] = .failure(
-                    ApiError(.invalidRequest, message: "Ignoring duplicate entity \(entity.text)"))
+                    ApiError(.invalidRequest, message: "Ignoring duplicate entity \(entity.displayName)"))
                 continue
             }
             order.append(entity)
             results[entity] = Result { () throws(ApiError) in try quotaRecords(entry, entity: entity) }
         }
-        var decision = Decision(reply: AlterClientQuotasResponse())
+        var decision = ControllerResult(response: AlterClientQuotasResponse())
         for entity in order {
             var error: ApiError?
             switch results[entity] {
@@ -29,11 +29,13 @@ extension Controller {
             case .failure(let failure): error = failure
             case nil: break
             }
-            decision.reply.entries.append(Controller.quotaResult(entity, error: error))
+            decision.response.entries.append(Controller.quotaResult(entity, error: error))
         }
-        if let error = decision.sizeError() {
-            return Decision(
-                reply: AlterClientQuotasResponse { $0.entries = order.map { Controller.quotaResult($0, error: error) } }
+        if let error = decision.batchSizeError() {
+            return ControllerResult(
+                response: AlterClientQuotasResponse {
+                    $0.entries = order.map { Controller.quotaResult($0, error: error) }
+                }
             )
         }
         if request.validateOnly { decision.records = [] }
@@ -53,22 +55,23 @@ extension Controller {
         }
     }
 
-    /// Returns the records for the quotas of `entity` that differ from the present ones.
+    /// Returns records for the requested quotas of `entity` that differ from the current values.
     private func quotaRecords(
         _ entry: AlterClientQuotasRequest.EntryData, entity: QuotaEntity
     ) throws(ApiError) -> [ClientQuotaRecord] {
         let kinds = try Controller.quotaKinds(of: entity)
-        let present = image.quotas[entity]
+        let current = image.quotas[entity]
         var seen: Set<String> = []
         var records: [ClientQuotaRecord] = []
         for change in entry.ops {
             guard seen.insert(change.key).inserted else {
                 throw ApiError(
                     .invalidRequest,
-                    message: "Duplicate quota key \(change.key) not updating quota for this entity \(entity.text)")
+                    message:
+                        "Duplicate quota key \(change.key) not updating quota for this entity \(entity.displayName)")
             }
             if !change.remove { try Controller.checkQuota(change.key, value: change.value, kinds: kinds) }
-            guard present[change.key] != (change.remove ? nil : change.value) else { continue }
+            guard current[change.key] != (change.remove ? nil : change.value) else { continue }
             records.append(
                 ClientQuotaRecord {
                     $0.entity = entity.sorted.map { type, name in
@@ -85,7 +88,7 @@ extension Controller {
         return records
     }
 
-    /// Checks `entity` and returns the quotas that it can have.
+    /// Validates `entity` and returns the quota types that it supports.
     private static func quotaKinds(of entity: QuotaEntity) throws(ApiError) -> [QuotaKind] {
         guard !entity.names.isEmpty else {
             throw ApiError(.invalidRequest, message: "Invalid empty client quota entity")
@@ -102,7 +105,7 @@ extension Controller {
                 .invalidRequest,
                 message: "Invalid quota entity combination, IP entity should not be combined with User or ClientId")
         }
-        // A name could stand for another address on each node.
+        // Reject host names, which could resolve to a different address on each node.
         if let ip, HostAddress(ip) == nil {
             throw ApiError(.invalidRequest, message: "\(ip) is not a valid IP address.")
         }
@@ -131,6 +134,8 @@ extension Controller {
 }
 
 extension QuotaEntity {
-    /// The entity in messages.
-    fileprivate var text: String { sorted.map { "\($0.type)=\($0.name ?? "<default>")" }.joined(separator: ", ") }
+    /// The entity formatted for error messages.
+    fileprivate var displayName: String {
+        sorted.map { "\($0.type)=\($0.name ?? "<default>")" }.joined(separator: ", ")
+    }
 }

@@ -1,5 +1,5 @@
-// Reassignments of partitions to other brokers (KIP-455). The new replicas are added first. When they are in sync,
-// `PartitionChange` removes the old ones. Meanwhile the partition has `adding` and `removing` replicas.
+// Controller logic for partition reassignments (KIP-455). The new replicas are added first; once they are in sync,
+// `PartitionChange` removes the old ones. Until then the partition has `adding` and `removing` replicas.
 
 package import Basics
 import ClusterImage
@@ -9,17 +9,17 @@ package import KafkaProtocol
 extension Controller {
     private typealias PartitionResponse = AlterPartitionReassignmentsResponse.ReassignablePartitionResponse
 
-    /// Handles AlterPartitionReassignments. Each partition succeeds or fails independently. `limits` holds each
+    /// Handles AlterPartitionReassignments. Each partition succeeds or fails independently. `replicaLimits` holds each
     /// broker's replica capacity.
     package func alterReassignments(
-        _ request: AlterPartitionReassignmentsRequest, limits: [NodeId: Int] = [:]
-    ) -> Decision<AlterPartitionReassignmentsResponse> {
-        var capacity = ReplicaCapacity(limits, in: image)
-        var decision = Decision(reply: AlterPartitionReassignmentsResponse())
-        decision.reply.errorMessage = nil
-        decision.reply.allowReplicationFactorChange = request.allowReplicationFactorChange
+        _ request: AlterPartitionReassignmentsRequest, replicaLimits: [NodeId: Int] = [:]
+    ) -> ControllerResult<AlterPartitionReassignmentsResponse> {
+        var capacity = ReplicaCapacity(replicaLimits, in: image)
+        var decision = ControllerResult(response: AlterPartitionReassignmentsResponse())
+        decision.response.errorMessage = nil
+        decision.response.allowReplicationFactorChange = request.allowReplicationFactorChange
         for topic in request.topics {
-            decision.reply.responses.append(
+            decision.response.responses.append(
                 AlterPartitionReassignmentsResponse.ReassignableTopicResponse {
                     $0.name = topic.name
                     for requested in topic.partitions {
@@ -35,9 +35,9 @@ extension Controller {
                     }
                 })
         }
-        guard let error = decision.sizeError() else { return decision }
-        return Decision(
-            reply: AlterPartitionReassignmentsResponse {
+        guard let error = decision.batchSizeError() else { return decision }
+        return ControllerResult(
+            response: AlterPartitionReassignmentsResponse {
                 $0.errorCode = error.code
                 $0.errorMessage = error.message
                 $0.allowReplicationFactorChange = request.allowReplicationFactorChange
@@ -73,11 +73,11 @@ extension Controller {
     private func reassignment(
         of partition: PartitionImage, topic: TopicImage, to target: [NodeId], mayChangeFactor: Bool
     ) throws(ApiError) -> PartitionChange {
-        try checkManual([target], factor: nil, present: partition.replicas)
+        try checkManualAssignments([target], factor: nil, currentReplicas: partition.replicas)
         try check(
             requirements(ofTopic: topic.name), on: target.filter { !partition.replicas.contains($0) },
             code: .invalidReplicaAssignment)
-        // During a reassignment, the replication factor is that of its target.
+        // During a reassignment, the replication factor is the size of the target replica set.
         let factor = Set(partition.replicas).union(partition.adding).subtracting(partition.removing).count
         guard mayChangeFactor || factor == target.count else {
             throw ApiError(
@@ -85,7 +85,7 @@ extension Controller {
                 message: "The replication factor is changed from \(factor) to \(target.count)")
         }
         var change = change(of: partition, topic: topic)
-        // As in Kafka, a reassignment makes no unclean election.
+        // As in Kafka, a reassignment never triggers an unclean election.
         change.election = .online
         let removing = partition.replicas.filter { !target.contains($0) }.sorted()
         change.replicas = target + removing
@@ -104,14 +104,14 @@ extension Controller {
         change.replicas = partition.replicas.filter { !partition.adding.contains($0) }
         change.inSync = partition.inSync.filter { !partition.adding.contains($0) }
         if change.inSync.isEmpty {
-            // None of the old replicas is in sync any more: only an unclean election could make one of them the leader.
+            // None of the original replicas is still in sync, so reverting requires an unclean election.
             guard change.election == .unclean, let first = change.replicas.first else {
                 throw ApiError(
                     .invalidReplicaAssignment,
                     message: "Unable to revert partition assignment for \(topic.name):\(index) because it"
                         + " would require an unclean leader election.")
             }
-            change.inSync = hasEligibleLeaders ? [] : [first]
+            change.inSync = isElrEnabled ? [] : [first]
         }
         change.removing = []
         change.adding = []

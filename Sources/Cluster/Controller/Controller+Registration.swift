@@ -1,4 +1,4 @@
-// The first records of the metadata log, and the registration, unfencing and fencing of brokers.
+// Controller logic for bootstrapping the metadata log, registering nodes, and fencing and unfencing brokers.
 
 package import Basics
 package import ClusterImage
@@ -17,8 +17,8 @@ package enum SupportedFeatures {
         ("kraft.version", 0...1, 1),
     ]
 
-    /// Returns the supported features as a request or record of a registration has them, and the level of
-    /// `ClusterFeature`.
+    /// Returns the features to list in a registration request or record: Kafka's features plus Martlet's own, including
+    /// the `ClusterFeature` level.
     package static func registered<Feature: FeatureFields>(hasBucket: Bool = false) -> [Feature] {
         all.map { Feature(name: $0.name, levels: $0.range) }
             + [
@@ -46,7 +46,7 @@ package struct BrokerDescription: Sendable {
     package var endpoints: [RegisterBrokerRecord.BrokerEndpoint]
     package var rack: String?
     package var directories: [Uuid]
-    /// The levels that it supports.
+    /// The feature levels that the broker supports.
     package var features: [RegisterBrokerRecord.BrokerFeature]
 
     package init(
@@ -77,15 +77,13 @@ extension Controller {
         return records
     }
 
-    /// Aborts the metadata transaction that a former controller has left open: no record would take effect before its
-    /// end.
-    package func abandonTransaction() -> [VersionedRecord] {
+    /// Aborts a metadata transaction that a previous controller left open. No record would take effect until it ends.
+    package func abortOpenTransaction() -> [VersionedRecord] {
         guard image.isInTransaction else { return [] }
         let abort = AbortTransactionRecord { $0.reason = "the controller that began it has failed" }
         return [VersionedRecord(.abortTransaction(abort), version: 0)]
     }
 
-    /// Registers a controller.
     package func registerController(
         id: NodeId, incarnation: Uuid, endpoints: [RegisterControllerRecord.ControllerEndpoint],
         features: [RegisterControllerRecord.ControllerFeature] = SupportedFeatures.registered()
@@ -99,16 +97,18 @@ extension Controller {
         return [VersionedRecord(.registerController(record), version: 0)]
     }
 
-    /// Why a broker cannot register: it does not support a finalized feature level (KIP-584), or a directory id is zero
-    /// or not unique.
+    /// Validates a broker registration. Returns an error if the broker does not support a finalized feature level
+    /// (KIP-584), or if a directory ID is zero or not unique.
     package func registrationError(for broker: BrokerDescription) -> ErrorCode? {
         for (name, level) in image.features where level > 0 {
-            let known = broker.features.first { $0.name == name }
-            guard let known else {
+            let supported = broker.features.first { $0.name == name }
+            guard let supported else {
                 if name == "metadata.version" { return .invalidRegistration }
                 continue
             }
-            if level < known.minSupportedVersion || level > known.maxSupportedVersion { return .unsupportedVersion }
+            if level < supported.minSupportedVersion || level > supported.maxSupportedVersion {
+                return .unsupportedVersion
+            }
         }
         let directories = Set(broker.directories)
         let others = image.brokers.values.filter { $0.id != broker.id }.flatMap(\.directories)
@@ -116,9 +116,9 @@ extension Controller {
         return isDistinct && !directories.contains(.zero) ? nil : .invalidRegistration
     }
 
-    /// Registers a broker, which begins fenced; other replicas lead the partitions of its former incarnation, which the
-    /// caller knows to be dead. `epoch` is the offset that the registration record will have. `hadCleanShutdown` says
-    /// whether the former incarnation had a clean shutdown.
+    /// Registers a broker as fenced, and elects new leaders for the partitions of its previous incarnation, which the
+    /// caller must know to be dead. `epoch` is the offset that the registration record will have. `hadCleanShutdown`
+    /// refers to the previous incarnation.
     package func register(_ broker: BrokerDescription, epoch: Offset, hadCleanShutdown: Bool = true)
         -> [VersionedRecord]
     {
@@ -133,21 +133,21 @@ extension Controller {
             $0.features = broker.features
         }
         return [VersionedRecord(.registerBroker(record), version: image.recordVersions.registerBroker)]
-            + partitionsOfFormer(broker.id, hadCleanShutdown: hadCleanShutdown)
+            + partitionChangesOnRestart(broker.id, hadCleanShutdown: hadCleanShutdown)
     }
 
     /// Unfences a registered broker; partitions without a leader hold an election.
     package func unfence(_ broker: NodeId) -> [VersionedRecord] {
         guard let registered = image.brokers[broker], registered.isFenced else { return [] }
-        return [registered.change(version: 0) { $0.fenced = -1 }] + partitionsUnfenced(for: broker)
+        return [registered.change(version: 0) { $0.fenced = -1 }] + partitionChangesOnUnfence(for: broker)
     }
 
     /// Fences a broker at the end of its controlled shutdown.
-    package func fence(_ broker: NodeId) -> [VersionedRecord] {
+    package func fenceAfterShutdown(_ broker: NodeId) -> [VersionedRecord] {
         guard let registered = image.brokers[broker], !registered.isFenced else { return [] }
-        // A single broker keeps its leaderships: no other broker needs the change.
-        let left = image.brokers.count > 1 ? partitionsFenced(from: broker) : []
-        return left + [
+        // The only broker in a cluster keeps its leaderships, because no other broker needs to see the change.
+        let partitionRecords = image.brokers.count > 1 ? partitionChangesOnFence(from: broker) : []
+        return partitionRecords + [
             registered.change(version: 1) {
                 $0.fenced = 1
                 $0.inControlledShutdown = 1
@@ -157,13 +157,14 @@ extension Controller {
 }
 
 extension BrokerImage {
-    /// The record of a change of this registration. `version` is the first one with the fields that `fill` sets.
-    func change(version: Int16, fill: (inout BrokerRegistrationChangeRecord) -> Void) -> VersionedRecord {
+    /// Builds a BrokerRegistrationChangeRecord for this broker. `version` is the lowest record version with the fields
+    /// that `configure` sets.
+    func change(version: Int16, configure: (inout BrokerRegistrationChangeRecord) -> Void) -> VersionedRecord {
         var change = BrokerRegistrationChangeRecord {
             $0.brokerId = id.rawValue
             $0.brokerEpoch = epoch
         }
-        fill(&change)
+        configure(&change)
         return VersionedRecord(.brokerRegistrationChange(change), version: version)
     }
 }

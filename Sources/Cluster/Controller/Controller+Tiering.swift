@@ -12,7 +12,8 @@ import KafkaProtocol
 extension Controller {
     private typealias Tiering = TieringConfiguration
 
-    /// Checks the configuration `after` of the topic `name`. `before` is empty for a new one.
+    /// Validates the tiered storage settings in the topic's new configuration `after`. `before` is empty for a new
+    /// topic.
     func checkTiering(_ name: String, after: [String: String], before: [String: String]) throws(ApiError) {
         let layers = layers(topic: after)
         guard let tiering = Tiering(after, layers: layers) else {
@@ -23,7 +24,7 @@ extension Controller {
                     + "\(Tiering.deleteOnDisableKey)=true, or keep them and only stop the uploads with remote.log.copy.disable=true."
             )
         }
-        if !Tiering.isEnabled(before) { try checkEnabling(name) }
+        if !Tiering.isEnabled(before) { try checkCanEnableTiering(name) }
         guard !layers[TopicKeys.cleanupPolicy].contains("compact") else {
             throw ApiError(
                 .invalidConfig,
@@ -52,7 +53,7 @@ extension Controller {
         }
     }
 
-    private func checkEnabling(_ name: String) throws(ApiError) {
+    private func checkCanEnableTiering(_ name: String) throws(ApiError) {
         guard node[BrokerKeys.remoteLogStorageSystemEnable] else {
             throw ApiError(
                 .invalidConfig,
@@ -63,11 +64,12 @@ extension Controller {
         guard !TopicName.isInternal(name) else {
             throw ApiError(.invalidConfig, message: "\(name) is internal, and stays on the disk.")
         }
-        if let gap = featureGaps[.objectStorage] {
+        if let blockers = blockedFeatures[.objectStorage] {
             throw ApiError(
                 .invalidConfig,
                 message:
-                    "\(Tiering.enableKey) cannot be set until \(gap.enablingCondition): not all nodes would obey it.")
+                    "\(Tiering.enableKey) cannot be set until \(blockers.enablingCondition): not all nodes would obey it."
+            )
         }
     }
 
@@ -80,7 +82,7 @@ extension Controller {
             throw ApiError(
                 .invalidConfig, message: "\(Tiering.idKey) and \(Tiering.epochKey) are for martlet topic restore.")
         }
-        try checkUnused(id)
+        try checkObjectIdIsUnused(id)
         let key = Tiering.removalPrefix + "\(id)"
         guard let removal = image.configuration(.broker, name: "")[key] else { return [] }
         guard removal != Tiering.Removal.purging.rawValue else {
@@ -90,7 +92,7 @@ extension Controller {
         return [Controller.configRecord(.broker, name: "", key: key, value: nil)]
     }
 
-    private func checkUnused(_ id: Uuid) throws(ApiError) {
+    private func checkObjectIdIsUnused(_ id: Uuid) throws(ApiError) {
         let owner = image.topics.values.first {
             Tiering.id(image.configuration(.topic, name: $0.name), topicId: $0.id) == id
         }
@@ -100,20 +102,21 @@ extension Controller {
     }
 
     /// Validates a cluster setting that marks an ID's remote objects for removal.
-    func checkRemoval(_ key: String, value: String, of broker: String) throws(ApiError) {
+    func checkObjectRemovalSetting(_ key: String, value: String, of broker: String) throws(ApiError) {
         guard broker.isEmpty, let id = Uuid(String(key.dropFirst(Tiering.removalPrefix.count))),
             Tiering.Removal(rawValue: value) != nil
         else {
             throw ApiError(
                 .invalidConfig, message: "Expected \(Tiering.removalPrefix)ID=kept or purging, for the whole cluster.")
         }
-        try checkUnused(id)
+        try checkObjectIdIsUnused(id)
         guard image.configuration(.broker, name: "")[key] != Tiering.Removal.purging.rawValue else {
             throw ApiError(.invalidConfig, message: "The objects of \(id) are being deleted already.")
         }
     }
 
-    func checkWriter(_ key: String, value: String, of broker: String) throws(ApiError) {
+    /// Validates a cluster setting that marks an object storage writer ID as trusted.
+    func checkTrustedWriterSetting(_ key: String, value: String, of broker: String) throws(ApiError) {
         let id = key.dropFirst(Tiering.writerPrefix.count)
         guard broker.isEmpty, id.count == 8, id.allSatisfy(\.isHexDigit), value == Tiering.trustedWriter else {
             throw ApiError(
@@ -141,8 +144,8 @@ extension Controller {
         return [Controller.removal(of: id, removal: .purging)]
     }
 
-    /// The records by which a deleted topic gives up its objects.
-    func objectRemoval(ofDeleted topic: TopicImage) -> [VersionedRecord] {
+    /// Returns the records that release a deleted topic's remote objects.
+    func objectRemovalRecords(ofDeleted topic: TopicImage) -> [VersionedRecord] {
         Tiering.id(image.configuration(.topic, name: topic.name), topicId: topic.id).map {
             [Controller.removal(of: $0, removal: .kept)]
         } ?? []

@@ -1,6 +1,6 @@
-// Delegation tokens (KIP-48). A client that has logged in by another mechanism can get a token and give it to other
-// clients, which then log in as the same user. The metadata has everything about a token except its secret, which is
-// computed from the token's id and a key that all nodes have.
+// Controller logic for delegation tokens (KIP-48). A client that authenticated with another mechanism can obtain a
+// token and pass it to other clients, which then authenticate as the same user. The metadata stores everything about a
+// token except its HMAC, which is derived from the token ID and a secret key shared by all nodes.
 
 import Acl
 package import Basics
@@ -23,35 +23,36 @@ extension Controller {
     /// The maximum number of expired tokens removed per batch.
     private static let maxExpiredTokens = 1000
 
+    /// Adds `duration` milliseconds to `time`, saturating on overflow.
     private func sum(_ time: Timestamp, duration: Int64) -> Int64 {
         let (sum, overflow) = time.milliseconds.addingReportingOverflow(duration)
         return overflow ? .max : sum
     }
 
-    /// Decides a CreateDelegationToken request. The response lacks the secret.
+    /// Handles CreateDelegationToken. The response does not contain the HMAC yet.
     package mutating func createToken(
         _ request: CreateDelegationTokenRequest, by requester: Principal, at now: Timestamp
-    ) -> Decision<CreateDelegationTokenResponse> {
+    ) -> ControllerResult<CreateDelegationTokenResponse> {
         let owner = request.owner ?? requester
-        var reply = CreateDelegationTokenResponse {
+        var response = CreateDelegationTokenResponse {
             $0.principalType = owner.type
             $0.principalName = owner.name
             $0.tokenRequesterPrincipalType = requester.type
             $0.tokenRequesterPrincipalName = requester.name
         }
         let renewers = request.renewers.map { Principal(type: $0.principalType, name: $0.principalName) }
-        // A client that logs in with a token has the type User, so an owner of another type would become another
-        // principal.
+        // Token authentication always yields a principal of type User, so an owner of another type would turn into a
+        // different principal.
         guard ([owner] + renewers).allSatisfy({ $0.type == "User" }) else {
-            reply.errorCode = .invalidPrincipalType
-            return Decision(reply: reply)
+            response.errorCode = .invalidPrincipalType
+            return ControllerResult(response: response)
         }
-        guard ([owner] + renewers).allSatisfy({ $0.name.utf8.count <= Principal.maxName }) else {
-            reply.errorCode = .invalidRequest
-            return Decision(reply: reply)
+        guard ([owner] + renewers).allSatisfy({ $0.name.utf8.count <= Principal.maxNameBytes }) else {
+            response.errorCode = .invalidRequest
+            return ControllerResult(response: response)
         }
-        let maxLife = Int64(node[BrokerKeys.delegationTokenMaxLifetimeMs])
-        let end = sum(now, duration: request.maxLifetimeMs > 0 ? min(request.maxLifetimeMs, maxLife) : maxLife)
+        let maxLifetime = Int64(node[BrokerKeys.delegationTokenMaxLifetimeMs])
+        let end = sum(now, duration: request.maxLifetimeMs > 0 ? min(request.maxLifetimeMs, maxLifetime) : maxLifetime)
         let record = DelegationTokenRecord {
             $0.tokenId = newId().description
             $0.owner = owner.description
@@ -61,39 +62,41 @@ extension Controller {
             $0.maxTimestamp = end
             $0.expirationTimestamp = min(end, sum(now, duration: Int64(node[BrokerKeys.delegationTokenExpiryTimeMs])))
         }
-        reply.issueTimestampMs = record.issueTimestamp
-        reply.expiryTimestampMs = record.expirationTimestamp
-        reply.maxTimestampMs = record.maxTimestamp
-        reply.tokenId = record.tokenId
-        return Decision(records: [VersionedRecord(.delegationToken(record), version: 0)], reply: reply)
+        response.issueTimestampMs = record.issueTimestamp
+        response.expiryTimestampMs = record.expirationTimestamp
+        response.maxTimestampMs = record.maxTimestamp
+        response.tokenId = record.tokenId
+        return ControllerResult(records: [VersionedRecord(.delegationToken(record), version: 0)], response: response)
     }
 
-    /// Decides a RenewDelegationToken request or, if `isExpiry` is set, an ExpireDelegationToken request for the token
-    /// `id`: it ends after `period`. An ExpireDelegationToken request with a negative `period` removes it at once.
-    package func changeToken(
-        _ id: String?, period: Int64, isExpiry: Bool, by requester: Principal, at now: Timestamp
-    ) -> Decision<TokenExpiry> {
+    /// Handles RenewDelegationToken or, if `isExpireRequest` is set, ExpireDelegationToken. Token `id` then expires
+    /// after `period` milliseconds. ExpireDelegationToken with a negative `period` removes the token immediately.
+    package func updateTokenExpiry(
+        _ id: String?, period: Int64, isExpireRequest: Bool, by requester: Principal, at now: Timestamp
+    ) -> ControllerResult<TokenExpiry> {
         guard let id, var token = image.delegationToken(id) else {
-            return Decision(reply: TokenExpiry(errorCode: .delegationTokenNotFound))
+            return ControllerResult(response: TokenExpiry(errorCode: .delegationTokenNotFound))
         }
         let isExpired = token.isExpired(at: now)
-        if !isExpiry, isExpired { return Decision(reply: TokenExpiry(errorCode: .delegationTokenExpired)) }
-        guard token.mayRenew.contains(requester) else {
-            return Decision(reply: TokenExpiry(errorCode: .delegationTokenOwnerMismatch))
+        if !isExpireRequest, isExpired {
+            return ControllerResult(response: TokenExpiry(errorCode: .delegationTokenExpired))
         }
-        if isExpiry, period < 0 {
+        guard token.allowedRenewers.contains(requester) else {
+            return ControllerResult(response: TokenExpiry(errorCode: .delegationTokenOwnerMismatch))
+        }
+        if isExpireRequest, period < 0 {
             let removal = RemoveDelegationTokenRecord { $0.tokenId = id }
-            return Decision(
+            return ControllerResult(
                 records: [VersionedRecord(.removeDelegationToken(removal), version: 0)],
-                reply: TokenExpiry(milliseconds: now.milliseconds))
+                response: TokenExpiry(milliseconds: now.milliseconds))
         }
-        if isExpired { return Decision(reply: TokenExpiry(errorCode: .delegationTokenExpired)) }
+        if isExpired { return ControllerResult(response: TokenExpiry(errorCode: .delegationTokenExpired)) }
         let defaultPeriod = Int64(node[BrokerKeys.delegationTokenExpiryTimeMs])
-        let time = isExpiry ? period : period > 0 ? min(period, defaultPeriod) : defaultPeriod
+        let time = isExpireRequest ? period : period > 0 ? min(period, defaultPeriod) : defaultPeriod
         token.expirationTimestamp = min(token.maxTimestamp, sum(now, duration: time))
-        return Decision(
+        return ControllerResult(
             records: [VersionedRecord(.delegationToken(token), version: 0)],
-            reply: TokenExpiry(milliseconds: token.expirationTimestamp))
+            response: TokenExpiry(milliseconds: token.expirationTimestamp))
     }
 
     /// Returns the removal records for up to `maxExpiredTokens` expired tokens.

@@ -1,4 +1,4 @@
-// Creation of topics, and additional partitions.
+// Controller logic for CreateTopics and CreatePartitions, including replica assignment.
 
 package import Basics
 import ClusterImage
@@ -8,16 +8,16 @@ package import KafkaProtocol
 extension Controller {
     // MARK: Creation
 
-    /// Handles CreateTopics. Each topic succeeds or fails independently. `limits` holds each broker's replica capacity.
-    /// `quota` is charged even for validate-only requests.
+    /// Handles CreateTopics. Each topic succeeds or fails independently. `replicaLimits` holds each broker's replica
+    /// capacity. `quota` is charged even for validate-only requests.
     package mutating func createTopics(
-        _ request: CreateTopicsRequest, limits: [NodeId: Int] = [:], quota: PartitionQuota = { _ in true }
-    ) -> Decision<CreateTopicsResponse> {
-        var capacity = ReplicaCapacity(limits, in: image)
-        var decision = Decision(reply: CreateTopicsResponse())
+        _ request: CreateTopicsRequest, replicaLimits: [NodeId: Int] = [:], quota: PartitionQuota = { _ in true }
+    ) -> ControllerResult<CreateTopicsResponse> {
+        var capacity = ReplicaCapacity(replicaLimits, in: image)
+        var decision = ControllerResult(response: CreateTopicsResponse())
         if exceedsPartitionLimit(request) {
             let names = request.topics.map(\.name)
-            decision.reply.topics = names.map { Controller.failed($0, error: .tooManyPartitions) }
+            decision.response.topics = names.map { Controller.errorResult($0, error: .tooManyPartitions) }
             return decision
         }
         var counts: [String: Int] = [:]
@@ -29,11 +29,11 @@ extension Controller {
             if counts[topic.name, default: 0] > 1 {
                 guard duplicates.insert(topic.name).inserted else { continue }
                 let error = ApiError(.invalidRequest, message: "Duplicate topic name.")
-                decision.reply.topics.append(Controller.failed(topic.name, error: error))
+                decision.response.topics.append(Controller.errorResult(topic.name, error: error))
                 continue
             }
             do throws(ApiError) {
-                let plan = try plan(topic, alsoCreated: created, capacity: capacity)
+                let plan = try plan(topic, pendingNames: created, capacity: capacity)
                 try capacity.reserve(for: plan.records)
                 guard quota(Int(plan.result.numPartitions)) else { throw ApiError.quotaExceeded }
                 if let id = topic.configs.first(where: { $0.name == TieringConfiguration.idKey })?.value.flatMap({
@@ -45,20 +45,24 @@ extension Controller {
                 }
                 created.insert(topic.name)
                 if !request.validateOnly { decision.records += plan.records }
-                decision.reply.topics.append(plan.result)
+                decision.response.topics.append(plan.result)
             } catch {
-                decision.reply.topics.append(Controller.failed(topic.name, error: error))
+                decision.response.topics.append(Controller.errorResult(topic.name, error: error))
             }
         }
         // Allow three records per partition: the partition, its topic and one setting.
-        guard let error = decision.sizeError(maxCount: 3 * Controller.maxPartitionsPerRequest) else { return decision }
-        return Decision(
-            reply: CreateTopicsResponse { $0.topics = counts.keys.sorted().map { Controller.failed($0, error: error) } }
+        guard let error = decision.batchSizeError(maxCount: 3 * Controller.maxPartitionsPerRequest) else {
+            return decision
+        }
+        return ControllerResult(
+            response: CreateTopicsResponse {
+                $0.topics = counts.keys.sorted().map { Controller.errorResult($0, error: error) }
+            }
         )
     }
 
-    /// Whether the request is for too many partitions. This is checked first: the replicas of too many partitions would
-    /// fill the memory.
+    /// Whether the request creates too many partitions. Checked before placement, whose replica lists could otherwise
+    /// exhaust memory.
     private func exceedsPartitionLimit(_ request: CreateTopicsRequest) -> Bool {
         let counts = request.topics.map { topic in
             topic.assignments.isEmpty
@@ -68,7 +72,7 @@ extension Controller {
         return counts.reduce(0, +) > Controller.maxPartitionsPerRequest
     }
 
-    private static func failed(_ name: String, error: ApiError) -> CreateTopicsResponse.CreatableTopicResult {
+    private static func errorResult(_ name: String, error: ApiError) -> CreateTopicsResponse.CreatableTopicResult {
         CreateTopicsResponse.CreatableTopicResult {
             $0.name = name
             $0.errorCode = error.code
@@ -79,18 +83,20 @@ extension Controller {
         }
     }
 
-    private struct Plan {
+    private struct TopicCreationPlan {
         var records: [VersionedRecord]
         var result: CreateTopicsResponse.CreatableTopicResult
     }
 
+    /// Validates one topic and builds its records. `pendingNames` holds the topics accepted earlier in the same
+    /// request.
     private mutating func plan(
-        _ topic: CreateTopicsRequest.CreatableTopic, alsoCreated: Set<String>, capacity: ReplicaCapacity
-    ) throws(ApiError) -> Plan {
+        _ topic: CreateTopicsRequest.CreatableTopic, pendingNames: Set<String>, capacity: ReplicaCapacity
+    ) throws(ApiError) -> TopicCreationPlan {
         try checkName(topic.name)
         // AMQP queues skip the collision check, because clients may declare both `a.b` and `a_b`.
         if !topic.configs.contains(where: { $0.name == QueueConfiguration.declarationKey }) {
-            try checkCollision(topic.name, alsoCreated: alsoCreated)
+            try checkCollision(topic.name, pendingNames: pendingNames)
         }
         var configuration: [String: String] = [:]
         for entry in topic.configs {
@@ -100,7 +106,7 @@ extension Controller {
             try checkTopicValue(entry.name, value: value)
             configuration[entry.name] = value
         }
-        try checkTopic(configuration)
+        try checkTopicConflicts(configuration)
         var topic = topic
         applyQueueReplication(to: &topic, configuration: &configuration)
         let name = topic.name
@@ -109,7 +115,7 @@ extension Controller {
         let assignments = try replicas(for: topic, queue: queue, requirements: requirements, capacity: capacity)
         configuration = withQueueDefaults(configuration, replicas: assignments, isNew: true)
         try checkQueue(name, configuration: configuration, replicas: assignments)
-        if queue.isQueue { try checkGroupIsFree(forQueue: name) }
+        if queue.isQueue { try checkGroupIsUnused(forQueue: name) }
         try checkTiering(name, after: configuration, before: [:])
         try check(requirements, on: assignments.joined(), code: .invalidReplicaAssignment)
         let restoring = try restoreRecords(configuration)
@@ -135,9 +141,9 @@ extension Controller {
             $0.errorMessage = nil
             $0.numPartitions = Int32(clamping: assignments.count)
             $0.replicationFactor = Int16(clamping: assignments[0].count)
-            $0.configs = describeTopic(configuration)
+            $0.configs = describeTopicConfigs(configuration)
         }
-        return Plan(records: records, result: result)
+        return TopicCreationPlan(records: records, result: result)
     }
 
     private func checkName(_ name: String) throws(ApiError) {
@@ -152,11 +158,11 @@ extension Controller {
         }
     }
 
-    private func checkCollision(_ name: String, alsoCreated: Set<String>) throws(ApiError) {
+    private func checkCollision(_ name: String, pendingNames: Set<String>) throws(ApiError) {
         guard TopicName.mayCollide(name) else { return }
         let collides = { (other: String) in TopicName.collide(other, name) }
-        let existing = image.hasTopic(like: name) ? image.topicIds.keys.filter(collides) : []
-        if let other = (existing + alsoCreated.filter(collides)).min() {
+        let existing = image.hasCollidingTopic(like: name) ? image.topicIds.keys.filter(collides) : []
+        if let other = (existing + pendingNames.filter(collides)).min() {
             throw ApiError(.invalidTopicException, message: "Topic '\(name)' collides with existing topic: \(other)")
         }
     }
@@ -165,7 +171,7 @@ extension Controller {
         for topic: CreateTopicsRequest.CreatableTopic, queue: QueueConfiguration, requirements: ReplicaRequirements,
         capacity: ReplicaCapacity
     ) throws(ApiError) -> [[NodeId]] {
-        if !topic.assignments.isEmpty { return try manual(topic) }
+        if !topic.assignments.isEmpty { return try manualAssignments(topic) }
         let defaultCount = queue.isQueue ? 1 : Int32(clamping: node[BrokerKeys.numPartitions])
         let count = topic.numPartitions == -1 ? defaultCount : topic.numPartitions
         let factor =
@@ -180,27 +186,27 @@ extension Controller {
             throw ApiError(
                 .invalidPartitions, message: "Number of partitions was set to an invalid non-positive value.")
         }
-        return try place(partitions: Int(count), factor: Int(factor), requirements: requirements, capacity: capacity)
+        return try placeReplicas(
+            partitions: Int(count), factor: Int(factor), requirements: requirements, capacity: capacity)
     }
 
-    /// The most partitions of a topic.
     static let maxPartitionsPerTopic: Int32 = 100_000
-    /// The most new partitions in one request: their records are one batch.
+    /// Limits the new partitions per request, because their records form a single batch.
     package static let maxPartitionsPerRequest = 10_000
 
-    /// Places the replicas of new partitions. `existing` has the replicas of the topic's present partitions.
-    private mutating func place(
+    /// Assigns replicas to new partitions. `existing` lists the replicas of the topic's current partitions.
+    private mutating func placeReplicas(
         partitions: Int, factor: Int, existing: [[NodeId]] = [], requirements: ReplicaRequirements,
         capacity: ReplicaCapacity
     ) throws(ApiError) -> [[NodeId]] {
-        // A stopped broker is expected back, so it counts like a fenced one: it gets replicas that start outside the
+        // A stopped broker is expected back, so treat it like a fenced one: it gets replicas that start outside the
         // ISR.
         let usable = image.brokers.values.filter { !$0.isCordoned }
-        let able = usable.filter(requirements.areMet)
-        if able.count < factor {
+        let qualified = usable.filter(requirements.areMet)
+        if qualified.count < factor {
             try check(requirements, on: usable.map(\.id).sorted(), code: .invalidReplicationFactor)
         }
-        let candidates = able.map {
+        let candidates = qualified.map {
             StripedPlacement.Candidate(id: $0.id, rack: $0.rack, isFenced: !isActive($0.id))
         }
         return try withRandom { random throws(ApiError) in
@@ -220,7 +226,7 @@ extension Controller {
         }
     }
 
-    private func manual(_ topic: CreateTopicsRequest.CreatableTopic) throws(ApiError) -> [[NodeId]] {
+    private func manualAssignments(_ topic: CreateTopicsRequest.CreatableTopic) throws(ApiError) -> [[NodeId]] {
         guard topic.replicationFactor == -1 else {
             throw ApiError(
                 .invalidRequest,
@@ -250,14 +256,16 @@ extension Controller {
             }
             ordered.append(replicas)
         }
-        try checkManual(ordered, factor: nil)
-        try checkActive(ordered)
+        try checkManualAssignments(ordered, factor: nil)
+        try checkHasActiveReplica(ordered)
         return ordered
     }
 
-    /// Checks assignments by hand. `present` are brokers that have the partition already, and may keep it although they
-    /// are cordoned.
-    func checkManual(_ assignments: [[NodeId]], factor: Int?, present: [NodeId] = []) throws(ApiError) {
+    /// Validates manual replica assignments. `currentReplicas` lists the brokers that already host the partition, which
+    /// may keep it even if they are cordoned.
+    func checkManualAssignments(_ assignments: [[NodeId]], factor: Int?, currentReplicas: [NodeId] = [])
+        throws(ApiError)
+    {
         var expected = factor
         for replicas in assignments {
             guard !replicas.isEmpty else {
@@ -267,7 +275,9 @@ extension Controller {
             }
             var last: NodeId?
             for id in replicas.sorted() {
-                if let reason = replicaError(on: id, isTwice: id == last, isPresent: present.contains(id)) {
+                if let reason = replicaError(
+                    on: id, isDuplicate: id == last, isCurrentReplica: currentReplicas.contains(id))
+                {
                     throw ApiError(
                         .invalidReplicaAssignment, message: "The manual partition assignment includes \(reason)")
                 }
@@ -284,14 +294,14 @@ extension Controller {
         }
     }
 
-    private func replicaError(on id: NodeId, isTwice: Bool, isPresent: Bool) -> String? {
+    private func replicaError(on id: NodeId, isDuplicate: Bool, isCurrentReplica: Bool) -> String? {
         guard let broker = image.brokers[id] else { return "broker \(id), but no such broker is registered." }
-        if broker.isCordoned, !isPresent { return "broker \(id), but all its log directories are cordoned." }
-        return isTwice ? "the broker \(id) more than once." : nil
+        if broker.isCordoned, !isCurrentReplica { return "broker \(id), but all its log directories are cordoned." }
+        return isDuplicate ? "the broker \(id) more than once." : nil
     }
 
-    /// Checks that each new partition has a broker that can lead it. `first` is the number of the first new partition.
-    private func checkActive(_ assignments: [[NodeId]], from first: Int = 0) throws(ApiError) {
+    /// Checks that each new partition has a broker that can lead it. `first` is the index of the first new partition.
+    private func checkHasActiveReplica(_ assignments: [[NodeId]], from first: Int = 0) throws(ApiError) {
         guard let index = assignments.firstIndex(where: { !$0.contains(where: isActive) }) else { return }
         throw ApiError(
             .invalidReplicaAssignment,
@@ -321,16 +331,16 @@ extension Controller {
 
     // MARK: Adding partitions
 
-    /// Handles CreatePartitions. `limits` holds each broker's replica capacity.
+    /// Handles CreatePartitions. `replicaLimits` holds each broker's replica capacity.
     package mutating func createPartitions(
-        _ request: CreatePartitionsRequest, limits: [NodeId: Int] = [:], quota: PartitionQuota = { _ in true }
-    ) -> Decision<CreatePartitionsResponse> {
-        var capacity = ReplicaCapacity(limits, in: image)
-        var decision = Decision(reply: CreatePartitionsResponse())
+        _ request: CreatePartitionsRequest, replicaLimits: [NodeId: Int] = [:], quota: PartitionQuota = { _ in true }
+    ) -> ControllerResult<CreatePartitionsResponse> {
+        var capacity = ReplicaCapacity(replicaLimits, in: image)
+        var decision = ControllerResult(response: CreatePartitionsResponse())
         var counts: [String: Int] = [:]
         for topic in request.topics { counts[topic.name, default: 0] += 1 }
         for (name, count) in counts.sorted(by: { $0.key < $1.key }) where count > 1 {
-            decision.reply.results.append(
+            decision.response.results.append(
                 CreatePartitionsResponse.CreatePartitionsTopicResult {
                     $0.name = name
                     $0.errorCode = .invalidRequest
@@ -352,7 +362,7 @@ extension Controller {
             } catch {
                 result = error
             }
-            decision.reply.results.append(
+            decision.response.results.append(
                 CreatePartitionsResponse.CreatePartitionsTopicResult {
                     $0.name = topic.name
                     $0.errorCode = result?.code ?? .none
@@ -367,7 +377,7 @@ extension Controller {
     ) throws(ApiError) -> [VersionedRecord] {
         guard let topic = image.topic(named: request.name) else { throw ApiError(.unknownTopicOrPartition) }
         let before = topic.partitions.count
-        // Kafka allows this, and then does not find the offsets of many groups after a restart.
+        // Kafka allows this, but then fails to find many groups' offsets after a restart.
         guard !TopicName.isInternal(topic.name) else {
             throw ApiError(
                 .invalidRequest,
@@ -393,19 +403,19 @@ extension Controller {
         let added = Int(request.count) - before
         let factor = topic.partitions[0]?.replicas.count ?? 1
         var assignments: [[NodeId]]
-        if let manual = request.assignments {
-            assignments = manual.map { $0.brokerIds.map(NodeId.init) }
+        if let manualAssignments = request.assignments {
+            assignments = manualAssignments.map { $0.brokerIds.map(NodeId.init) }
             guard assignments.count == added else {
                 throw ApiError(
                     .invalidReplicaAssignment,
                     message: "Attempted to add \(added) additional partition(s), but only"
                         + " \(assignments.count) assignment(s) were specified.")
             }
-            try checkManual(assignments, factor: factor)
-            try checkActive(assignments, from: before)
+            try checkManualAssignments(assignments, factor: factor)
+            try checkHasActiveReplica(assignments, from: before)
             try check(requirements(ofTopic: topic.name), on: assignments.joined(), code: .invalidReplicaAssignment)
         } else {
-            assignments = try place(
+            assignments = try placeReplicas(
                 partitions: added, factor: factor, existing: topic.sortedPartitions.map(\.image.replicas),
                 requirements: requirements(ofTopic: topic.name), capacity: capacity)
         }

@@ -17,15 +17,15 @@ package struct ScramKeys: Sendable {
 }
 
 extension Controller {
-    /// The allowed numbers of iterations of the hash of a password.
+    /// The allowed range of SCRAM iteration counts.
     private static let scramIterations: ClosedRange<Int32> = 4096...16384
     private static let scramMechanisms: ClosedRange<Int8> = 1...2
 
-    /// Decides an AlterUserScramCredentials request. `keys` has those of each upsertion, in the same order. The users
-    /// whose entries have no error are changed.
-    package func alterUsers(
+    /// Handles AlterUserScramCredentials. `keys` holds the derived keys for each upsertion, in request order. A user is
+    /// changed only if none of that user's entries has an error.
+    package func alterScramCredentials(
         _ request: AlterUserScramCredentialsRequest, keys: [ScramKeys]
-    ) -> Decision<AlterUserScramCredentialsResponse> {
+    ) -> ControllerResult<AlterUserScramCredentialsResponse> {
         typealias Result = AlterUserScramCredentialsResponse.AlterUserScramCredentialsResult
         var errors: [String: ApiError] = [:]
         var seen: Set<String> = []
@@ -34,10 +34,10 @@ extension Controller {
         {
             let isKnown = Controller.scramMechanisms.contains(mechanism)
             if name.isEmpty { errors[name] = ApiError(.unacceptableCredential, message: "Username must not be empty") }
-            if name.utf8.count > Principal.maxName {
+            if name.utf8.count > Principal.maxNameBytes {
                 errors[name] = ApiError(
                     .unacceptableCredential,
-                    message: "The name has \(name.utf8.count) bytes; at most \(Principal.maxName) are allowed")
+                    message: "The name has \(name.utf8.count) bytes; at most \(Principal.maxNameBytes) are allowed")
             }
             if !isKnown {
                 errors[name] = errors[name] ?? ApiError(.unsupportedSaslMechanism, message: "Unknown SCRAM mechanism")
@@ -83,10 +83,10 @@ extension Controller {
         let names = (request.deletions.map(\.name) + request.upsertions.map(\.name)).filter {
             listed.insert($0).inserted
         }
-        var decision = Decision(records: records, reply: AlterUserScramCredentialsResponse())
-        let sizeError = decision.sizeError()
+        var decision = ControllerResult(records: records, response: AlterUserScramCredentialsResponse())
+        let sizeError = decision.batchSizeError()
         if sizeError != nil { decision.records = [] }
-        decision.reply.results = names.map { name in
+        decision.response.results = names.map { name in
             Result {
                 let error = sizeError ?? errors[name]
                 $0.user = name

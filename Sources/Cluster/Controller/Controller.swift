@@ -1,29 +1,36 @@
-// The active controller's state machine. It turns each request into a `Decision`: metadata records plus a response.
-// Decisions are based on the whole log, including uncommitted records. The metadata changes only when records are
-// replayed, and the response is sent once they commit. A decision's records form one atomic batch.
+// The active controller's state machine, the counterpart of Kafka's QuorumController. It validates each request and
+// turns it into a `ControllerResult`: metadata records, which form one atomic batch, plus a response. Each API family
+// has its own extension.
 //
-// The controller does no I/O. `MetadataDriver` runs it on the quorum's event loop, appends its records, and reloads its
-// image after a log truncation. If leadership is lost, pending decisions fail with NOT_CONTROLLER, although the next
-// leader may still commit them.
+// State: a `ClusterImage` of the whole log, including uncommitted records, so a request can build on earlier ones
+// without waiting for their commit. Handlers never modify the image; it changes only when records are replayed.
+// Heartbeat state is kept separately, in `BrokerSessions`.
+//
+// Threading: this value type does no I/O and has no locks. `MetadataDriver` runs it on the quorum's event loop, appends
+// its records, and sends each response once they commit. The balancer plans on a copy in the thread pool.
+//
+// Failure handling: if leadership is lost, pending requests fail with NOT_CONTROLLER, although the next leader may
+// still commit their records. The driver reloads the image after a log truncation, and a new active controller aborts
+// any metadata transaction left open.
 
 package import Basics
 package import ClusterImage
 package import Configuration
 package import KafkaProtocol
 
-/// Records to append, and the response to send when they are committed.
-package struct Decision<Reply: Sendable>: Sendable {
+/// Records to append, and the response to send once they are committed (Kafka's ControllerResult).
+package struct ControllerResult<Reply: Sendable>: Sendable {
     package var records: [VersionedRecord] = []
-    package var reply: Reply
+    package var response: Reply
 
-    package init(records: [VersionedRecord] = [], reply: Reply) {
+    package init(records: [VersionedRecord] = [], response: Reply) {
         self.records = records
-        self.reply = reply
+        self.response = response
     }
 
-    /// The error of a request that would write too many records: they are one batch, which is encoded, written and
-    /// replayed at once.
-    func sizeError(maxCount: Int = 10_000) -> ApiError? {
+    /// Returns an error if there are too many records. They form a single batch that is encoded, written and replayed
+    /// as a unit.
+    func batchSizeError(maxCount: Int = 10_000) -> ApiError? {
         guard records.count > maxCount else { return nil }
         return ApiError(
             .policyViolation,
@@ -33,7 +40,7 @@ package struct Decision<Reply: Sendable>: Sendable {
     }
 }
 
-/// An error code with a text for the client.
+/// A Kafka error code and a message for the client.
 struct ApiError: Error, Sendable {
     var code: ErrorCode
     var message: String?
@@ -48,16 +55,17 @@ struct ApiError: Error, Sendable {
     static let quotaExceeded = ApiError(.throttlingQuotaExceeded, message: ErrorCode.throttlingQuotaExceeded.message)
 }
 
-/// Counts partitions that a client creates or deletes, and returns whether it may do so now (KIP-599).
+/// Charges created or deleted partitions to the client's controller mutation quota, and returns whether they are
+/// allowed (KIP-599).
 package typealias PartitionQuota = (_ count: Int) -> Bool
 
-/// The state of the active controller. It belongs to the event loop that drives the quorum.
+/// The state of the active controller. Confined to the event loop that drives the quorum.
 package struct Controller: Sendable {
-    /// The metadata image of all records in the log.
+    /// The metadata image of all records in the log, committed or not.
     package private(set) var image: ClusterImage
     package let node: NodeConfiguration
     /// Features that some nodes do not support yet. Not stored in the metadata log.
-    package var featureGaps = FeatureGaps()
+    package var blockedFeatures = BlockedFeatures()
     private var randomState: SeededRandom
 
     package init(image: ClusterImage, node: NodeConfiguration, seed: UInt64) {
@@ -66,7 +74,7 @@ package struct Controller: Sendable {
         randomState = SeededRandom(seed: seed)
     }
 
-    /// Applies a record of the log. Only this changes the state.
+    /// Applies a record from the log. This is the only way the metadata changes.
     package mutating func replay(_ record: MetadataRecord, at offset: Offset) { image.replay(record, at: offset) }
 
     /// Skips control records, which change no metadata.
@@ -78,24 +86,24 @@ package struct Controller: Sendable {
         _ body: (inout SeededRandom) throws(ApiError) -> Result
     ) throws(ApiError) -> Result { try body(&randomState) }
 
-    // MARK: Producer ids
+    // MARK: Producer IDs
 
-    /// Ids in one block (KIP-730).
+    /// The number of producer IDs per block (KIP-730).
     package static let producerIdBlockSize: Int64 = 1000
 
-    /// Whether another block of producer ids fits into the type.
-    package var hasProducerIds: Bool { 0...Int64.max - Controller.producerIdBlockSize ~= image.nextProducerId }
+    /// Whether another producer ID block can be allocated without overflow.
+    package var canAllocateProducerIds: Bool { 0...Int64.max - Controller.producerIdBlockSize ~= image.nextProducerId }
 
-    /// Decides an AllocateProducerIds request. Returns the first id of the block. `hasProducerIds` must be true.
-    package func allocateProducerIds(for broker: NodeId, epoch: Int64) -> Decision<Int64> {
-        let least =
+    /// Handles AllocateProducerIds and responds with the first ID of the block. `canAllocateProducerIds` must be true.
+    package func allocateProducerIds(for broker: NodeId, epoch: Int64) -> ControllerResult<Int64> {
+        let minimumId =
             image.configuration(.broker, name: "")[TieringConfiguration.firstProducerKey].flatMap(parseInteger) ?? 0
-        let first = max(image.nextProducerId, Int64(least))
+        let first = max(image.nextProducerId, Int64(minimumId))
         let record = ProducerIdsRecord {
             $0.brokerId = broker.rawValue
             $0.brokerEpoch = epoch
             $0.nextProducerId = first + Controller.producerIdBlockSize
         }
-        return Decision(records: [VersionedRecord(.producerIds(record), version: 0)], reply: first)
+        return ControllerResult(records: [VersionedRecord(.producerIds(record), version: 0)], response: first)
     }
 }

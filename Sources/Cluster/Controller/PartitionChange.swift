@@ -1,23 +1,27 @@
-// A change of one partition. The controller sets what it wants to change; the record also has the election, the
-// eligible leader replicas (KIP-966) and the end of a reassignment (KIP-455) that follow from it.
+// Builds the PartitionChangeRecord for one partition, like Kafka's PartitionChangeBuilder. The controller sets the
+// target state; the builder adds the resulting leader election, eligible leader replicas (ELR, KIP-966) and
+// reassignment completion (KIP-455).
 //
-// Rules: the leader is in the ISR or, if that is empty, an eligible leader replica. If there is none, the last known
-// leader can lead. Any other replica leads only by an unclean election; then it is the only member of the ISR and
-// recovers (KIP-704). No replica is both in the ISR and eligible, and there are eligible replicas only while the ISR is
-// smaller than `min.insync.replicas`.
+// Invariants:
+// - The leader comes from the ISR or, if that is empty, from the ELR. If both are empty, the last known leader can
+//   lead.
+// - Any other replica can lead only through an unclean election. It then becomes the only ISR member and is marked as
+//   recovering (KIP-704).
+// - The ISR and the ELR are disjoint, and the ELR is non-empty only while the ISR is smaller than
+//   `min.insync.replicas`.
 
 package import Basics
 import ClusterImage
 import KafkaProtocol
 
-/// A change of one partition, from which `record` makes the record.
+/// The target state of one partition. `record` turns it into a metadata record.
 package struct PartitionChange: Sendable {
     package enum Election: Hashable, Sendable {
-        /// Elects another leader only if the present one cannot lead.
+        /// Elects a new leader only if the current one cannot lead.
         case online
         /// Elects the first replica, the preferred leader, if it can lead.
         case preferred
-        /// Like `online`, but elects a replica out of sync if no other can lead.
+        /// Like `online`, but falls back to an out-of-sync replica.
         case unclean
     }
 
@@ -31,7 +35,7 @@ package struct PartitionChange: Sendable {
     package var isRecovering: Bool
     /// New log directories of replicas.
     package var directories: [NodeId: Uuid] = [:]
-    /// Replicas whose broker had an unclean shutdown: they are no eligible leaders any more.
+    /// Replicas whose broker shut down uncleanly. They are removed from the ELR.
     package var uncleanlyStopped: [NodeId] = []
     private var eligible: [NodeId]
 
@@ -57,22 +61,22 @@ package struct PartitionChange: Sendable {
         record.topicId = topic
         record.partitionId = index
         completeReassignment()
-        findEligible()
+        updateElr()
         let isUnclean = elect(&record)
-        beginEpochWhereNeeded(&record)
-        recordEligible(&record, isUnclean: isUnclean)
-        if record.isr == nil, !inSync.isEmpty || cluster.hasEligibleLeaders, inSync != before.inSync {
+        bumpEpochOnReplicaRemoval(&record)
+        recordElr(&record, isUnclean: isUnclean)
+        if record.isr == nil, !inSync.isEmpty || cluster.isElrEnabled, inSync != before.inSync {
             record.isr = inSync.map(\.rawValue)
         }
         bumpEpochOnIsrShrink(&record)
         recordLastKnownLeader(&record)
         recordAssignment(&record)
         if !isUnclean, isRecovering != before.isRecovering { record.leaderRecoveryState = isRecovering ? 1 : 0 }
-        let none = PartitionChangeRecord {
+        let emptyRecord = PartitionChangeRecord {
             $0.topicId = topic
             $0.partitionId = index
         }
-        return record == none ? nil : record
+        return record == emptyRecord ? nil : record
     }
 
     // MARK: Steps
@@ -82,20 +86,22 @@ package struct PartitionChange: Sendable {
     /// does not become too small.
     private mutating func completeReassignment() {
         guard !removing.isEmpty || !adding.isEmpty else { return }
-        let staying = replicas.filter { !removing.contains($0) }
-        let left = inSync.filter { !removing.contains($0) }
-        let awaited = adding.count < removing.count ? staying : adding
-        guard !left.isEmpty, !staying.isEmpty, awaited.allSatisfy(left.contains) else { return }
-        inSync = left
-        replicas = staying
+        let remainingReplicas = replicas.filter { !removing.contains($0) }
+        let remainingIsr = inSync.filter { !removing.contains($0) }
+        let awaited = adding.count < removing.count ? remainingReplicas : adding
+        guard !remainingIsr.isEmpty, !remainingReplicas.isEmpty, awaited.allSatisfy(remainingIsr.contains) else {
+            return
+        }
+        inSync = remainingIsr
+        replicas = remainingReplicas
         removing = []
         adding = []
     }
 
-    /// Replicas that leave an ISR smaller than `min.insync.replicas` become eligible leaders: nothing is committed
-    /// without them.
-    private mutating func findEligible() {
-        guard cluster.hasEligibleLeaders else { return }
+    /// Replicas that leave the ISR become eligible leaders if the ISR ends up below `min.insync.replicas`. Nothing is
+    /// committed in that state, so they still have all committed records.
+    private mutating func updateElr() {
+        guard cluster.isElrEnabled else { return }
         guard inSync.count < cluster.minimumInSync else {
             eligible = []
             return
@@ -106,7 +112,7 @@ package struct PartitionChange: Sendable {
 
     /// Elects a leader. Returns whether the election was unclean: the leader may lack committed records.
     private mutating func elect(_ record: inout PartitionChangeRecord) -> Bool {
-        let (leader, isUnclean) = elected
+        let (leader, isUnclean) = electionResult
         guard leader != before.leader else { return false }
         record.leader = leader.rawValue
         if eligible.contains(leader) {
@@ -120,7 +126,7 @@ package struct PartitionChange: Sendable {
         return true
     }
 
-    private var elected: (leader: NodeId, isUnclean: Bool) {
+    private var electionResult: (leader: NodeId, isUnclean: Bool) {
         if election == .preferred, let first = replicas.first, canLead(first) { return (first, false) }
         if canLead(before.leader) { return (before.leader, false) }
         if let next = replicas.first(where: canLead) { return (next, false) }
@@ -134,48 +140,50 @@ package struct PartitionChange: Sendable {
     }
 
     private var lastKnownLeader: NodeId? {
-        guard cluster.hasEligibleLeaders, inSync.isEmpty, eligible.isEmpty, before.lastKnownEligible.count == 1,
+        guard cluster.isElrEnabled, inSync.isEmpty, eligible.isEmpty, before.lastKnownEligible.count == 1,
             replicas.contains(before.lastKnownEligible[0]), cluster.isAcceptable(before.lastKnownEligible[0])
         else { return nil }
         return before.lastKnownEligible[0]
     }
 
-    /// A record with a leader, even the same one, begins a new leader epoch. This fences replicas that were removed.
-    private func beginEpochWhereNeeded(_ record: inout PartitionChangeRecord) {
+    /// Bumps the leader epoch to fence removed replicas. Setting the record's leader, even to the same broker, starts a
+    /// new epoch.
+    private func bumpEpochOnReplicaRemoval(_ record: inout PartitionChangeRecord) {
         guard record.leader == PartitionImage.unchangedLeader else { return }
         if !before.replicas.allSatisfy(replicas.contains) { record.leader = before.leader.rawValue }
     }
 
-    /// Before 3.6 a broker ignores a smaller ISR without a new leader epoch (KAFKA-15021).
+    /// Brokers before Kafka 3.6 ignore an ISR shrink without a leader epoch bump (KAFKA-15021).
     private func bumpEpochOnIsrShrink(_ record: inout PartitionChangeRecord) {
-        guard cluster.epochRisesWithShrink, record.leader == PartitionImage.unchangedLeader, let ids = record.isr else {
+        guard cluster.bumpsEpochOnIsrShrink, record.leader == PartitionImage.unchangedLeader, let ids = record.isr
+        else {
             return
         }
         if !before.inSync.allSatisfy({ ids.contains($0.rawValue) }) { record.leader = before.leader.rawValue }
     }
 
-    private mutating func recordEligible(_ record: inout PartitionChangeRecord, isUnclean: Bool) {
-        if isUnclean || !cluster.hasEligibleLeaders { eligible = [] }
+    private mutating func recordElr(_ record: inout PartitionChangeRecord, isUnclean: Bool) {
+        if isUnclean || !cluster.isElrEnabled { eligible = [] }
         if eligible != before.eligibleLeaders { record.eligibleLeaderReplicas = eligible.map(\.rawValue) }
     }
 
-    /// The last known leader is recorded when the ISR becomes empty, until there is a leader again.
+    /// Records the last known leader when the ISR becomes empty, and clears it once there is a leader again.
     private func recordLastKnownLeader(_ record: inout PartitionChangeRecord) {
-        guard cluster.hasEligibleLeaders else { return }
+        guard cluster.isElrEnabled else { return }
         if let ids = record.isr, ids.isEmpty {
-            // A partition that has no leader already keeps its last known leader, or else gets the last member of the
-            // ISR.
+            // An already leaderless partition keeps its last known leader or, if it has none, uses the last ISR member.
             let isKnown = !before.lastKnownEligible.isEmpty || before.inSync.count != 1
             let last = before.leader != .none ? before.leader : isKnown ? .none : before.inSync[0]
             if last != .none, before.lastKnownEligible != [last] { record.lastKnownElr = [last.rawValue] }
             return
         }
-        let leads = record.leader >= 0 || (record.leader == PartitionImage.unchangedLeader && before.leader != .none)
-        if leads, !before.lastKnownEligible.isEmpty { record.lastKnownElr = [] }
+        let hasLeader =
+            record.leader >= 0 || (record.leader == PartitionImage.unchangedLeader && before.leader != .none)
+        if hasLeader, !before.lastKnownEligible.isEmpty { record.lastKnownElr = [] }
     }
 
     private func recordAssignment(_ record: inout PartitionChangeRecord) {
-        if cluster.hasDirectories {
+        if cluster.supportsDirectories {
             let replicaDirectories = replicas.map { id in
                 directories[id] ?? before.recordedDirectory(of: id) ?? cluster.defaultDirectory(id)
             }
@@ -187,16 +195,16 @@ package struct PartitionChange: Sendable {
     }
 }
 
-/// The state and settings of the cluster on which a change depends.
+/// The cluster state and settings that a partition change depends on.
 struct PartitionChangeContext: Sendable {
     /// Replicas that can lead: their broker is active and their log directory is online.
     var acceptable: Set<NodeId>
     /// `min.insync.replicas`, but at most the number of replicas.
     var minimumInSync: Int
     /// Whether `eligible.leader.replicas.version` is above 0.
-    var hasEligibleLeaders: Bool
-    var hasDirectories: Bool
-    var epochRisesWithShrink: Bool
+    var isElrEnabled: Bool
+    var supportsDirectories: Bool
+    var bumpsEpochOnIsrShrink: Bool
     var defaultDirectories: [NodeId: Uuid]
 
     func isAcceptable(_ id: NodeId) -> Bool { acceptable.contains(id) }

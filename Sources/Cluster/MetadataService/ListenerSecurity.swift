@@ -5,30 +5,31 @@ package import Environment
 
 /// Thread-safe.
 package protocol ListenerSecurity: AnyObject, Sendable {
-    /// The networks of the listeners with TLS or logins, by name. Connections to the same listener of other nodes use
-    /// them, too.
+    /// The network of each TLS or SASL listener, by listener name. Also used for outbound connections to the same
+    /// listener on other nodes.
     var networks: [String: any Network] { get }
     /// The listeners with TLS, sorted by name.
-    var encrypted: [EncryptedListener] { get }
+    var tlsListeners: [TlsListenerStatus] { get }
 
-    /// Returns why the node cannot use certificates as `settings` say, or nil. The keys are those of
-    /// `ListenerKey.isStore`. Blocks.
-    func rejection(of settings: [String: String]) -> String?
-    /// Reads all files with certificates again, for new connections. Blocks.
+    /// Validates keystore and truststore settings (see `ListenerKey.isStore`). Returns the reason they are unusable, or
+    /// nil. Blocks the calling thread.
+    func validationError(of settings: [String: String]) -> String?
+    /// Reloads all certificate files; affects new connections only. Blocks the calling thread.
     func reloadCertificates()
 }
 
-package struct EncryptedListener: Hashable, Sendable {
+/// The status of a TLS listener.
+package struct TlsListenerStatus: Hashable, Sendable {
     package var name: String
-    /// When its certificate expires.
+    /// When the listener's certificate expires.
     package var expiresAt: Timestamp
-    /// Connections whose handshake failed, or whose peer was rejected during it.
-    package var failureCount: Int
+    /// The number of failed TLS handshakes, including those that rejected the peer.
+    package var failedHandshakeCount: Int
 
-    package init(name: String, expiresAt: Timestamp, failureCount: Int) {
+    package init(name: String, expiresAt: Timestamp, failedHandshakeCount: Int) {
         self.name = name
         self.expiresAt = expiresAt
-        self.failureCount = failureCount
+        self.failedHandshakeCount = failedHandshakeCount
     }
 
     /// Whole days until the certificate expires; below zero if it has expired.
@@ -38,7 +39,7 @@ package struct EncryptedListener: Hashable, Sendable {
     }
 
     /// Returns a warning if the certificate expires within 30 days or has expired; else nil.
-    package func warning(at now: Timestamp) -> String? {
+    package func expiryWarning(at now: Timestamp) -> String? {
         let days = remainingDays(at: now)
         guard days <= 30 else { return nil }
         return days < 0

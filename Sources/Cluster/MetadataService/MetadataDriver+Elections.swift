@@ -1,5 +1,5 @@
-// Periodic elections by the active controller: it makes preferred replicas leaders again, and elects out-of-sync
-// leaders for partitions without a leader whose topic allows unclean elections.
+// Periodic partition leader elections on the active controller: preferred leader elections, and unclean elections for
+// leaderless partitions whose topic allows them.
 
 import ClusterImage
 import Configuration
@@ -7,18 +7,18 @@ import Controller
 import Environment
 
 extension MetadataDriver {
-    /// Begins the periodic elections. Inside the controller's loop, once the node serves.
-    package func startElections(of context: NodeContext) {
+    /// Starts the periodic elections. Call on the controller's loop after startup.
+    package func startPeriodicElections(of context: NodeContext) {
         context.every(.milliseconds(node[BrokerKeys.uncleanLeaderElectionIntervalMs])) {
             self.elect { $0.electUncleanLeaders() }
         }
         guard node[BrokerKeys.autoLeaderRebalanceEnable] else { return }
         context.every(.seconds(node[BrokerKeys.leaderImbalanceCheckIntervalSeconds])) {
-            self.elect { $0.balanceLeaders() }
+            self.elect { $0.electPreferredLeaders() }
         }
     }
 
-    /// Repeats the election until it changes nothing, since each round is limited.
+    /// Repeats the election until it changes nothing, because each round covers a limited number of partitions.
     private func elect(_ decide: @escaping (Controller) -> [VersionedRecord]) {
         guard isActive else { return }
         let records = decide(controller)

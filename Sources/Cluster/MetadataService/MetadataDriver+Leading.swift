@@ -1,4 +1,5 @@
-// The active controller: the first records of its epoch, the end of its leadership, and no-op records.
+// Activates the controller when this node becomes the quorum leader, and deactivates it when leadership is lost. Also
+// writes voter set records and periodic no-op records.
 
 import Basics
 import ClusterImage
@@ -10,12 +11,12 @@ import Log
 import Raft
 
 extension MetadataDriver {
-    // MARK: Election
+    // MARK: Activation
 
-    /// Begins to lead in `epoch`. The first batch of the epoch has the leader change and, if the log does not name them
-    /// yet or has an old endpoint of this node, the voters (KIP-853).
-    func lead(_ epoch: LeaderEpoch, granting: [ReplicaKey]) {
-        // An earlier effect of the same turn may have ended the leadership.
+    /// Becomes the active controller in `epoch`. The epoch's first batch contains the LeaderChangeMessage. It also
+    /// contains the voter set if the log has none yet or lists an outdated endpoint for this node (KIP-853).
+    func activateController(_ epoch: LeaderEpoch, granting: [ReplicaKey]) {
+        // An earlier effect in the same event-loop iteration may have ended the leadership.
         guard quorum.isLeader, quorum.epoch == epoch else { return }
         logger.info("metadata", message: "leads the quorum", fields: [("epoch", "\(epoch)")])
         isActive = true
@@ -25,26 +26,27 @@ extension MetadataDriver {
             $0.voters = quorum.voters.voters.map { LeaderChangeMessage.Voter(id: $0.key.id) }
             $0.grantingVoters = granting.map { LeaderChangeMessage.Voter(id: $0.id) }
         }
-        var records = [ControlType.leaderChange.record(change)]
+        var records = [RaftControlType.leaderChange.record(change)]
         let voters = votersToRecord
         if let voters {
             records.append(MetadataDriver.kraftVersionRecord)
-            records.append(ControlType.voters.record(voters.record))
+            records.append(RaftControlType.voters.record(voters.record))
         }
-        let everything = ChangedTopics(topics: [], everything: true)
-        append(records, isControl: true, changed: everything, voters: voters) { failure in
+        let allTopics = ChangedTopics(topics: [], includesAllTopics: true)
+        append(records, isControl: true, changed: allTopics, voters: voters) { failure in
             guard case .storage(let error) = failure else { return }
             guard error.isOutOfResources else { return self.fail(error) }
-            // Another voter may have free space. A lone voter stands for election again until it has.
+            // Resign, because another voter may have free disk space. A single voter keeps reelecting itself until
+            // space is available.
             self.logger.error(
                 "metadata", message: "cannot act as the active controller: the disk of the metadata log is full",
                 fields: [("reason", "\(error)")])
             self.resign()
         }
         guard failure == nil, isActive else { return }
-        if controller.image.isInTransaction { append(controller.abandonTransaction()) { _ in } }
-        if controller.image.level(of: "metadata.version") == 0, !bootstrap.isEmpty {
-            append(controller.bootstrap(bootstrap)) { _ in }
+        if controller.image.isInTransaction { append(controller.abortOpenTransaction()) { _ in } }
+        if controller.image.level(of: "metadata.version") == 0, !bootstrapRecords.isEmpty {
+            append(controller.bootstrap(bootstrapRecords)) { _ in }
         }
         sessions.begin(
             controller.image.brokers.values.filter { !$0.isFenced }.map(\.id).sorted(), at: nextOffset + -1,
@@ -53,23 +55,25 @@ extension MetadataDriver {
         scheduleNoOpRecord()
     }
 
-    /// Says that the log names the voters.
-    private static let kraftVersionRecord = ControlType.kraftVersion.record(KRaftVersionRecord { $0.kRaftVersion = 1 })
+    /// The control record for kraft.version 1, at which the voter set is stored in the log.
+    private static let kraftVersionRecord = RaftControlType.kraftVersion.record(
+        KRaftVersionRecord { $0.kRaftVersion = 1 })
 
-    /// The voters that the log must name; nil if it has them, with the present endpoints of this node.
+    /// The voter set to append; nil for a static quorum, or if the log already has it with this node's current
+    /// endpoints.
     private var votersToRecord: VoterSet? {
-        let known = quorum.voters
-        guard known.isDynamic else { return nil }
-        let moved = known.moved(quorum.local, to: senderInfo.endpoints)
-        return quorum.voterHistory.latestOffset == .none && log.startOffset == .zero || moved != known ? moved : nil
+        let current = quorum.voters
+        guard current.isDynamic else { return nil }
+        let moved = current.updatingEndpoints(quorum.local, to: senderInfo.endpoints)
+        return quorum.voterHistory.latestOffset == .none && log.startOffset == .zero || moved != current ? moved : nil
     }
 
-    /// Ends the leadership. Records that are not committed get the result NOT_CONTROLLER, although the next leader may
-    /// still commit them.
-    func stopLeading() {
+    /// Deactivates the controller. Requests with uncommitted records fail with NOT_CONTROLLER, although the next leader
+    /// may still commit those records.
+    func deactivateController() {
         logger.info("metadata", message: "no longer leads the quorum", fields: [("epoch", "\(epoch)")])
         isActive = false
-        updateBalance()
+        updateBalancer()
         if let sessionTimer { loop.cancel(sessionTimer) }
         sessionTimer = nil
         let completions = pendingCommits.compactMap(\.completion)
@@ -79,7 +83,7 @@ extension MetadataDriver {
 
     func append(_ voters: VoterSet) {
         guard isActive else { return }
-        var records = [ControlType.voters.record(voters.record)]
+        var records = [RaftControlType.voters.record(voters.record)]
         if !quorum.voters.isDynamic { records.insert(MetadataDriver.kraftVersionRecord, at: 0) }
         append(records, isControl: true, changed: ChangedTopics(), voters: voters) { _ in }
     }
@@ -93,18 +97,17 @@ extension MetadataDriver {
 
     // MARK: No-op records
 
-    /// Appends a no-op record when no other record was appended for `metadata.max.idle.interval.ms`, so that the
-    /// progress of followers shows (KIP-835). A lone node has no followers, and writes such records only if the key is
-    /// set.
+    /// Appends a no-op record after `metadata.max.idle.interval.ms` without other records, so that follower progress
+    /// stays observable (KIP-835). A single voter does so only if the setting is configured explicitly.
     private func scheduleNoOpRecord() {
         let key = BrokerKeys.metadataMaxIdleIntervalMs
         guard node[key] > 0, quorum.voters.voters.count > 1 || node.origin(of: key.name) != .defaultValue else {
             return
         }
         let end = log.endOffset
-        let leading = epoch
+        let scheduledEpoch = epoch
         _ = loop.schedule(at: loop.now + .milliseconds(node[key])) {
-            guard !self.isClosed, self.isActive, self.epoch == leading else { return }
+            guard !self.isClosed, self.isActive, self.epoch == scheduledEpoch else { return }
             if self.log.endOffset == end { self.append([VersionedRecord(.noOp(NoOpRecord()), version: 0)]) { _ in } }
             self.scheduleNoOpRecord()
         }
@@ -116,8 +119,8 @@ extension LeaderChangeMessage.Voter {
 }
 
 extension VoterSet {
-    /// Returns the voters with new endpoints of the voter `key`; without `endpoints` they are unchanged.
-    func moved(_ key: ReplicaKey, to endpoints: [Voter.Endpoint]) -> VoterSet {
+    /// Returns the set with the endpoints of voter `key` replaced; unchanged if `endpoints` is empty.
+    func updatingEndpoints(_ key: ReplicaKey, to endpoints: [Voter.Endpoint]) -> VoterSet {
         guard !endpoints.isEmpty else { return self }
         return VoterSet(
             voters.map { voter in

@@ -1,8 +1,7 @@
-// Carries out the effects that `Quorum` returns: disk work in order, requests to other nodes, responses to theirs, and
-// timers.
+// Executes the effects that `Quorum` returns: ordered disk operations, outbound requests, responses and timers.
 //
-// The pool runs one job at a time, and a sync only if no other job waits, so that a truncation never overlaps a sync.
-// `Quorum` itself holds back every message that relies on unfinished disk work.
+// Disk jobs run on the thread pool one at a time. A log sync starts only when no other job is queued, so a truncation
+// never overlaps a sync. `Quorum` itself defers every message that depends on an unfinished disk operation.
 
 import Basics
 import Bytes
@@ -13,14 +12,14 @@ import Log
 package import Raft
 import Records
 
-/// Disk work of the quorum. `run` returns the metadata if it had to load them again.
-struct QuorumJob: Sendable {
+/// A disk operation requested by the quorum. `run` returns the metadata if the operation had to reload it.
+struct QuorumDiskJob: Sendable {
     var name: String
     var run: @Sendable () throws(StorageError) -> ReloadedMetadata?
 }
 
 extension MetadataDriver {
-    /// Delay before a sync or write is tried again when the disk was full.
+    /// The delay before retrying a sync or write when the disk is full.
     private static let retryDelay: Duration = .milliseconds(200)
 
     // MARK: Inputs
@@ -28,14 +27,14 @@ extension MetadataDriver {
     /// Starts this replica of the quorum.
     package func start() {
         snapshots.onWritten = { id, start, startEpoch in
-            self.quorum.snapshotted(id, start: start, startEpoch: startEpoch)
+            self.quorum.recordSnapshot(id, start: start, startEpoch: startEpoch)
         }
         warnIfConfiguredVotersIgnored()
-        // The records in the log are visible when the quorum has committed them.
+        // Publish the records recovered from the log only once the quorum has committed them.
         pendingCommits.append(
             PendingCommit(
-                committedAt: log.endOffset, image: controller.image,
-                changedTopics: ChangedTopics(topics: [], everything: true),
+                endOffset: log.endOffset, image: controller.image,
+                changedTopics: ChangedTopics(topics: [], includesAllTopics: true),
                 completion: nil))
         execute(quorum.start(now: loop.now))
     }
@@ -45,33 +44,33 @@ extension MetadataDriver {
     private func warnIfConfiguredVotersIgnored() {
         func text(_ voters: VoterSet) -> String { voters.voters.map(\.key.id.description).joined(separator: ",") }
         let configured = text(node.staticVoters)
-        let known = text(quorum.voters)
-        guard quorum.voters.isDynamic, !configured.isEmpty, configured != known else { return }
+        let actual = text(quorum.voters)
+        guard quorum.voters.isDynamic, !configured.isEmpty, configured != actual else { return }
         logger.warning(
             "quorum", message: "controller.quorum.voters has no effect: the metadata log names other voters",
-            fields: [("configured", configured), ("voters", known)])
+            fields: [("configured", configured), ("voters", actual)])
     }
 
-    /// Handles a request of another replica. `reply` runs once, with the result and the records that it carries.
+    /// Handles a request from another replica. `reply` is called once, with the response and its payload.
     package func receive(_ request: QuorumRequest, reply: @escaping (QuorumResponse, RecordsField) -> Void) {
         guard !isClosed, failure == nil else {
             return reply(QuorumResponse(error: .other, epoch: epoch, leader: .none), .none)
         }
         let token = nextToken
         nextToken += 1
-        replies[token] = reply
+        responseHandlers[token] = reply
         execute(quorum.receive(request, token: token, now: loop.now))
     }
 
-    /// Changes the voters. `completion` runs when the change is committed or, with `finishesWhenWritten`, written, and
-    /// when it fails.
+    /// Changes the voter set. `completion` runs when the change fails or commits or, with `finishesWhenWritten`, as
+    /// soon as it is written.
     func changeVoters(
         _ change: VoterChange, deadline: Instant, finishesWhenWritten: Bool = false,
         completion: @escaping (VoterChangeError?) -> Void
     ) {
         let token = nextToken
         nextToken += 1
-        changeReplies[token] = completion
+        voterChangeCompletions[token] = completion
         execute(
             quorum.changeVoters(
                 change, token: token, deadline: deadline, finishesWhenWritten: finishesWhenWritten, now: loop.now))
@@ -80,10 +79,10 @@ extension MetadataDriver {
     /// Resigns as the leader, if this replica is one.
     func resign() { execute(quorum.resign(now: loop.now)) }
 
-    /// Time that a resigning leader waits for the other voters to learn of it.
+    /// How long a resigning leader waits for the other voters to acknowledge its resignation.
     private static let resignationTimeout: Duration = .seconds(5)
 
-    /// Resigns as the leader. `completion` runs when the other voters know, or after a timeout.
+    /// Resigns as the leader. `completion` runs once the other voters have been notified, or after a timeout.
     package func resign(_ completion: @escaping () -> Void) {
         onResigned = completion
         _ = loop.schedule(at: loop.now + MetadataDriver.resignationTimeout) { self.finishResignation() }
@@ -98,16 +97,16 @@ extension MetadataDriver {
 
     // MARK: Effects
 
-    /// Carries out effects. Records that are appended meanwhile, such as the first ones of a new leader, share one
-    /// sync.
+    /// Executes effects, and may be called reentrantly. Only the outermost call starts disk work, so records appended
+    /// along the way, such as a new leader's first records, share one sync.
     func execute(_ effects: [Quorum.Effect], with payload: QuorumPayload = .none) {
-        depth += 1
+        executeDepth += 1
         for effect in effects where failure == nil { execute(effect, payload: payload) }
-        if depth == 1 { reportControllerChange() }
-        depth -= 1
-        guard depth == 0 else { return }
+        if executeDepth == 1 { reportControllerChange() }
+        executeDepth -= 1
+        guard executeDepth == 0 else { return }
         setTimer()
-        runNext()
+        runNextDiskJob()
         if onResigned != nil, quorum.hasNotifiedVoters { finishResignation() }
     }
 
@@ -123,23 +122,23 @@ extension MetadataDriver {
         switch effect {
         case .persist(let state):
             let store = store
-            begin("quorum state") { () throws(StorageError) in
+            enqueueDiskJob("quorum state") { () throws(StorageError) in
                 try store.write(state)
                 return nil
             }
         case .truncate(let offset): truncate(to: offset)
         case .storeSnapshotChunk(let id, let position): storeSnapshotChunk(id, position: position, payload: payload)
-        case .install(let id): install(id)
+        case .install(let id): installSnapshot(id)
         case .send(let request, let destination, let id): send(request, to: destination, id: id)
         case .respond(let response, let token): reply(token, response: response, records: .none)
-        case .serve(let response, let offset, let token): serve(response, from: offset, token: token)
+        case .serve(let response, let offset, let token): serveFetch(response, from: offset, token: token)
         case .serveSnapshotChunk(let fetch, let response, let token):
             serveSnapshotChunk(fetch, response: response, token: token)
         case .append: if case .batches(let batches) = payload { appendFetched(batches) }
-        case .lead(let epoch, let granting): lead(epoch, granting: granting)
-        case .stopLeading: stopLeading()
+        case .lead(let epoch, let granting): activateController(epoch, granting: granting)
+        case .stopLeading: deactivateController()
         case .appendVoters(let voters): append(voters)
-        case .finishVoterChange(let error, let token): changeReplies.removeValue(forKey: token)?(error)
+        case .finishVoterChange(let error, let token): voterChangeCompletions.removeValue(forKey: token)?(error)
         case .commit(let offset): publishCommitted(upTo: offset)
         case .fault(let reason): fail(.malformed(path: store.directory, reason: reason))
         }
@@ -147,10 +146,10 @@ extension MetadataDriver {
 
     private func setTimer() {
         let deadline = isClosed ? .distantFuture : quorum.deadline
-        guard deadline != timerAt || timer == nil else { return }
+        guard deadline != timerDeadline || timer == nil else { return }
         if let timer { loop.cancel(timer) }
         timer = nil
-        timerAt = deadline
+        timerDeadline = deadline
         guard deadline < .distantFuture else { return }
         timer = loop.schedule(at: deadline) {
             self.timer = nil
@@ -159,27 +158,27 @@ extension MetadataDriver {
         }
     }
 
-    // MARK: Following
+    // MARK: Follower appends
 
     /// Writes batches from the leader. If the disk is full, the batches stay in memory, and nothing more is fetched
     /// until they are durable.
     private func appendFetched(_ batches: [RecordBatch]) {
-        unwritten += batches
+        unwrittenBatches += batches
         writeFetched()
     }
 
     private func writeFetched() {
         var changed = ChangedTopics()
         let before = log.endOffset
-        while let batch = unwritten.first, failure == nil {
+        while let batch = unwrittenBatches.first, failure == nil {
             do {
-                try store(batch)
+                try writeBatch(batch)
             } catch {
                 guard error.isOutOfResources else { return fail(error) }
                 waitForSpace(error)
                 break
             }
-            unwritten.removeFirst()
+            unwrittenBatches.removeFirst()
             do {
                 for (offset, voters) in try batch.voterSets() { quorum.votersRead(voters, at: offset) }
                 changed.formUnion(self.changedTopics(by: try replay(batch)))
@@ -190,42 +189,43 @@ extension MetadataDriver {
         }
         guard log.endOffset > before else { return }
         pendingCommits.append(
-            PendingCommit(committedAt: log.endOffset, image: controller.image, changedTopics: changed, completion: nil))
+            PendingCommit(endOffset: log.endOffset, image: controller.image, changedTopics: changed, completion: nil))
     }
 
-    // MARK: Jobs
+    // MARK: Disk jobs
 
-    func begin(_ name: String, run: @escaping @Sendable () throws(StorageError) -> ReloadedMetadata?) {
-        jobs.append(QuorumJob(name: name, run: run))
+    func enqueueDiskJob(_ name: String, run: @escaping @Sendable () throws(StorageError) -> ReloadedMetadata?) {
+        diskJobs.append(QuorumDiskJob(name: name, run: run))
     }
 
-    func runNext() {
-        guard !isBusy, failure == nil else { return }
-        if let job = jobs.first { run(job) } else if !quorum.log.isDurable, unwritten.isEmpty { sync() }
+    /// Starts the next queued disk job or, if there is none, syncs the log as needed.
+    func runNextDiskJob() {
+        guard !isDiskBusy, failure == nil else { return }
+        if let job = diskJobs.first { run(job) } else if !quorum.log.isDurable, unwrittenBatches.isEmpty { sync() }
     }
 
-    private func run(_ job: QuorumJob) {
-        isBusy = true
+    private func run(_ job: QuorumDiskJob) {
+        isDiskBusy = true
         let driver = Confined(self, to: loop)
         environment.pool.run {
             let result = Result(catching: job.run)
-            driver.confinement.post { driver.value.finishWork(job, result: result) }
+            driver.confinement.post { driver.value.finishDiskJob(job, result: result) }
         }
     }
 
-    private func finishWork(_ job: QuorumJob, result: Result<ReloadedMetadata?, StorageError>) {
+    private func finishDiskJob(_ job: QuorumDiskJob, result: Result<ReloadedMetadata?, StorageError>) {
         guard !isClosed else { return }
-        isBusy = false
+        isDiskBusy = false
         switch result {
         case .success(let reloaded):
-            lacksSpace = false
-            jobs.removeFirst()
-            if let reloaded { adopt(reloaded) }
-            execute(quorum.workFinished(now: loop.now))
+            isDiskFull = false
+            diskJobs.removeFirst()
+            if let reloaded { resetController(reloaded) }
+            execute(quorum.diskOperationFinished(now: loop.now))
             publishCommitted(upTo: quorum.highWatermark)
         case .failure(let error) where error.isOutOfResources: waitForSpace(error)
         case .failure(let error):
-            jobs = []
+            diskJobs = []
             logger.error(
                 "metadata", message: "cannot write the metadata log or its files",
                 fields: [("job", job.name), ("reason", "\(error)")])
@@ -233,27 +233,27 @@ extension MetadataDriver {
         }
     }
 
-    /// Tries the disk work again until there is free space: the records are already applied, so they cannot be dropped.
+    /// Retries the disk operation until space is available. The records are already applied, so they cannot be dropped.
     private func waitForSpace(_ error: StorageError) {
-        if !lacksSpace {
+        if !isDiskFull {
             logger.warning(
                 "metadata", message: "waits for free space on the disk of the metadata log",
                 fields: [("reason", "\(error)")])
         }
-        lacksSpace = true
-        guard !isBusy else { return }
-        isBusy = true
+        isDiskFull = true
+        guard !isDiskBusy else { return }
+        isDiskBusy = true
         _ = loop.schedule(at: loop.now + MetadataDriver.retryDelay) {
-            self.isBusy = false
+            self.isDiskBusy = false
             guard !self.isClosed, self.failure == nil else { return }
             self.writeFetched()
             self.publishCommitted(upTo: self.quorum.highWatermark)
-            self.runNext()
+            self.runNextDiskJob()
         }
     }
 
     private func sync() {
-        isBusy = true
+        isDiskBusy = true
         let end = log.endOffset
         let log = log
         let driver = Confined(self, to: loop)
@@ -265,15 +265,15 @@ extension MetadataDriver {
             } catch {
                 failure = error
             }
-            driver.confinement.post { driver.value.synced(upTo: end, failure: failure) }
+            driver.confinement.post { driver.value.syncFinished(upTo: end, failure: failure) }
         }
     }
 
-    private func synced(upTo end: Offset, failure: StorageError?) {
+    private func syncFinished(upTo end: Offset, failure: StorageError?) {
         guard !isClosed else { return }
-        isBusy = false
+        isDiskBusy = false
         guard let failure else {
-            lacksSpace = false
+            isDiskFull = false
             return execute(quorum.synced(upTo: end, now: loop.now))
         }
         if failure.isOutOfResources { waitForSpace(failure) } else { fail(failure) }
@@ -282,12 +282,12 @@ extension MetadataDriver {
     // MARK: Truncation and snapshots
 
     private func truncate(to offset: Offset) {
-        unwritten = []
+        unwrittenBatches = []
         failPendingCommits(behind: offset)
         let log = log
         let loader = loader
         let checkpoint = callbacks.checkpoint
-        begin("truncation") { () throws(StorageError) in
+        enqueueDiskJob("truncation") { () throws(StorageError) in
             _ = try log.truncate(to: offset)
             try checkpoint()
             return try loader.reload(log)
@@ -301,65 +301,66 @@ extension MetadataDriver {
         guard case .chunk(let bytes) = payload else { return }
         let store = store
         let copy = ByteSlice(bytes.array)
-        begin("piece of a snapshot") { () throws(StorageError) in
+        enqueueDiskJob("piece of a snapshot") { () throws(StorageError) in
             try store.writeChunk(copy, of: id, at: position)
             return nil
         }
     }
 
-    private func install(_ id: OffsetAndEpoch) {
-        unwritten = []
+    private func installSnapshot(_ id: OffsetAndEpoch) {
+        unwrittenBatches = []
         failPendingCommits(behind: .none)
         let log = log
         let loader = loader
         let store = store
         let checkpoint = callbacks.checkpoint
-        begin("snapshot") { () throws(StorageError) in
+        enqueueDiskJob("snapshot") { () throws(StorageError) in
             try store.finishTransfer(of: id)
             try log.truncateFully(startingAt: id.end)
             try checkpoint()
             try store.removeSnapshots(below: id.end)
             return try loader.reload(log)
         }
-        snapshots.installed(id)
+        snapshots.snapshotInstalled(id)
         logger.info("metadata", message: "installs a snapshot from the leader", fields: [("end", "\(id.end)")])
     }
 
-    /// Fails all decisions above `offset`, which this replica can no longer commit.
+    /// Fails the pending commits beyond `offset`, whose records are being removed from this replica's log.
     private func failPendingCommits(behind offset: Offset) {
-        let dropped = pendingCommits.filter { $0.committedAt > offset }
-        pendingCommits.removeAll { $0.committedAt > offset }
+        let dropped = pendingCommits.filter { $0.endOffset > offset }
+        pendingCommits.removeAll { $0.endOffset > offset }
         for entry in dropped { entry.completion?(.notController) }
     }
 
-    private func adopt(_ reloaded: ReloadedMetadata) {
-        let gaps = controller.featureGaps
+    /// Rebuilds the controller from the metadata reloaded after a truncation or snapshot installation.
+    private func resetController(_ reloaded: ReloadedMetadata) {
+        let blocked = controller.blockedFeatures
         controller = Controller(image: reloaded.image, node: node, seed: environment.random.next())
-        controller.featureGaps = gaps
+        controller.blockedFeatures = blocked
         if log.endOffset == log.startOffset, log.startOffset > .zero {
             quorum.votersRead(reloaded.snapshotVoters, at: nil)
         }
         pendingCommits.append(
             PendingCommit(
-                committedAt: log.endOffset, image: controller.image,
-                changedTopics: ChangedTopics(topics: [], everything: true),
+                endOffset: log.endOffset, image: controller.image,
+                changedTopics: ChangedTopics(topics: [], includesAllTopics: true),
                 completion: nil))
     }
 
     // MARK: Responses
 
     private func reply(_ token: UInt64, response: QuorumResponse, records: RecordsField) {
-        replies.removeValue(forKey: token)?(response, records)
+        responseHandlers.removeValue(forKey: token)?(response, records)
     }
 
-    /// Reads the batches on the pool, since it may wait for the disk.
-    private func serve(_ response: QuorumResponse, from offset: Offset, token: UInt64) {
+    /// Responds to a fetch. Reads the batches on the thread pool, because the read may block on disk.
+    private func serveFetch(_ response: QuorumResponse, from offset: Offset, token: UInt64) {
         guard offset < log.endOffset else { return reply(token, response: response, records: .bytes(.empty)) }
         let log = log
         let maxBytes = senderInfo.maxFetchBytes
         let driver = Confined(self, to: loop)
         environment.pool.run {
-            let read = try? log.read(from: offset, limit: log.endOffset, maxCount: maxBytes, wholeFirst: true)
+            let read = try? log.read(from: offset, limit: log.endOffset, maxBytes: maxBytes, minOneBatch: true)
             driver.confinement.post {
                 guard let region = read?.region else {
                     return driver.value.reply(
@@ -376,8 +377,8 @@ extension MetadataDriver {
         let maxBytes = min(senderInfo.maxSnapshotBytes, max(1, fetch.maxBytes))
         let driver = Confined(self, to: loop)
         environment.pool.run {
-            // The checkpoint from formatting is no snapshot for followers: the first leader writes its records to the
-            // log.
+            // The bootstrap checkpoint at offset 0 is never served to followers; the first leader writes its records to
+            // the log.
             let isSnapshot = fetch.snapshot.end > .zero
             let chunk =
                 isSnapshot ? try? store.readChunk(of: fetch.snapshot, at: fetch.position, maxBytes: maxBytes) : nil
@@ -400,7 +401,7 @@ extension RecordBatch {
     func voterSets() throws -> [(offset: Offset, voters: VoterSet)] {
         guard header.isControl else { return [] }
         return try plainRecords().compactMap { offset, record in
-            guard ControlType(key: record.key) == .voters, let value = record.value else { return nil }
+            guard RaftControlType(key: record.key) == .voters, let value = record.value else { return nil }
             return (offset, VoterSet(try VotersRecord(decoding: ByteSlice(value), version: 0)))
         }
     }

@@ -1,4 +1,4 @@
-// Sends the quorum's requests to other nodes, and keeps the addresses that their responses name.
+// Sends the quorum's requests to other nodes, and caches the node addresses found in their responses.
 
 package import Basics
 import Configuration
@@ -11,27 +11,27 @@ package import Raft
 extension MetadataDriver {
     /// Returns the address of the controller `id`, from the voters in the log or else from a response.
     package func controllerAddress(_ id: NodeId) -> SocketAddress? {
-        if id == quorum.local.id, let own = senderInfo.endpoints.first {
-            return SocketAddress(host: own.host, port: own.port)
+        if id == quorum.local.id, let localEndpoint = senderInfo.endpoints.first {
+            return SocketAddress(host: localEndpoint.host, port: localEndpoint.port)
         }
         // After a change of address, the leader's announcement is newer than the log.
-        if id == quorum.leader, let announced, announced.leader == id { return announced.address }
+        if id == quorum.leader, let announcedLeader, announcedLeader.leader == id { return announcedLeader.address }
         if let endpoint = node.quorumEndpoint(among: quorum.voters[id]?.endpoints ?? []) {
             return SocketAddress(host: endpoint.host, port: endpoint.port)
         }
         return discoveredAddresses[id]
     }
 
-    /// Limits the addresses that are kept from responses.
-    private static let maxLearned = 1000
+    /// Limits the number of discovered and unresponsive addresses that are tracked.
+    private static let maxTrackedAddresses = 1000
 
     /// Records the address that a new leader announces.
     package func recordLeaderAddress(_ leader: NodeId, at endpoints: [Voter.Endpoint]) {
         guard let endpoint = node.quorumEndpoint(among: endpoints) else { return }
-        announced = (leader, SocketAddress(host: endpoint.host, port: endpoint.port))
+        announcedLeader = (leader, SocketAddress(host: endpoint.host, port: endpoint.port))
     }
 
-    /// Records whether the controller at `address` refuses every request of this node, and logs the reason once.
+    /// Records whether the controller at `address` rejects all requests from this node, and logs the reason once.
     private func recordRejection(_ code: ErrorCode, by address: SocketAddress) {
         guard let rejection = ControllerRejection(code) else {
             if !rejections.isEmpty { rejections[address] = nil }
@@ -43,7 +43,7 @@ extension MetadataDriver {
     }
 
     /// The other voters that did not respond to the last request, as `2 (host:port)`.
-    var missingVoters: String {
+    var unresponsiveVotersDescription: String {
         quorum.voters.voters.compactMap { voter in
             let id = voter.key.id
             guard id != quorum.local.id, let address = controllerAddress(id), unresponsiveControllers.contains(address)
@@ -66,7 +66,7 @@ extension MetadataDriver {
 
     func send(_ request: QuorumRequest, to destination: Quorum.Destination, id: UInt64) {
         guard let address = address(of: destination) else {
-            return loop.runNext { self.execute(self.quorum.failed(id, now: self.loop.now)) }
+            return loop.runNext { self.execute(self.quorum.requestFailed(id, now: self.loop.now)) }
         }
         switch request {
         case .vote(let vote): send(VoteRequest(vote, sender: senderInfo), to: address, lane: .quorum, id: id)
@@ -91,18 +91,19 @@ extension MetadataDriver {
             result in
             guard !self.isClosed, self.failure == nil else { return }
             if case .failure(.unsupported) = result {
-                return self.execute(self.quorum.unsupported(id, now: self.loop.now))
+                return self.execute(self.quorum.requestUnsupported(id, now: self.loop.now))
             }
             if case .success(let message) = result {
                 self.recordRejection(message.errorCode, by: address)
                 self.unresponsiveControllers.remove(address)
-            } else if self.unresponsiveControllers.count < MetadataDriver.maxLearned {
+            } else if self.unresponsiveControllers.count < MetadataDriver.maxTrackedAddresses {
                 self.unresponsiveControllers.insert(address)
             }
             guard case .success(let message) = result, let (response, payload) = message.decoded() else {
-                return self.execute(self.quorum.failed(id, isRefused: result.isRefused, now: self.loop.now))
+                return self.execute(self.quorum.requestFailed(id, isRefused: result.isRefused, now: self.loop.now))
             }
-            for endpoint in message.nodeEndpoints where self.discoveredAddresses.count < MetadataDriver.maxLearned {
+            for endpoint in message.nodeEndpoints
+            where self.discoveredAddresses.count < MetadataDriver.maxTrackedAddresses {
                 self.discoveredAddresses[NodeId(endpoint.nodeId)] = endpoint.address
             }
             self.execute(self.quorum.receive(response, to: id, now: self.loop.now), with: payload)

@@ -16,10 +16,10 @@ extension MetadataDriver {
         sessionTimer = loop.schedule(at: next) {
             self.sessionTimer = nil
             guard self.isActive, !self.isClosed else { return }
-            for broker in self.sessions.overdue(at: self.loop.now) {
+            for broker in self.sessions.expiredBrokers(at: self.loop.now) {
                 self.fence(broker, reason: "it sent no heartbeat within broker.session.timeout.ms")
             }
-            for broker in self.sessions.takeProbes(at: self.loop.now) { self.probe(broker) }
+            for broker in self.sessions.startDueProbes(at: self.loop.now) { self.probe(broker) }
             self.scheduleSessionExpiry()
         }
     }
@@ -28,11 +28,11 @@ extension MetadataDriver {
         if controller.image.isUnfenced(broker) {
             logger.warning("controller", message: "fencing a broker: \(reason)", fields: [("broker", "\(broker)")])
         }
-        sessions.forget(broker)
+        sessions.removeSession(broker)
         append(controller.fenceWithoutShutdown(broker)) { failure in
-            // Fencing must be tried again: nothing else checks this broker.
+            // Restore the session so that fencing is retried; nothing else would check this broker again.
             guard case .storage = failure, self.isActive else { return }
-            self.sessions.postpone(broker, now: self.loop.now)
+            self.sessions.extendSession(broker, now: self.loop.now)
             self.scheduleSessionExpiry()
         }
     }
@@ -40,13 +40,13 @@ extension MetadataDriver {
     // MARK: Detecting exited brokers
 
     /// Called when the connection carrying `broker`'s heartbeats closes.
-    package func heartbeatConnectionEnded(_ broker: NodeId) {
+    package func heartbeatConnectionClosed(_ broker: NodeId) {
         guard isActive, !isClosed else { return }
-        sessions.connectionEnded(broker, now: loop.now)
+        sessions.connectionClosed(broker, now: loop.now)
         scheduleSessionExpiry()
     }
 
-    /// Tries to connect to a broker, and fences it if its process has ended.
+    /// Tries to connect to a broker, and fences it if its process has exited.
     private func probe(_ broker: NodeId) {
         let registered = controller.image.brokers[broker]
         // Prefer the inter-broker listener: other listeners' host names may resolve correctly only on the clients'
@@ -55,7 +55,7 @@ extension MetadataDriver {
         let probe = ListenerProbe(count: endpoints.count) { isRefused in
             guard self.isActive, !self.isClosed, self.controller.image.brokers[broker]?.epoch == registered?.epoch
             else { return }
-            let hasExited = self.sessions.endProbe(broker, isRefused: isRefused, now: self.loop.now)
+            let hasExited = self.sessions.completeProbe(broker, isRefused: isRefused, now: self.loop.now)
             if hasExited { self.fence(broker, reason: "its process has ended") }
             self.scheduleSessionExpiry()
         }
@@ -72,7 +72,7 @@ extension MetadataDriver {
     }
 }
 
-/// Tells whether all listeners of a broker refuse connections. Owner: a loop.
+/// Combines connection attempts to determine whether all probed listeners refused. Owner: one event loop.
 private final class ListenerProbe {
     private var remaining: Int
     private var completion: ((Bool) -> Void)?

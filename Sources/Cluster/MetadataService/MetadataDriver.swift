@@ -1,12 +1,17 @@
-// Runs a replica of the metadata quorum and the controller on top of its log: appends records of the controller or of
-// the leader, syncs and replays them, and publishes images and completes decisions when the records are committed.
+// Connects the `Quorum` and `Controller` state machines to the disk, the network and timers. The driver appends records
+// from the local controller or the quorum leader, replays and syncs them, and, once they commit, publishes the new
+// image and completes the waiting requests. `MetadataDriver+Quorum` executes the quorum's effects, and
+// `MetadataDriver+Leading` activates and deactivates the controller.
 //
-// Invariant: `controller.image` is the result of the whole log, committed or not. If the quorum truncates the log, the
-// image is loaded again, since a replay cannot be undone. Loops see only committed images.
+// Invariant: `controller.image` reflects the whole log, committed or not. After a truncation the image is reloaded,
+// because a replay cannot be undone. Only committed images are published to the event loops.
 //
-// Owner: loop 0, which also writes the log. The pool does the syncs, truncations and writes of votes, one at a time.
-// `MetadataDriver+Quorum` carries out the effects of the quorum, `MetadataDriver+Leading` has the duties of the active
-// controller.
+// Owner: loop 0, which also writes the log. Syncs, truncations and quorum state writes run on the thread pool, one at a
+// time.
+//
+// Failure handling: syncs, disk jobs and follower appends are retried while the disk is full. Any other error in them
+// permanently fails the driver and its pending requests. A leader that cannot append fails the request, and resigns if
+// there are other voters.
 
 package import Authorization
 package import Basics
@@ -22,54 +27,54 @@ import Quotas
 package import Raft
 import Records
 
-/// Why a decision was not committed.
+/// The reason a metadata change failed.
 package enum MetadataFailure: Error, Sendable {
     case storage(StorageError)
     case stopped
-    /// Another node has the active controller, or none has.
+    /// This node is not the active controller.
     case notController
-    /// The records were not committed in time. They still may be.
+    /// The records were not committed in time, but may still commit later.
     case timedOut
 }
 
-/// The metadata log of a node, with its controller.
+/// A node's replica of the metadata log, and its controller.
 package final class MetadataDriver {
-    /// What a batch of records changes, so that the loops rebuild only those topics.
+    /// The topics affected by a batch of records, so that the event loops rebuild only those.
     package struct ChangedTopics: Sendable {
         package var topics: Set<Uuid> = []
         /// The configuration of every topic may have changed.
-        package var everything = false
+        package var includesAllTopics = false
 
-        package init(topics: Set<Uuid> = [], everything: Bool = false) {
+        package init(topics: Set<Uuid> = [], includesAllTopics: Bool = false) {
             self.topics = topics
-            self.everything = everything
+            self.includesAllTopics = includesAllTopics
         }
 
         package mutating func formUnion(_ other: ChangedTopics) {
             topics.formUnion(other.topics)
-            everything = everything || other.everything
+            includesAllTopics = includesAllTopics || other.includesAllTopics
         }
     }
 
-    /// An image to publish when the log is committed up to `committedAt`, and the completion of its decision.
+    /// An image to publish, and a request to complete, once the log is committed up to `endOffset`.
     struct PendingCommit {
-        var committedAt: Offset
-        /// When the leader of the quorum appended the records; nil elsewhere, and without records.
+        var endOffset: Offset
+        /// When this node appended the records as leader; nil on followers and for entries without records.
         var appendedAt: Instant?
         var image: ClusterImage
         var changedTopics: ChangedTopics
         var completion: ((MetadataFailure?) -> Void)?
     }
 
-    /// Calls to the other parts of the node.
+    /// Callbacks into the rest of the node.
     package struct Callbacks {
-        /// Makes the image visible on all loops, then calls back inside this loop.
+        /// Makes the image visible on all loops, then calls back on the driver's loop.
         var publish: (ClusterImage, ChangedTopics, @escaping () -> Void) -> Void
         /// The quorum has a new leader, or this node's controller became active or inactive.
         var controllerChanged: (_ leader: NodeId, _ isActive: Bool) -> Void
-        /// The metadata log has failed and takes no more records.
+        /// The metadata log has failed and accepts no more records.
         var failed: (MetadataFailure) -> Void
-        /// Writes the checkpoints of the log directories. Runs on the pool.
+        /// Writes the log directories' checkpoint files. Runs on the thread pool.
         var checkpoint: @Sendable () throws(StorageError) -> Void
         /// Returns this node's replica capacity under its open-file limit, or nil if unknown.
         var replicaLimit: () -> Int?
@@ -98,64 +103,66 @@ package final class MetadataDriver {
     let snapshots: SnapshotWriter
     package let peers: NodePeers
     let senderInfo: QuorumSenderInfo
-    /// Random id of this process.
+    /// The incarnation ID, chosen randomly for each process.
     let incarnation: Uuid
     let logger: Logger
     /// The authorizer; nil for a node without one.
     let access: NodeAccess?
-    /// The requests of clients that an envelope may carry.
-    let forwarded: [any ControllerRequest.Type]
+    /// The client request types that an Envelope request may carry.
+    let forwardableRequests: [any ControllerRequest.Type]
     package let callbacks: Callbacks
     /// The feature levels chosen when storage was formatted. The first leader appends them.
-    let bootstrap: [VersionedRecord]
+    let bootstrapRecords: [VersionedRecord]
     var controller: Controller
     package var quorum: Quorum
     var sessions: BrokerSessions
     var balancer: Balancer?
     /// The controller mutation quota, charged for partitions that clients create and delete.
-    var partitionQuota: ClientQuota<TokenBucket>
+    var mutationQuota: ClientQuota<TokenBucket>
     var pendingCommits: [PendingCommit] = []
-    /// Whether this node has the active controller.
+    /// Whether this node is the active controller.
     package var isActive = false
     var failure: StorageError?
     var isClosed = false
     /// Timestamp of the last record.
-    var lastAppend = Timestamp.none
-    /// How long records of this leader waited until they were committed.
-    private(set) var commitTimes = Histogram()
-    /// Elections of replicas that were not in sync, by this controller.
+    var lastAppendTimestamp = Timestamp.none
+    /// The append-to-commit latency of records that this node appended as leader.
+    private(set) var commitLatency = Histogram()
+    /// The number of unclean leader elections that this controller has performed.
     private(set) var uncleanElections = 0
-    /// The newest image that was given to `publish`.
+    /// The newest image passed to `publish`.
     private(set) var publishedImage: ClusterImage
-    /// End of the metadata that all loops have applied.
-    private(set) var visibleEnd = Offset.zero
+    /// The metadata end offset that all loops have applied.
+    private(set) var visibleEndOffset = Offset.zero
     /// Completions that wait until all loops have applied the metadata below `end`.
-    private var awaitingView: [(end: Offset, completion: TimedCompletion<Void>)] = []
+    private var visibilityWaiters: [(end: Offset, completion: TimedCompletion<Void>)] = []
 
     // State used by `MetadataDriver+Quorum`
-    var jobs: [QuorumJob] = []
+    var diskJobs: [QuorumDiskJob] = []
     /// Nesting depth of `execute`.
-    var depth = 0
-    var isBusy = false
+    var executeDepth = 0
+    /// Whether a disk job or sync is running, or waiting to be retried.
+    var isDiskBusy = false
     /// Whether the disk is full and the warning has been logged.
-    var lacksSpace = false
-    var unwritten: [RecordBatch] = []
-    var replies: [UInt64: (QuorumResponse, RecordsField) -> Void] = [:]
-    var changeReplies: [UInt64: (VoterChangeError?) -> Void] = [:]
+    var isDiskFull = false
+    /// Batches fetched from the leader that are not yet written to the log.
+    var unwrittenBatches: [RecordBatch] = []
+    var responseHandlers: [UInt64: (QuorumResponse, RecordsField) -> Void] = [:]
+    var voterChangeCompletions: [UInt64: (VoterChangeError?) -> Void] = [:]
     var nextToken: UInt64 = 1
     /// The leader at the last call of `controllerChanged`.
     var reportedLeader = NodeId.none
     var reportedActive = false
     var timer: TimerToken?
-    var timerAt = Instant.distantFuture
+    var timerDeadline = Instant.distantFuture
     var sessionTimer: TimerToken?
     /// Runs when the other voters know that this replica has resigned.
     var onResigned: (() -> Void)?
-    /// Addresses of nodes from responses.
+    /// Node addresses learned from quorum responses.
     var discoveredAddresses: [NodeId: SocketAddress] = [:]
     /// Address of the last leader that announced itself.
-    var announced: (leader: NodeId, address: SocketAddress)?
-    /// Controllers that refuse all requests of this node.
+    var announcedLeader: (leader: NodeId, address: SocketAddress)?
+    /// Controllers that reject all requests from this node.
     var rejections: [SocketAddress: ControllerRejection] = [:]
     /// Controllers that did not respond to the last request.
     var unresponsiveControllers: Set<SocketAddress> = []
@@ -163,7 +170,7 @@ package final class MetadataDriver {
     package init(
         loop: any EventLoop, environment: Environment, node: NodeConfiguration, loaded: LoadedMetadata,
         snapshots: SnapshotWriter, peers: NodePeers, senderInfo: QuorumSenderInfo, incarnation: Uuid, logger: Logger,
-        access: NodeAccess? = nil, forwarded: [any ControllerRequest.Type], callbacks: Callbacks
+        access: NodeAccess? = nil, forwardableRequests: [any ControllerRequest.Type], callbacks: Callbacks
     ) {
         self.loop = loop
         self.environment = environment
@@ -173,7 +180,7 @@ package final class MetadataDriver {
         loader = loaded.loader
         controller = loaded.controller
         quorum = loaded.quorum
-        bootstrap = loaded.bootstrap
+        bootstrapRecords = loaded.bootstrapRecords
         publishedImage = ClusterImage(clusterId: loaded.controller.image.clusterId)
         self.snapshots = snapshots
         self.peers = peers
@@ -182,11 +189,11 @@ package final class MetadataDriver {
         self.logger = logger
         self.access = access
         // DescribeConfigs is forwarded only to fetch the balancer's report.
-        self.forwarded = forwarded + [DescribeConfigsRequest.self]
+        self.forwardableRequests = forwardableRequests + [DescribeConfigsRequest.self]
         self.callbacks = callbacks
         sessions = BrokerSessions(
             timeout: .milliseconds(node[BrokerKeys.brokerSessionTimeoutMs]), local: quorum.local.id)
-        partitionQuota = ClientQuota(
+        mutationQuota = ClientQuota(
             .mutation,
             window: QuotaWindow(
                 count: node[BrokerKeys.controllerQuotaWindowNum],
@@ -194,28 +201,30 @@ package final class MetadataDriver {
     }
 
     package var epoch: LeaderEpoch { quorum.epoch }
-    /// Level of the feature kraft.version: 1 if the log names the voters, 0 if the configuration does.
+    /// The kraft.version level: 1 for a dynamic quorum (voters stored in the log), 0 for a static one.
     package var kraftVersion: Int16 { quorum.voters.isDynamic ? 1 : 0 }
     /// Offset of the next record.
     var nextOffset: Offset { log.endOffset }
 
-    // MARK: Decisions
+    // MARK: Appending
 
-    /// Appends the records of a decision; `completion` runs when they are committed, or cannot be. It does not wait
-    /// until this node's broker has applied them: slow log directories here would delay the whole cluster.
+    /// Runs a controller operation and appends its records. `completion` runs when they commit or fail. It does not
+    /// wait for the local broker to apply them, because a slow log directory on this node would then delay the whole
+    /// cluster.
     func submit<Reply: Sendable>(
-        _ decide: (inout Controller) -> Decision<Reply>, completion: @escaping (Result<Reply, MetadataFailure>) -> Void
+        _ decide: (inout Controller) -> ControllerResult<Reply>,
+        completion: @escaping (Result<Reply, MetadataFailure>) -> Void
     ) {
         loop.assertInside()
         guard isActive else { return completion(.failure(.notController)) }
         let decision = decide(&controller)
         append(decision.records) { failure in
-            completion(failure.map { .failure($0) } ?? .success(decision.reply))
+            completion(failure.map { .failure($0) } ?? .success(decision.response))
         }
     }
 
-    /// Appends records as one batch. Without records, `completion` still waits for all earlier records, on which the
-    /// reply may rely.
+    /// Appends records as one batch. Even if there are none, `completion` waits for all earlier records to commit,
+    /// because the response may depend on them.
     func append(_ records: [VersionedRecord], completion: @escaping (MetadataFailure?) -> Void) {
         guard isActive else { return completion(.notController) }
         let records = records + controller.guestPolicyRecords(for: records)
@@ -228,7 +237,7 @@ package final class MetadataDriver {
         completion: @escaping (MetadataFailure?) -> Void
     ) {
         if let failure { return completion(.storage(failure)) }
-        // The quorum may have ended the leadership in the same turn of the loop.
+        // Leadership may have been lost earlier in this event-loop iteration.
         guard quorum.isLeader else { return completion(.notController) }
         var batch: RecordBatch?
         if !records.isEmpty {
@@ -242,7 +251,7 @@ package final class MetadataDriver {
         }
         pendingCommits.append(
             PendingCommit(
-                committedAt: log.endOffset, appendedAt: batch == nil ? nil : loop.now, image: controller.image,
+                endOffset: log.endOffset, appendedAt: batch == nil ? nil : loop.now, image: controller.image,
                 changedTopics: changed, completion: completion))
         if let batch {
             execute(quorum.appended(EntryBatch(batch.header), voters: voters, now: loop.now))
@@ -254,7 +263,7 @@ package final class MetadataDriver {
         let batch = RecordBatch(
             plain: records, at: log.endOffset, epoch: quorum.epoch, timestamp: environment.clock.wallClock,
             isControl: isControl)
-        try store(batch)
+        try writeBatch(batch)
         do {
             let replayed = try replay(batch)
             uncleanElections += replayed.count { record in
@@ -267,10 +276,10 @@ package final class MetadataDriver {
     }
 
     /// Writes a batch at the end of the log.
-    func store(_ batch: RecordBatch) throws(StorageError) {
+    func writeBatch(_ batch: RecordBatch) throws(StorageError) {
         var plan = log.planReplicated([batch], at: loop.now)
         do {
-            // The former segment is synced first, so that a power failure cannot leave a gap between two segments.
+            // Sync the previous segment before rolling, so that a power failure cannot leave a gap between segments.
             if plan.rolls { try log.sync() }
             try log.write(&plan)
         } catch {
@@ -278,8 +287,8 @@ package final class MetadataDriver {
             throw error
         }
         log.publish(plan)
-        lastAppend = batch.header.maxTimestamp
-        snapshots.appended(batch.bytes.count)
+        lastAppendTimestamp = batch.header.maxTimestamp
+        snapshots.recordAppend(batch.bytes.count)
     }
 
     /// Applies a written batch and returns its records.
@@ -300,7 +309,7 @@ package final class MetadataDriver {
         return records
     }
 
-    /// Stops the controller after a failure of the log, and fails all waiting decisions.
+    /// Stops the controller after a log failure, and fails all pending requests.
     func fail(_ error: StorageError) {
         guard failure == nil else { return }
         failure = error
@@ -325,7 +334,7 @@ package final class MetadataDriver {
             where config.resourceName.isEmpty && TieringConfiguration.isInternalState(config.name): break
             case .clearElr(let clear) where !clear.topicName.isEmpty:
                 if let id = controller.image.topicIds[clear.topicName] { changed.topics.insert(id) }
-            case .clearElr, .config, .endTransaction, .featureLevel: changed.everything = true
+            case .clearElr, .config, .endTransaction, .featureLevel: changed.includesAllTopics = true
             default: break
             }
         }
@@ -334,59 +343,59 @@ package final class MetadataDriver {
 
     // MARK: Commit
 
-    /// Publishes the newest committed image and completes the committed decisions.
+    /// Publishes the newest committed image and completes the requests whose records have committed.
     func publishCommitted(upTo committed: Offset) {
-        let count = pendingCommits.prefix { $0.committedAt <= committed }.count
+        let count = pendingCommits.prefix { $0.endOffset <= committed }.count
         guard count > 0 else { return }
         let ready = Array(pendingCommits.prefix(count))
         pendingCommits.removeFirst(count)
         var changed = ChangedTopics()
         for entry in ready {
             changed.formUnion(entry.changedTopics)
-            if let appendedAt = entry.appendedAt { commitTimes.add(loop.now - appendedAt) }
+            if let appendedAt = entry.appendedAt { commitLatency.add(loop.now - appendedAt) }
         }
         let image = ready[count - 1].image
-        let isNew = image.endOffset > publishedImage.endOffset || changed.everything
-        let done = ready.compactMap(\.completion)
-        if !done.isEmpty { loop.runNext { for completion in done { completion(nil) } } }
+        let isNew = image.endOffset > publishedImage.endOffset || changed.includesAllTopics
+        let completions = ready.compactMap(\.completion)
+        if !completions.isEmpty { loop.runNext { for completion in completions { completion(nil) } } }
         guard isNew else { return }
         publishedImage = image
         callbacks.publish(image, changed) { self.becameVisible(image.endOffset) }
         let voters = quorum.voterHistory.voters(below: image.endOffset)
-        snapshots.committed(
+        snapshots.recordCommit(
             image, epoch: quorum.log.epoch(before: image.endOffset), voters: voters.isDynamic ? voters.record : nil,
-            timestamp: lastAppend == .none ? environment.clock.wallClock : lastAppend)
+            timestamp: lastAppendTimestamp == .none ? environment.clock.wallClock : lastAppendTimestamp)
     }
 
     // MARK: Visibility
 
     private func becameVisible(_ end: Offset) {
-        visibleEnd = max(visibleEnd, end)
-        let due = awaitingView.filter { $0.end <= visibleEnd }
-        awaitingView.removeAll { $0.end <= visibleEnd }
+        visibleEndOffset = max(visibleEndOffset, end)
+        let due = visibilityWaiters.filter { $0.end <= visibleEndOffset }
+        visibilityWaiters.removeAll { $0.end <= visibleEndOffset }
         for entry in due { entry.completion.finish(()) }
     }
 
-    /// Time that a committed change waits until all loops of this node have applied it. Other nodes wait longer for the
-    /// response.
-    private static let viewTimeout: Duration = .seconds(4)
+    /// The maximum wait for all local loops to apply a committed change. Shorter than the response timeout of other
+    /// nodes.
+    private static let visibilityTimeout: Duration = .seconds(4)
 
-    /// Runs `completion` when all loops have applied the committed metadata, or after `viewTimeout`. So a client that
-    /// has created a topic finds it on this node at once.
+    /// Runs `completion` once all loops have applied the committed metadata, or after `visibilityTimeout`. This lets a
+    /// client that has just created a topic find it on this node immediately.
     func whenVisible(_ completion: @escaping () -> Void) {
-        guard visibleEnd < publishedImage.endOffset else { return completion() }
-        awaitingView.removeAll { $0.completion.isFinished }
+        guard visibleEndOffset < publishedImage.endOffset else { return completion() }
+        visibilityWaiters.removeAll { $0.completion.isFinished }
         let timed = TimedCompletion(
-            on: loop, by: loop.now + MetadataDriver.viewTimeout, timeoutValue: (), completion: completion)
-        awaitingView.append((publishedImage.endOffset, timed))
+            on: loop, by: loop.now + MetadataDriver.visibilityTimeout, timeoutValue: (), completion: completion)
+        visibilityWaiters.append((publishedImage.endOffset, timed))
     }
 
     // MARK: Shutdown
 
     /// Stops the timers for no-op records, sessions and snapshots.
-    package func stopBackground() {
+    package func stopBackgroundTasks() {
         isClosed = true
-        updateBalance()
+        updateBalancer()
         snapshots.close()
         if let timer { loop.cancel(timer) }
         if let sessionTimer { loop.cancel(sessionTimer) }
@@ -394,6 +403,5 @@ package final class MetadataDriver {
         sessionTimer = nil
     }
 
-    /// Closes the log.
     package func close() throws(StorageError) { try log.close() }
 }

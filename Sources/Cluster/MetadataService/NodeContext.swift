@@ -24,12 +24,12 @@ package final class NodeContext: Sendable {
     package let security: (any ListenerSecurity)?
     private let state = Mutex(State())
 
-    /// What changes while the node runs.
+    /// The node's mutable state.
     package struct State: Sendable {
         /// This node's replica of the metadata log; nil until it is loaded.
         package var metadata: Confined<MetadataDriver>?
         package var controllerClient: Confined<ControllerClient>?
-        /// Whether this node has the active controller.
+        /// Whether this node is the active controller.
         package var isActiveController = false
         /// The leader of the metadata quorum.
         package var quorumLeader = NodeId.none
@@ -41,7 +41,7 @@ package final class NodeContext: Sendable {
         package var sessionEnd = Instant(nanoseconds: .min)
         package var isStopping = false
         /// Features that are unavailable because some nodes run an older release or Apache Kafka.
-        package var featureGaps = FeatureGaps()
+        package var blockedFeatures = BlockedFeatures()
     }
 
     package init(
@@ -57,12 +57,12 @@ package final class NodeContext: Sendable {
         self.security = security
     }
 
-    /// The network on which `listener` listens, and by which other nodes are reached on their listener of this name.
+    /// The network that `listener` listens on. It is also used to connect to the same listener on other nodes.
     package func network(of listener: String) -> any Network {
         security?.networks[listener] ?? environment.network
     }
 
-    /// Returns connections to the other brokers for `loop`.
+    /// Creates the inter-broker connections for `loop`.
     package func makePeers(on loop: any EventLoop, clientId: String, image: @escaping () -> ClusterImage) -> BrokerPeers
     {
         let listener = configuration.interBrokerListener
@@ -78,27 +78,26 @@ package final class NodeContext: Sendable {
     package var brokerEpoch: Int64 { state.withLock { $0.brokerEpoch } }
     package var sessionEnd: Instant { state.withLock { $0.sessionEnd } }
     package var isStopping: Bool { state.withLock { $0.isStopping } }
-    /// Whether this node has the active controller.
     package var isActiveController: Bool { state.withLock { $0.isActiveController } }
     package var quorumLeader: NodeId { state.withLock { $0.quorumLeader } }
     package var kraftVersion: Int16 { state.withLock { $0.kraftVersion } }
-    package var featureGaps: FeatureGaps { state.withLock { $0.featureGaps } }
+    package var blockedFeatures: BlockedFeatures { state.withLock { $0.blockedFeatures } }
     package var metadata: Confined<MetadataDriver>? { state.withLock { $0.metadata } }
     package var controllerClient: Confined<ControllerClient>? { state.withLock { $0.controllerClient } }
 
     /// Returns the client error if `feature` is unavailable, otherwise nil. The error is retriable while node versions
     /// are still unknown.
     package func error(without feature: ClusterFeature) -> (code: ErrorCode, text: String)? {
-        guard let gap = featureGaps[feature] else { return nil }
+        guard let blockers = blockedFeatures[feature] else { return nil }
         return (
-            gap.isCertain ? .unsupportedVersion : .coordinatorNotAvailable,
-            "The cluster offers no \(feature.name) until \(gap.enablingCondition)."
+            blockers.isConfirmed ? .unsupportedVersion : .coordinatorNotAvailable,
+            "The cluster offers no \(feature.name) until \(blockers.enablingCondition)."
         )
     }
 
     package func withState<Result: Sendable>(_ body: (inout State) -> Result) -> Result { state.withLock { body(&$0) } }
 
-    /// Runs `action` inside the controller's loop after each `interval`, until the node stops.
+    /// Runs `action` on the controller's loop every `interval` until the node stops.
     package func every(_ interval: Duration, action: @escaping () -> Void) {
         _ = controllerLoop.schedule(at: controllerLoop.now + interval) {
             guard !self.isStopping else { return }

@@ -30,7 +30,7 @@ package final class NodeVersionDetector {
     private var image: ClusterImage
     private var probeResults: [NodeId: ProbeResult] = [:]
     private var activeProbes: [NodeId: Channel] = [:]
-    private var gaps = FeatureGaps()
+    private var blockedFeatures = BlockedFeatures()
     private lazy var timer = EarliestTimer(on: driver.loop) { [weak self] in self?.probeNodes() }
 
     package init(_ node: NodeContext, driver: MetadataDriver) {
@@ -41,11 +41,11 @@ package final class NodeVersionDetector {
 
     private var voters: Set<NodeId> { Set(driver.quorum.voters.voters.map(\.key.id)) }
 
-    /// All loops have applied `image`.
+    /// Call once all loops have applied `image`.
     package func apply(_ image: ClusterImage) {
         self.image = image
         probeNodes()
-        update()
+        updateBlockedFeatures()
     }
 
     // MARK: Probes
@@ -54,7 +54,7 @@ package final class NodeVersionDetector {
         image.brokers[id]?.incarnation ?? image.controllers[id]?.incarnationId
     }
 
-    /// Asks the nodes that have not responded yet.
+    /// Probes each node without `martlet.version` whose current incarnation has not responded yet.
     private func probeNodes() {
         guard !driver.isClosed, !node.isStopping else { return }
         let unversioned = image.registeredNodes(voters: voters).filter {
@@ -62,7 +62,7 @@ package final class NodeVersionDetector {
         }
         probeResults = probeResults.filter { unversioned.contains($0.key) }
         for id in unversioned where activeProbes[id] == nil {
-            if let answer = probeResults[id], answer.incarnation == incarnation(of: id), answer.software != .unreachable
+            if let result = probeResults[id], result.incarnation == incarnation(of: id), result.software != .unreachable
             {
                 continue
             }
@@ -94,7 +94,7 @@ package final class NodeVersionDetector {
             guard let self else { return }
             self.activeProbes[id] = nil
             if self.probeResults[id]?.incarnation == probedIncarnation {
-                self.update()
+                self.updateBlockedFeatures()
             } else {
                 self.recordFailure(id, probedIncarnation: probedIncarnation)
             }
@@ -107,30 +107,31 @@ package final class NodeVersionDetector {
         if probeResults[id] == nil {
             probeResults[id] = ProbeResult(incarnation: probedIncarnation, software: .unreachable)
         }
-        update()
+        updateBlockedFeatures()
         timer.set(driver.loop.now + Self.retryDelay)
     }
 
     // MARK: Results
 
-    private func update() {
-        let found = FeatureGaps(image, voters: voters, local: node.nodeId, software: probeResults.mapValues(\.software))
-        guard found != gaps else { return }
-        report(found)
-        gaps = found
-        driver.controller.featureGaps = found
-        node.withState { $0.featureGaps = found }
+    private func updateBlockedFeatures() {
+        let found = BlockedFeatures(
+            image, voters: voters, local: node.nodeId, software: probeResults.mapValues(\.software))
+        guard found != blockedFeatures else { return }
+        logChanges(found)
+        blockedFeatures = found
+        driver.controller.blockedFeatures = found
+        node.withState { $0.blockedFeatures = found }
     }
 
-    private func report(_ found: FeatureGaps) {
+    private func logChanges(_ found: BlockedFeatures) {
         for feature in ClusterFeature.allCases {
-            let before = gaps[feature]
-            let now = found[feature]
-            if let now, now.isCertain, now.unknown.isEmpty, now != before {
+            let before = blockedFeatures[feature]
+            let after = found[feature]
+            if let after, after.isConfirmed, after.unknownNodes.isEmpty, after != before {
                 node.logger.warning(
                     "metadata", message: "the cluster does not offer a feature yet",
-                    fields: [("feature", feature.name), ("until", now.enablingCondition)])
-            } else if now == nil, before?.isCertain ?? false {
+                    fields: [("feature", feature.name), ("until", after.enablingCondition)])
+            } else if after == nil, before?.isConfirmed ?? false {
                 node.logger.info(
                     "metadata", message: "the cluster offers a feature now", fields: [("feature", feature.name)])
             }

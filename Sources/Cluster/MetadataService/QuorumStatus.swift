@@ -16,38 +16,38 @@ package struct QuorumStatus: Sendable {
     package var votedFor: NodeId
     package var endOffset: Offset
     package var highWatermark: Offset
-    /// How old the newest metadata of this node are; zero while it follows the quorum and has applied what is
-    /// committed.
+    /// The age of this node's newest metadata; zero while it is a leader or follower and has applied all committed
+    /// records.
     package var lag: Duration
-    /// How long records of this node waited until they were committed, while it led the quorum.
-    package var commitTimes: Histogram
-    /// Elections of replicas that were not in sync, by the controller of this node.
+    /// The append-to-commit latency of records that this node appended as leader.
+    package var commitLatency: Histogram
+    /// The number of unclean leader elections that this node's controller has performed.
     package var uncleanElections: Int
     package var traffic: ChannelTraffic
-    /// The time since each other voter has fetched from this node; empty unless it leads the quorum.
-    package var voterSilence: [(voter: NodeId, time: Duration)] = []
+    /// The time since each other voter last fetched; empty unless this node is the leader.
+    package var timeSinceVoterFetch: [(voter: NodeId, time: Duration)] = []
     /// Nil unless this node runs the balancer.
     package var balance: BalanceStatus?
 
-    /// Whether the node leads the quorum, or gets the metadata from its leader.
-    package var isCurrent: Bool { role == .leader || role == .follower }
+    /// Whether this node is the quorum leader or is following one.
+    package var isLeaderOrFollower: Bool { role == .leader || role == .follower }
 }
 
 extension MetadataDriver {
-    /// The present state of this replica of the quorum.
+    /// The current status of this quorum replica.
     package var status: QuorumStatus {
         var status = QuorumStatus(
             role: quorum.role, isVoter: quorum.isVoter, epoch: quorum.epoch, leader: quorum.leader ?? .none,
             votedFor: quorum.state.votedFor, endOffset: log.endOffset, highWatermark: quorum.highWatermark, lag: .zero,
-            commitTimes: commitTimes, uncleanElections: uncleanElections, traffic: peers.quorumTraffic)
+            commitLatency: commitLatency, uncleanElections: uncleanElections, traffic: peers.quorumTraffic)
         if status.role == .leader {
             let voters = quorum.followers.filter { quorum.voters.contains($0.key) }.sorted { $0.key.id < $1.key.id }
-            status.voterSilence = voters.map { ($0.key.id, loop.now - $0.lastFetch) }
+            status.timeSinceVoterFetch = voters.map { ($0.key.id, loop.now - $0.lastFetchAt) }
         }
         status.balance = balancer?.status
-        let isApplied = visibleEnd >= publishedImage.endOffset
-        if !(status.isCurrent && isApplied), lastAppend != .none {
-            let age = environment.clock.wallClock.milliseconds - lastAppend.milliseconds
+        let isApplied = visibleEndOffset >= publishedImage.endOffset
+        if !(status.isLeaderOrFollower && isApplied), lastAppendTimestamp != .none {
+            let age = environment.clock.wallClock.milliseconds - lastAppendTimestamp.milliseconds
             status.lag = .milliseconds(max(0, age))
         }
         return status

@@ -1,4 +1,4 @@
-// Why a node did not start, or cannot continue to run.
+// Errors that prevent a node from starting or force it to stop.
 
 package import Environment
 package import Log
@@ -8,9 +8,9 @@ package enum StartFailure: Error, Sendable, CustomStringConvertible {
     case network(String, NetworkError)
     case refused(String)
     case metadata(String)
-    /// `stop` was called during the start.
+    /// `stop` was called during startup.
     case stopped
-    /// A log directory has failed without which the node cannot run.
+    /// A log directory that the node requires has failed.
     case directoryFailed(String, StorageError)
 
     package static func metadata(_ failure: MetadataFailure) -> StartFailure { .metadata("\(failure)") }
@@ -20,7 +20,7 @@ package enum StartFailure: Error, Sendable, CustomStringConvertible {
         case .storage(.file(let error)) where error.kind == .locked:
             "another process uses the log directory: \(error.path) is locked"
         case .storage(let error): "\(error)"
-        case .network(let what, let error): "cannot listen on \(what): \(error)"
+        case .network(let address, let error): "cannot listen on \(address): \(error)"
         case .refused(let reason): reason
         case .metadata(let reason): "the metadata log failed: \(reason)"
         case .stopped: "stopped before it could serve clients"

@@ -1,28 +1,28 @@
-// Where logs on other brokers begin and end, by ListOffsets.
+// Queries log offsets on other brokers with ListOffsets.
 
 package import Basics
 package import KafkaProtocol
 
-/// The raw values are the timestamps by which ListOffsets asks.
+/// The offset to look up. The raw values are the special timestamps of ListOffsets.
 package enum LogEdge: Int64, Sendable {
     case start = -2
-    /// The high watermark at a leader; the log end offset for whoever asks any replica.
+    /// The high watermark when querying the leader, or the log end offset when querying any replica.
     case end = -1
-    /// The last offset that the bucket has without a hole (KIP-1005).
+    /// The last offset uploaded contiguously to tiered storage (KIP-1005).
     case lastUploaded = -5
-    /// Only Martlet has these two. The response has a `LogBeginning`: at the first segment of the leader, or at the one
-    /// with the first record that is not in the bucket.
+    /// This case and the next are Martlet extensions. The response includes a `InitialLogState` for the leader's first
+    /// local segment (`firstBeginning`), or for the segment with the first record not yet uploaded (`lastBeginning`).
     case firstBeginning = -100
     case lastBeginning = -101
-    /// Only Martlet has it. The leader uploads its records at once, and responds with the number that the bucket still
-    /// lacks.
+    /// A Martlet extension. The leader starts uploading immediately and responds with the number of records not yet in
+    /// the bucket.
     case flushToBucket = -102
 }
 
-/// What a broker has responded for one partition.
+/// A broker's ListOffsets result for one partition.
 package struct PeerOffset: Sendable {
     package var code: ErrorCode
-    /// Nil with an error.
+    /// Nil on error.
     package var offset: Offset?
     package var epoch: LeaderEpoch
 
@@ -34,8 +34,9 @@ package struct PeerOffset: Sendable {
 }
 
 extension BrokerPeers {
-    /// Asks the leaders of `partitions`. Those without a leader that has responded are not in the result.
-    package func find(
+    /// Queries the leaders of `partitions`. A partition is omitted from the result if it has no leader or the leader
+    /// does not respond.
+    package func listOffsets(
         _ edge: LogEdge, of partitions: [TopicPartition], timeout: Duration,
         completion: @escaping ([TopicPartition: PeerOffset]) -> Void
     ) {
@@ -44,15 +45,15 @@ extension BrokerPeers {
             if let leader = leader(of: partition) { byLeader[leader, default: []].append(partition) }
         }
         gather(byLeader.sorted { $0.key < $1.key }) { entry, done in
-            find(edge, of: entry.value, at: entry.key, timeout: timeout, completion: done)
+            listOffsets(edge, of: entry.value, at: entry.key, timeout: timeout, completion: done)
         } completion: { offsets in
             completion(offsets.reduce(into: [:]) { $0.merge($1) { first, _ in first } })
         }
     }
 
-    /// Asks one broker; the result is empty if it does not respond. With `ofAnyReplica` a follower responds, too. For a
-    /// partition in `epochs` only its leader in that epoch does.
-    package func find(
+    /// Queries one broker. The result is empty if it does not respond. With `ofAnyReplica`, followers also return
+    /// offsets. For a partition in `epochs`, only the leader of that epoch does.
+    package func listOffsets(
         _ edge: LogEdge, of partitions: [TopicPartition], at broker: NodeId, ofAnyReplica: Bool = false,
         epochs: [TopicPartition: LeaderEpoch] = [:], timeout: Duration,
         completion: @escaping ([TopicPartition: PeerOffset]) -> Void

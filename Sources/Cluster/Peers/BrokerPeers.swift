@@ -1,12 +1,12 @@
-// The one way in which a broker asks another one, or itself: who leads a partition or coordinates a key, where that
-// broker is, and what it responds.
+// The client for requests from a broker to another broker or to itself. It looks up partition leaders and coordinators
+// in the metadata image, resolves their endpoints, and sends the request.
 //
-// The rule for retries: a question is sent once, and without a response the caller gets nil. Only the caller knows
-// whether the question may be repeated, and until when. It waits for the next delay of its `Backoff`, without jitter,
-// and then finds the leader again, since another broker may lead by then. After a success the delay is the lowest
-// again. AMQP's mail, which goes to a broker and not to a leader, has its own delays (`Amqp/Peers/PeerTransport`).
+// Retries: each request is sent once, and the caller gets nil if there is no response. Only the caller knows whether a
+// retry is safe and when to give up. By convention it waits for the next `Backoff` delay, without jitter, and then
+// looks up the leader again, since leadership may have moved. A success resets the backoff. AMQP peer messages address
+// a broker rather than a leader and use their own delays; see `PeerTransport`.
 //
-// Owner: one loop.
+// Owner: one event loop.
 
 package import Basics
 import KafkaConnection
@@ -18,11 +18,11 @@ package final class BrokerPeers {
     package let nodeId: NodeId
     private let loop: any EventLoop
     private let connections: NodePeers
-    /// The name of the listener that brokers use.
+    /// The name of the inter-broker listener.
     private let listener: String
     private let image: () -> ClusterImage
 
-    /// `network` is that of `listener`, with its TLS and logins.
+    /// `network` must apply the TLS and authentication settings of `listener`.
     package init(
         of nodeId: NodeId, on loop: any EventLoop, listener: String, network: any Network, clientId: String,
         image: @escaping () -> ClusterImage
@@ -52,13 +52,14 @@ package final class BrokerPeers {
         return leader(of: TopicPartition(topic.name, CoordinatorTopic.partition(of: key, count: count)))
     }
 
-    /// Sends `request` to `broker`. If that is this one, `here` handles the request in place of the listener.
+    /// Sends `request` to `broker`. If that is the local broker and `localHandler` is given, calls it instead of using
+    /// the network.
     package func send<Request: RequestMessage>(
         _ broker: NodeId?, request: Request, lane: NodePeers.Lane, timeout: Duration, requiresAllFields: Bool = false,
-        here: ((Request, @escaping (Request.Response) -> Void) -> Void)? = nil,
+        localHandler: ((Request, @escaping (Request.Response) -> Void) -> Void)? = nil,
         completion: @escaping (Request.Response?) -> Void
     ) {
-        if broker == nodeId, let here { return here(request, completion) }
+        if broker == nodeId, let localHandler { return localHandler(request, completion) }
         guard let broker, let endpoint = image().brokers[broker]?.endpoint(listener) else {
             return loop.runNext { completion(nil) }
         }
@@ -68,6 +69,6 @@ package final class BrokerPeers {
         }
     }
 
-    /// Questions in flight get no response.
+    /// Closes all connections. In-flight requests complete with nil.
     package func close() { connections.close() }
 }

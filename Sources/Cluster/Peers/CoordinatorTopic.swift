@@ -1,19 +1,19 @@
-// The topics that have the state of coordinators: how they are made, and which partition a group or a transactional id
-// belongs to.
+// The internal topics that store coordinator state: the settings they are created with, and the mapping from a group ID
+// or transactional ID to a partition.
 
 package import Configuration
 package import KafkaProtocol
 
 package struct CoordinatorTopic: Sendable {
     package let name: String
-    private let partitionsKey: Setting<Int>
-    private let replicasKey: Setting<Int>
-    /// The settings of the topic, given its number of replicas.
+    private let partitionCountSetting: Setting<Int>
+    private let replicationFactorSetting: Setting<Int>
+    /// Returns the topic's settings for a given replication factor.
     private let settings: @Sendable (NodeConfiguration, Int) -> [(String, String)]
 
     package static let groups = CoordinatorTopic(
-        name: "__consumer_offsets", partitionsKey: BrokerKeys.offsetsTopicNumPartitions,
-        replicasKey: BrokerKeys.offsetsTopicReplicationFactor
+        name: "__consumer_offsets", partitionCountSetting: BrokerKeys.offsetsTopicNumPartitions,
+        replicationFactorSetting: BrokerKeys.offsetsTopicReplicationFactor
     ) { node, _ in
         [
             ("cleanup.policy", "compact"), ("compression.type", "producer"),
@@ -22,73 +22,74 @@ package struct CoordinatorTopic: Sendable {
     }
 
     package static let transactions = CoordinatorTopic(
-        name: "__transaction_state", partitionsKey: BrokerKeys.transactionStateLogNumPartitions,
-        replicasKey: BrokerKeys.transactionStateLogReplicationFactor
+        name: "__transaction_state", partitionCountSetting: BrokerKeys.transactionStateLogNumPartitions,
+        replicationFactorSetting: BrokerKeys.transactionStateLogReplicationFactor
     ) { node, replicas in
         [
             ("cleanup.policy", "compact"), ("compression.type", "uncompressed"),
             ("unclean.leader.election.enable", "false"),
-            ("min.insync.replicas", minInSync(node, key: BrokerKeys.transactionStateLogMinIsr, replicas: replicas)),
+            ("min.insync.replicas", minInSync(node, setting: BrokerKeys.transactionStateLogMinIsr, replicas: replicas)),
             ("segment.bytes", String(node[BrokerKeys.transactionStateLogSegmentBytes])),
         ]
     }
 
     package static let shares = CoordinatorTopic(
-        name: "__share_group_state", partitionsKey: BrokerKeys.shareCoordinatorStateTopicNumPartitions,
-        replicasKey: BrokerKeys.shareCoordinatorStateTopicReplicationFactor
+        name: "__share_group_state", partitionCountSetting: BrokerKeys.shareCoordinatorStateTopicNumPartitions,
+        replicationFactorSetting: BrokerKeys.shareCoordinatorStateTopicReplicationFactor
     ) { node, replicas in
         [
             ("cleanup.policy", "delete"), ("retention.ms", "-1"), ("compression.type", "producer"),
             (
                 "min.insync.replicas",
-                minInSync(node, key: BrokerKeys.shareCoordinatorStateTopicMinIsr, replicas: replicas)
+                minInSync(node, setting: BrokerKeys.shareCoordinatorStateTopicMinIsr, replicas: replicas)
             ),
             ("segment.bytes", String(node[BrokerKeys.shareCoordinatorStateTopicSegmentBytes])),
         ]
     }
 
-    /// The topic in which the records of one day wait. With one replica only a sync keeps a record.
+    /// The internal topic that holds one day's delayed records. With a single replica every append is synced, since
+    /// nothing else makes it durable.
     package static func delayed(_ name: String) -> CoordinatorTopic {
         CoordinatorTopic(
-            name: name, partitionsKey: BrokerKeys.delayTopicNumPartitions,
-            replicasKey: BrokerKeys.delayTopicReplicationFactor
+            name: name, partitionCountSetting: BrokerKeys.delayTopicNumPartitions,
+            replicationFactorSetting: BrokerKeys.delayTopicReplicationFactor
         ) { node, replicas in
             [
                 ("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1"),
-                ("segment.bytes", "268435456"),
-                ("unclean.leader.election.enable", "false"),
-                ("min.insync.replicas", minInSync(node, key: BrokerKeys.delayTopicMinIsr, replicas: replicas)),
+                ("segment.bytes", "268435456"), ("unclean.leader.election.enable", "false"),
+                ("min.insync.replicas", minInSync(node, setting: BrokerKeys.delayTopicMinIsr, replicas: replicas)),
             ] + (replicas == 1 ? [("flush.messages", "1")] : [])
         }
     }
 
-    /// Returns `min.insync.replicas` for a topic with this number of replicas. The default of `key` is for three
-    /// brokers: with fewer replicas the topic would reject all records.
-    private static func minInSync(_ node: NodeConfiguration, key: Setting<Int>, replicas: Int) -> String {
-        String(node.origin(of: key.name) == .defaultValue ? min(node[key], replicas) : node[key])
+    /// Returns `min.insync.replicas` for the given replication factor. The default of the setting `setting` assumes
+    /// three brokers, so it is capped; otherwise a topic with fewer replicas would reject every write.
+    private static func minInSync(_ node: NodeConfiguration, setting: Setting<Int>, replicas: Int) -> String {
+        String(node.origin(of: setting.name) == .defaultValue ? min(node[setting], replicas) : node[setting])
     }
 
-    /// Returns the partition of `key` as Kafka computes it: the absolute value of Java's hash of the UTF-16 text,
-    /// modulo `count`. The smallest hash has no absolute value and counts as 0.
+    /// Returns the partition for `key` exactly as Kafka does: the absolute value of Java's `String.hashCode()`, modulo
+    /// `count`. `Int32.min` has no absolute value and maps to 0.
     package static func partition(of key: String, count: Int) -> Int32 {
         var hash: Int32 = 0
         for unit in key.utf16 { hash = hash &* 31 &+ Int32(truncatingIfNeeded: unit) }
         return hash == .min ? 0 : Int32(truncatingIfNeeded: Int(hash.magnitude) % max(count, 1))
     }
 
-    /// Returns the request that creates the topic as the configuration asks. With the default replication factor, the
-    /// topic gets at most one replica per expected broker: the registered ones or, on a node of both roles, as many as
-    /// there are controllers. So the first group of a cluster that is still starting does not create a topic with too
-    /// few replicas. A configured replication factor is used as it is.
-    package func creation(_ node: NodeConfiguration, brokers: Int) -> CreateTopicsRequest {
+    /// Builds the request that creates the topic. An explicitly configured replication factor is used unchanged. The
+    /// default is capped at the expected number of brokers: the registered brokers or, on a combined broker and
+    /// controller node, the number of controllers if that is higher. This keeps the first group in a cluster that is
+    /// still starting from creating the topic with too few replicas.
+    package func makeCreateRequest(_ node: NodeConfiguration, brokers: Int) -> CreateTopicsRequest {
         let expected = max(brokers, node.isController ? node.namedControllerCount : 0)
-        let isDefault = node.origin(of: replicasKey.name) == .defaultValue
-        let replicas = max(1, isDefault ? min(node[replicasKey], expected) : node[replicasKey])
+        let isDefault = node.origin(of: replicationFactorSetting.name) == .defaultValue
+        let replicas = max(
+            1, isDefault ? min(node[replicationFactorSetting], expected) : node[replicationFactorSetting])
         return CreateTopicsRequest {
             $0.topics = [
                 CreateTopicsRequest.CreatableTopic {
                     $0.name = name
-                    $0.numPartitions = Int32(clamping: node[partitionsKey])
+                    $0.numPartitions = Int32(clamping: node[partitionCountSetting])
                     $0.replicationFactor = Int16(clamping: replicas)
                     $0.configs = settings(node, replicas).map { key, value in
                         CreateTopicsRequest.CreatableTopicConfig {

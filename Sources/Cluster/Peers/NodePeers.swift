@@ -1,35 +1,37 @@
-// Connections to other nodes: one channel for each address and lane, opened when it is needed and again after it has
-// closed. A request can wait long behind a fetch on the same connection, so each purpose has its own lane.
+// A pool of connections to other nodes, with one connection per address and lane. Connections are opened on demand and
+// reopened after they close. Each kind of traffic has its own lane, to avoid head-of-line blocking behind slow requests
+// such as fetches.
 //
-// Owner: one loop. The caller must leave a delay between attempts.
+// Owner: one event loop. The caller must back off between attempts.
 
 package import Environment
 package import KafkaConnection
 package import KafkaProtocol
 
 package final class NodePeers {
-    /// What a connection is for.
+    /// The kind of traffic that a connection carries.
     package enum Lane: Int, Hashable {
         /// Fetches of the metadata log.
         case fetch
-        /// Votes, and the beginning and end of epochs.
+        /// Vote, BeginQuorumEpoch and EndQuorumEpoch requests.
         case quorum
         /// Requests to the active controller.
         case controller
-        /// Forwarded requests of clients. A response may wait for the controller's own log directories, and heartbeats
-        /// must not wait behind it.
+        /// Client requests forwarded to the controller. These may wait on the controller's own log directories and must
+        /// not block heartbeats.
         case forwarding
         /// Requests to other replicas of a partition.
         case replicas
-        /// Markers of transactions, and questions to their coordinators.
+        /// Transaction markers and requests to transaction coordinators.
         case transactions
-        /// What is stored of partitions in share groups.
+        /// Requests for persisted share partition state.
         case shares
-        /// Dead letters: like other records they wait for replicas, and a quota can delay them.
+        /// Dead-lettered records. Like any produce request, these wait for replication and can be throttled.
         case deadLetters
-        /// Mail about AMQP's queues.
+        /// Peer messages for AMQP queues.
         case queues
-        /// Delayed records on their way to a waiting log, and out of it. Both wait for replicas.
+        /// Delayed records being written to a delay log, and due records being released from it. Both wait for
+        /// replication.
         case delayed, released
     }
 
@@ -37,14 +39,14 @@ package final class NodePeers {
         var address: SocketAddress
         var lane: Lane
 
-        /// Sorts channels in the same order in every process.
-        var rank: (String, UInt16, Int) { (address.host, address.port, lane.rawValue) }
+        /// Gives connections a deterministic order, independent of the process's hash seed.
+        var sortKey: (String, UInt16, Int) { (address.host, address.port, lane.rawValue) }
     }
 
     private let loop: any EventLoop
     private let network: any Network
     private let settings: ChannelSettings
-    /// What was sent and received for the metadata quorum.
+    /// Traffic counters for the metadata quorum's connections.
     package let quorumTraffic = ChannelTraffic()
     private var channels: [Key: Channel] = [:]
     private var isClosed = false
@@ -58,8 +60,9 @@ package final class NodePeers {
         self.settings = settings
     }
 
-    /// Sends `request`; `completion` runs once, after this call has returned. With `requiresAllFields` the request
-    /// fails if the peer's version lacks one of its fields, and with `carriedKey` if the peer lacks that API.
+    /// Sends `request`. `completion` runs exactly once and never synchronously. With `requiresAllFields`, the request
+    /// fails if the peer's API version lacks one of its fields. With `carriedKey`, it fails if the peer does not
+    /// support that API.
     package func send<Request: RequestMessage>(
         _ request: Request, to address: SocketAddress, lane: Lane, timeout: Duration, requiresAllFields: Bool = false,
         carriedKey: ApiKey? = nil, completion: @escaping (Result<Request.Response, ChannelError>) -> Void
@@ -86,13 +89,14 @@ package final class NodePeers {
         return channel
     }
 
-    /// Closes the connection for `lane`. Its requests fail, and those that the peer has not received never arrive.
+    /// Closes the connection for `lane`. Its requests fail, and any that the peer has not yet received are never
+    /// delivered.
     package func close(_ address: SocketAddress, lane: Lane) { channels[Key(address: address, lane: lane)]?.close() }
 
     /// Closes all connections. Requests in flight fail.
     package func close() {
         isClosed = true
-        let open = channels.sorted { $0.key.rank < $1.key.rank }
+        let open = channels.sorted { $0.key.sortKey < $1.key.sortKey }
         channels = [:]
         for (_, channel) in open { channel.close() }
     }

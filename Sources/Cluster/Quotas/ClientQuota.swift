@@ -1,4 +1,4 @@
-// One kind of quota, and how much of it each client has used. Time is an input.
+// Tracks each client's usage of one quota type and computes throttle times. The caller supplies the current time.
 
 package import Basics
 package import ClusterImage
@@ -7,7 +7,7 @@ package struct ClientQuota<Meter: QuotaMeter>: Sendable {
     private let kind: QuotaKind
     let window: QuotaWindow
     private var rules = QuotaRules()
-    /// The quota of each client that was seen since the last change of the rules; nil without one.
+    /// Caches the matching rule for each client seen since the rules last changed. A nil value means no quota.
     private var matches: [QuotaClient: QuotaRules.Match?] = [:]
     private var meters = MeterTable<QuotaClient, Meter>()
 
@@ -18,7 +18,7 @@ package struct ClientQuota<Meter: QuotaMeter>: Sendable {
         self.window = window
     }
 
-    /// Replaces the limits. What clients have used stays counted.
+    /// Replaces the limits, keeping the recorded usage.
     package mutating func setRules(_ rules: QuotaRules) {
         guard rules != self.rules else { return }
         self.rules = rules
@@ -26,7 +26,7 @@ package struct ClientQuota<Meter: QuotaMeter>: Sendable {
     }
 
     private mutating func match(_ client: QuotaClient) -> QuotaRules.Match? {
-        if let known = matches[client] { return known }
+        if let cached = matches[client] { return cached }
         if matches.count >= ClientQuota.maxMatches { matches = [:] }
         let match = rules.match(kind, client: client)
         matches[client] = .some(match)
@@ -34,32 +34,32 @@ package struct ClientQuota<Meter: QuotaMeter>: Sendable {
     }
 
     /// Runs `body` with the meter and the limit of `client`; returns nil if it has no limit.
-    private mutating func use<Result>(
+    private mutating func withMeter<Result>(
         _ client: QuotaClient, at now: Instant, body: (inout Meter, Double) -> Result
     ) -> Result? {
         guard let match = match(client) else { return nil }
-        return meters.use(match.sharedBy, limit: match.limit, at: now, window: window) { body(&$0, match.limit) }
+        return meters.withMeter(match.sharedBy, limit: match.limit, at: now, window: window) { body(&$0, match.limit) }
     }
 }
 
 extension ClientQuota where Meter == SampledRate {
-    /// Counts `amount`, and returns how long the client must wait afterwards.
+    /// Records `amount` and returns the client's throttle time.
     package mutating func record(_ amount: Double, of client: QuotaClient, at now: Instant) -> Duration {
         let window = window
-        return use(client, at: now) { meter, limit in
+        return withMeter(client, at: now) { meter, limit in
             meter.record(amount, at: now, window: window)
             return meter.delay(limit: limit, at: now, window: window)
         } ?? .zero
     }
 
-    /// Counts `amount`, and returns how long the client must wait afterwards. If the amount exceeds the quota,
-    /// `isRefused` is true: it was not counted, and the client must not get it now. The first amount in a long time is
-    /// never refused, however large: a client with a low quota would never get it.
+    /// Records `amount` and returns the client's throttle time. If the amount would exceed the quota, it is not
+    /// recorded, `isRefused` is true, and the caller must not serve it now. The first amount in an empty window is
+    /// always accepted, however large, so that a client with a low quota still makes progress.
     package mutating func recordOrRefuse(
         _ amount: Double, of client: QuotaClient, at now: Instant
     ) -> (delay: Duration, isRefused: Bool) {
         let window = window
-        return use(client, at: now) { meter, limit in
+        return withMeter(client, at: now) { meter, limit in
             let isFirst = meter.isEmpty(at: now, window: window)
             meter.record(amount, at: now, window: window)
             let delay = meter.delay(limit: limit, at: now, window: window)
@@ -69,25 +69,25 @@ extension ClientQuota where Meter == SampledRate {
         } ?? (.zero, false)
     }
 
-    /// Returns what `client` may use at once; nil if it has no limit.
+    /// Returns the largest amount that `client` may use in one burst, or nil if it has no limit.
     package mutating func burst(of client: QuotaClient) -> Double? {
         match(client).map { $0.limit * max(1, window.burst / .seconds(1)) }
     }
 }
 
 extension ClientQuota where Meter == TokenBucket {
-    /// Takes `amount`. A `strict` quota takes nothing while there is no credit, and returns how long to wait. Others
-    /// take it always, and return how long to wait afterwards.
-    package mutating func take(
+    /// Consumes `amount` tokens. In strict mode, refuses while the bucket is in debt and returns the time until a retry
+    /// can succeed. Otherwise always consumes them and returns the resulting throttle time.
+    package mutating func consume(
         _ amount: Double, of client: QuotaClient, at now: Instant, isStrict: Bool
     ) -> (delay: Duration, isRefused: Bool) {
         let window = window
-        return use(client, at: now) { meter, limit in
+        return withMeter(client, at: now) { meter, limit in
             if isStrict {
                 let delay = meter.delay(limit: limit, at: now, window: window)
                 guard delay == .zero else { return (delay, true) }
             }
-            meter.take(amount, limit: limit, at: now, window: window)
+            meter.consume(amount, limit: limit, at: now, window: window)
             return (isStrict ? .zero : meter.delay(limit: limit, at: now, window: window), false)
         } ?? (.zero, false)
     }

@@ -1,4 +1,4 @@
-// The quotas that all event loops of a node count together. Any thread may call.
+// The client quotas shared by all event loops of a node. Thread-safe.
 
 package import Basics
 package import ClusterImage
@@ -39,9 +39,9 @@ package final class SharedQuota: Sendable {
     package func burst(of client: QuotaClient) -> Double? { state.withLock { $0.burst(of: client) } }
 }
 
-/// The kinds of quotas that have any limit. Event loops check this first, so that quotas take no time in a cluster
-/// without them.
-package struct LimitedKinds: Sendable {
+/// Which quota types have at least one limit configured. Event loops check this first, so quotas cost nothing in a
+/// cluster that does not use them.
+package struct EnabledQuotaKinds: Sendable {
     package let produce: Bool
     package let fetch: Bool
     package let request: Bool

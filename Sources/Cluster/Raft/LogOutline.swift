@@ -2,8 +2,8 @@
 
 package import Basics
 
-/// An end offset, with the epoch of the last record below it. It identifies the snapshot of all records below `end`, or
-/// says where an epoch ends in a log.
+/// An end offset and the epoch of the last record before it. Serves as a snapshot ID (the snapshot covers all records
+/// below `end`) or as the end offset of a leader epoch.
 package struct OffsetAndEpoch: Hashable, Sendable {
     package var end: Offset
     package var epoch: LeaderEpoch
@@ -14,7 +14,7 @@ package struct OffsetAndEpoch: Hashable, Sendable {
     }
 }
 
-/// A batch of records. A log is truncated between batches only.
+/// The offset range and epoch of a record batch. A log is truncated only at batch boundaries.
 package struct EntryBatch: Hashable, Sendable {
     package var base: Offset
     package var end: Offset
@@ -37,6 +37,7 @@ package struct LogOutline: Hashable, Sendable {
     package private(set) var snapshot: OffsetAndEpoch?
     /// The epoch of the last record below `start`.
     private var startEpoch: LeaderEpoch
+    /// The offset range of each leader epoch, in ascending order.
     private var epochs: [EntryBatch] = []
 
     /// An empty log that begins at the end of `snapshot`, or at 0.
@@ -56,8 +57,8 @@ package struct LogOutline: Hashable, Sendable {
     ) {
         self.init()
         let first = epochs.first?.start ?? end
-        let isKnown = first <= start && first < end
-        let start = isKnown ? start : max(start, min(snapshot?.end ?? start, end))
+        let areEpochsKnown = first <= start && first < end
+        let start = areEpochsKnown ? start : max(start, min(snapshot?.end ?? start, end))
         self.start = start
         self.end = end
         durableEnd = end
@@ -81,8 +82,8 @@ package struct LogOutline: Hashable, Sendable {
     /// The epoch of the last record below `offset`.
     package func epoch(before offset: Offset) -> LeaderEpoch { epochs.last { $0.base < offset }?.epoch ?? startEpoch }
 
-    /// Whether `batches` are consecutive from the end of the log, and their epochs neither fall nor exceed `epoch`.
-    func continues(with batches: [EntryBatch], upTo epoch: LeaderEpoch) -> Bool {
+    /// Whether `batches` continue the log without gaps, with non-decreasing epochs no greater than `epoch`.
+    func canAppend(with batches: [EntryBatch], upTo epoch: LeaderEpoch) -> Bool {
         var next = end
         var last = lastEpoch
         for batch in batches {
@@ -106,7 +107,7 @@ package struct LogOutline: Hashable, Sendable {
         }
     }
 
-    mutating func synced(upTo offset: Offset) { durableEnd = max(durableEnd, min(offset, end)) }
+    mutating func markSynced(upTo offset: Offset) { durableEnd = max(durableEnd, min(offset, end)) }
 
     mutating func truncate(to offset: Offset) {
         end = min(end, offset)
@@ -116,7 +117,7 @@ package struct LogOutline: Hashable, Sendable {
     }
 
     /// Records a snapshot of this log. Records below `newStart` may be deleted.
-    mutating func snapshotted(_ id: OffsetAndEpoch, start newStart: Offset, startEpoch epoch: LeaderEpoch) {
+    mutating func recordSnapshot(_ id: OffsetAndEpoch, start newStart: Offset, startEpoch epoch: LeaderEpoch) {
         if id.end > snapshot?.end ?? .none { snapshot = id }
         guard newStart > start else { return }
         start = newStart
@@ -139,10 +140,11 @@ package struct LogOutline: Hashable, Sendable {
         case prefix
         /// The logs differ: the follower must truncate its log to the end of this epoch, or further.
         case diverges(OffsetAndEpoch)
-        /// This log does not have the next records any more: the follower must fetch the snapshot.
+        /// The records that the follower needs were deleted from this log, so it must fetch the snapshot.
         case needs(OffsetAndEpoch)
     }
 
+    /// Validates a follower's fetch offset and last fetched epoch against this log.
     func compare(end offset: Offset, epoch: LeaderEpoch) -> Comparison {
         // A follower with an empty log fetches the snapshot, which is smaller than all the records that led to it.
         if let snapshot, offset == .zero, end > .zero { return .needs(snapshot) }
@@ -159,7 +161,7 @@ package struct LogOutline: Hashable, Sendable {
 
     /// Returns the offset to which this log must be truncated, if `other.epoch` ends at `other.end` in the leader's
     /// log.
-    func divergence(from other: OffsetAndEpoch) -> Offset {
+    func truncationOffset(from other: OffsetAndEpoch) -> Offset {
         let own = end(of: other.epoch)
         return own.epoch == other.epoch ? min(own.end, other.end) : own.end
     }

@@ -1,18 +1,19 @@
-// Elections (KIP-595, KIP-996). A voter without a leader first asks the others for pre-votes, and raises the epoch only
-// if a majority would vote for it. So a voter that was cut off does not depose the leader when it is connected again.
+// KRaft leader elections (KIP-595, KIP-996). A voter without a leader first requests pre-votes, and increments the
+// epoch only if a majority would vote for it. This keeps a partitioned voter from deposing the leader when it
+// reconnects.
 
 package import Basics
 
 extension Quorum {
     // MARK: Roles
 
-    /// Enters `epoch`, whose leader is unknown. A voter that already waits for an election keeps its deadline.
+    /// Enters `epoch`, whose leader is unknown. A voter that is already waiting for an election keeps its deadline.
     mutating func becomeUnattached(_ epoch: LeaderEpoch, now: Instant) {
         precondition(epoch > state.epoch, "the epoch rises")
-        let keepsWaiting = role == .unattached || role == .prospective || (role == .candidate && !isBackingOff)
+        let keepsDeadline = role == .unattached || role == .prospective || (role == .candidate && !isBackingOff)
         clearRoleState()
         role = .unattached
-        if !keepsWaiting { electionDeadline = now + electionTimeout() }
+        if !keepsDeadline { electionDeadline = now + randomElectionTimeout() }
         updateState { $0 = QuorumState(epoch: epoch) }
     }
 
@@ -32,50 +33,50 @@ extension Quorum {
     mutating func becomeProspective(_ now: Instant) {
         clearRoleState()
         role = .prospective
-        electionDeadline = now + electionTimeout()
+        electionDeadline = now + randomElectionTimeout()
         voteForSelf()
     }
 
-    /// Votes for this replica, unless the voter with its id has another log directory.
+    /// Votes for this replica, unless the voter set lists its node ID with a different directory ID.
     private mutating func voteForSelf() { if isVoter { votes = [local.id: true] } }
 
     private mutating func becomeCandidate(_ now: Instant) {
-        guard let next = state.epoch.next else { return endEpochs() }
+        guard let next = state.epoch.next else { return failOnEpochOverflow() }
         clearRoleState()
         role = .candidate
         isBackingOff = false
-        electionDeadline = now + electionTimeout()
+        electionDeadline = now + randomElectionTimeout()
         voteForSelf()
-        let own = local
+        let localKey = local
         updateState {
             $0 = QuorumState(
-                epoch: next, votedFor: own.id, votedDirectory: own.directory)
+                epoch: next, votedFor: localKey.id, votedDirectory: localKey.directory)
         }
     }
 
-    /// Clears the state that belongs to the present role.
+    /// Clears the state of the current role.
     mutating func clearRoleState() {
-        if isLeader { leaveLeadership() }
-        forgetInFlight()
+        if isLeader { clearLeaderState() }
+        abandonInFlightRequests()
         votes = [:]
         successors = []
         isBackingOff = false
     }
 
-    /// Stops all elections: the epoch is the greatest that the type holds.
-    private mutating func endEpochs() {
+    /// Stops all elections and reports a fault, because the epoch cannot be incremented any further.
+    private mutating func failOnEpochOverflow() {
         clearRoleState()
         role = .unattached
         electionDeadline = .distantFuture
         emitNow(.fault("epoch \(state.epoch) is the greatest possible one: no leader can be elected any more"))
     }
 
-    /// Whether elections can have led to `epoch`. A much greater epoch comes from damage, and would leave no epochs for
-    /// later elections.
+    /// Whether real elections could have reached `epoch`. A much greater epoch indicates corruption, and accepting it
+    /// would leave no epochs for later elections.
     func isPlausible(_ epoch: LeaderEpoch) -> Bool {
-        guard epoch >= LeaderEpoch(0), epoch < QuorumState.epochEnd else { return false }
+        guard epoch >= LeaderEpoch(0), epoch < QuorumState.firstInvalidEpoch else { return false }
         return epoch <= QuorumState.maxEpoch
-            || epoch.rawValue - max(0, state.epoch.rawValue) <= QuorumState.maxEpochLeap
+            || epoch.rawValue - max(0, state.epoch.rawValue) <= QuorumState.maxEpochIncrease
     }
 
     /// Applies the epoch and leader of a message. Returns false if they contradict what this replica knows.
@@ -98,13 +99,13 @@ extension Quorum {
         guard role == .follower, mayStartElection, exitedLeaderEpoch != state.epoch else { return }
         exitedLeaderEpoch = state.epoch
         hasFetchedFromLeader = false
-        let maxDelay = settings.retryBackoff.wholeNanoseconds * Quorum.earlyElectionDelays
+        let maxDelay = settings.retryBackoff.wholeNanoseconds * Quorum.earlyElectionBackoffFactor
         electionDeadline = min(electionDeadline, now + .nanoseconds(Int64.random(in: 0...maxDelay, using: &random)))
     }
 
     /// The maximum election delay after the leader exits, in multiples of the retry backoff. A vote takes less than one
     /// backoff.
-    private static let earlyElectionDelays: Int64 = 5
+    private static let earlyElectionBackoffFactor: Int64 = 5
 
     // MARK: Steps
 
@@ -119,7 +120,7 @@ extension Quorum {
 
     mutating func stepElection(_ now: Instant) -> Bool {
         guard mayStartElection else {
-            endElection(now)
+            abandonElection(now)
             return true
         }
         if isBackingOff {
@@ -128,14 +129,14 @@ extension Quorum {
             return true
         }
         let granted = voters.voters.count { votes[$0.key.id] == true }
-        let refused = voters.voters.count { votes[$0.key.id] == false }
+        let rejected = voters.voters.count { votes[$0.key.id] == false }
         if voters.isMajority(granted) {
             if role == .prospective { becomeCandidate(now) } else { becomeLeader(now) }
             return true
         }
         // Give up on timeout, or when rejections make a majority impossible.
-        if now >= electionDeadline || !voters.isMajority(voters.voters.count - refused) {
-            if role == .prospective { endElection(now) } else { backOff(now) }
+        if now >= electionDeadline || !voters.isMajority(voters.voters.count - rejected) {
+            if role == .prospective { abandonElection(now) } else { backOff(now) }
             return true
         }
         for voter in voters.voters where votes[voter.key.id] == nil && maySend(voter.key.id) {
@@ -148,46 +149,46 @@ extension Quorum {
         return false
     }
 
-    /// The peer does not support the request. If it was a pre-vote, this replica asks for votes without pre-votes
-    /// (KIP-996).
-    package mutating func unsupported(_ id: UInt64, now: Instant) -> [Effect] {
-        let isPreVote = inFlight.contains { flight in
-            guard flight.id == id, case .vote(let vote) = flight.request else { return false }
+    /// Handles a request that the peer does not support. If it was a pre-vote, this replica skips the pre-vote phase
+    /// and becomes a candidate (KIP-996).
+    package mutating func requestUnsupported(_ id: UInt64, now: Instant) -> [Effect] {
+        let isPreVote = inFlight.contains { pending in
+            guard pending.id == id, case .vote(let vote) = pending.request else { return false }
             return vote.isPreVote
         }
-        guard isPreVote, role == .prospective, mayStartElection else { return failed(id, now: now) }
+        guard isPreVote, role == .prospective, mayStartElection else { return requestFailed(id, now: now) }
         becomeCandidate(now)
         return advance(now)
     }
 
-    /// Ends the pre-votes without a majority: the replica follows its leader again, or waits for the next election.
-    private mutating func endElection(_ now: Instant) {
+    /// Abandons the election. The replica follows its previous leader again, or waits for the next election.
+    private mutating func abandonElection(_ now: Instant) {
         if state.leader != .none {
             becomeFollower(of: state.leader, in: state.epoch, now: now)
         } else {
             clearRoleState()
             role = .unattached
-            electionDeadline = now + electionTimeout()
+            electionDeadline = now + randomElectionTimeout()
         }
     }
 
-    /// A candidate that lost waits before its next election. The delay is random and grows, so that one of several
-    /// candidates is first.
+    /// Delays the next election after a lost one. The backoff is exponential and randomized to break ties between
+    /// candidates.
     private mutating func backOff(_ now: Instant) {
         failedElections += 1
         isBackingOff = true
-        forgetInFlight()
+        abandonInFlightRequests()
         let maxDelay = settings.maxElectionBackoff.wholeNanoseconds
         let base = min(settings.retryBackoff.wholeNanoseconds << min(failedElections, 16), maxDelay)
         electionDeadline = now + .nanoseconds(Int64.random(in: 0...max(base, 1), using: &random))
     }
 
-    /// A leader that resigned sends EndQuorumEpoch to the voters, and waits for an election timeout. It cannot become a
-    /// follower in the epoch in which it led.
+    /// A resigned leader sends EndQuorumEpoch to the voters and waits for an election timeout. It cannot become a
+    /// follower in the epoch that it led.
     mutating func stepResigned(_ now: Instant) -> Bool {
         if now >= electionDeadline {
             guard let next = state.epoch.next else {
-                endEpochs()
+                failOnEpochOverflow()
                 return true
             }
             becomeUnattached(next, now: now)
@@ -201,14 +202,14 @@ extension Quorum {
         return false
     }
 
-    /// Whether a leader that resigned has a response, or a failed request, from every other voter.
+    /// Whether a resigned leader's EndQuorumEpoch request to every other voter has completed or failed.
     package var hasNotifiedVoters: Bool {
         role != .resigned || voters.voters.allSatisfy { $0.key.id == local.id || votes[$0.key.id] != nil }
     }
 
     // MARK: Messages
 
-    /// Handles a request. The effect with the response has the same `token`.
+    /// Handles a request from a peer. The effect that carries the response has the same `token`.
     package mutating func receive(_ request: QuorumRequest, token: UInt64, now: Instant) -> [Effect] {
         switch request {
         case .vote(let vote): receive(vote, token, now)
@@ -236,20 +237,20 @@ extension Quorum {
         var isGranted = false
         if vote.epoch < state.epoch {
             error = .fencedEpoch
-        } else if vote.candidate.id.rawValue < 0 || vote.candidate.id == local.id || !vote.isPlausible
+        } else if vote.candidate.id.rawValue < 0 || vote.candidate.id == local.id || !vote.isWellFormed
             || !isPlausible(vote.epoch)
         {
             error = .invalidRequest
         } else {
             if vote.epoch > state.epoch { becomeUnattached(vote.epoch, now: now) }
-            if vote.voter.refersTo(local) {
+            if vote.voter.matches(local) {
                 let isUpToDate = (vote.lastEpoch, vote.end) >= (log.lastEpoch, log.end)
-                isGranted = grants(vote, isUpToDate: isUpToDate)
+                isGranted = shouldGrant(vote, isUpToDate: isUpToDate)
                 if isGranted, !vote.isPreVote, state.vote == nil {
                     updateState {
                         $0.votedFor = vote.candidate.id; $0.votedDirectory = vote.candidate.directory
                     }
-                    electionDeadline = now + electionTimeout()
+                    electionDeadline = now + randomElectionTimeout()
                 }
             } else {
                 error = .invalidVoterKey
@@ -258,19 +259,21 @@ extension Quorum {
         emit(.respond(response(error, body: .vote(isGranted: isGranted)), token: token))
     }
 
-    /// Whether this replica votes for the candidate: once in an epoch, and only if the candidate's log has all records
-    /// of the log here. A pre-vote binds to nothing; a leader, and a follower whose leader responds, reject it.
-    private func grants(_ vote: QuorumRequest.Vote, isUpToDate: Bool) -> Bool {
+    /// Whether to grant the vote. A replica votes once per epoch, and only if the candidate's log is at least as up to
+    /// date as its own. Pre-votes are not binding; they are rejected by a leader and by a follower whose leader is
+    /// responsive.
+    private func shouldGrant(_ vote: QuorumRequest.Vote, isUpToDate: Bool) -> Bool {
         if vote.isPreVote {
             return isUpToDate && !isLeader && !(role == .follower && hasFetchedFromLeader)
         }
-        if let given = state.vote { return given.refersTo(vote.candidate) }
+        if let existingVote = state.vote { return existingVote.matches(vote.candidate) }
         switch role {
         case .unattached, .prospective: return isUpToDate && state.leader == .none
         case .candidate, .leader, .follower, .resigned: return false
         }
     }
 
+    /// Handles BeginQuorumEpoch or EndQuorumEpoch. Calls `completion` only if the request is valid.
     private mutating func receiveEpochChange(
         _ epoch: LeaderEpoch, leader: NodeId, voter: ReplicaKey, token: UInt64, now: Instant,
         completion: (inout Quorum) -> Void
@@ -280,7 +283,7 @@ extension Quorum {
             error = .fencedEpoch
         } else if leader.rawValue < 0 || leader == local.id || !updateEpoch(epoch, leader: leader, now: now) {
             error = .invalidRequest
-        } else if !voter.refersTo(local) {
+        } else if !voter.matches(local) {
             error = .invalidVoterKey
         } else {
             completion(&self)
@@ -290,7 +293,7 @@ extension Quorum {
 
     /// Delay before this voter starts an election after its leader resigned. The first successor does not wait.
     private func electionDelay(among successors: [ReplicaKey]) -> Duration {
-        guard let position = successors.firstIndex(where: { $0.refersTo(local) }), position > 0 else { return .zero }
+        guard let position = successors.firstIndex(where: { $0.matches(local) }), position > 0 else { return .zero }
         let maxDelay = settings.maxElectionBackoff.wholeNanoseconds
         return .nanoseconds(
             min(maxDelay, (maxDelay >> Int64(min(successors.count - 1, 62))) << Int64(min(position - 1, 20))))
@@ -299,29 +302,29 @@ extension Quorum {
     /// Handles the response to the request `id`.
     package mutating func receive(_ response: QuorumResponse, to id: UInt64, now: Instant) -> [Effect] {
         let index = inFlight.firstIndex { $0.id == id }
-        let flight = index.map { inFlight.remove(at: $0) }
+        let pending = index.map { inFlight.remove(at: $0) }
         let before = state
         guard response.epoch >= state.epoch, updateEpoch(response.epoch, leader: response.leader, now: now) else {
-            if let flight { retryAt[flight.peer] = now + settings.retryBackoff }
+            if let pending { retryAt[pending.peer] = now + settings.retryBackoff }
             return advance(now)
         }
-        // The response is for another role or epoch.
-        guard let flight, state == before else { return advance(now) }
-        switch (flight.request, response.body) {
+        // Ignore a response to a request from an earlier role or epoch.
+        guard let pending, state == before else { return advance(now) }
+        switch (pending.request, response.body) {
         case (.vote(let vote), .vote(let isGranted)):
             guard vote.epoch == state.epoch, role == (vote.isPreVote ? .prospective : .candidate) else { break }
-            // A response with an error is no vote: the voter is asked again.
+            // An error response is neither a grant nor a rejection, so retry the request.
             if response.error == nil {
-                votes[flight.peer] = isGranted
+                votes[pending.peer] = isGranted
             } else {
-                retryAt[flight.peer] = now + settings.retryBackoff
+                retryAt[pending.peer] = now + settings.retryBackoff
             }
-        case (.endEpoch, _): votes[flight.peer] = true
+        case (.endEpoch, _): votes[pending.peer] = true
         case (.beginEpoch, _):
-            if response.error != nil { retryAt[flight.peer] = now + settings.retryBackoff }
-        case (.fetch(let fetch), _): receive(response, to: fetch, of: flight.peer, now: now)
-        case (.fetchSnapshot(let fetch), _): receive(response, to: fetch, of: flight.peer, now: now)
-        default: retryAt[flight.peer] = now + settings.retryBackoff
+            if response.error != nil { retryAt[pending.peer] = now + settings.retryBackoff }
+        case (.fetch(let fetch), _): receive(response, to: fetch, of: pending.peer, now: now)
+        case (.fetchSnapshot(let fetch), _): receive(response, to: fetch, of: pending.peer, now: now)
+        default: retryAt[pending.peer] = now + settings.retryBackoff
         }
         return advance(now)
     }

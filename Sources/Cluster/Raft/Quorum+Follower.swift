@@ -1,8 +1,8 @@
-// Followers fetch from the leader, append, truncate what diverges, and fetch a snapshot if the leader's log does not
-// have the next record any more (KIP-595, KIP-630). Observers do the same without a vote; if they do not know the
-// leader, they ask any voter.
+// The KRaft follower and observer roles (KIP-595, KIP-630). A follower fetches from the leader, appends the records and
+// truncates any divergent suffix. It fetches a snapshot if the leader has deleted the next record. Observers do the
+// same but do not vote; when the leader is unknown, they fetch from any voter.
 //
-// Rule: a replica never truncates below its high watermark. If a leader asks for that, the replica stops.
+// Invariant: a replica never truncates below its high watermark. If a leader requests that, the replica stops.
 
 package import Basics
 
@@ -26,36 +26,36 @@ extension Quorum {
         return false
     }
 
-    /// Whether the log and the quorum state are synced: the leader takes a fetch as the promise that they are.
-    private var mayFetch: Bool { log.isDurable && !hasPendingWork }
+    /// Whether the log and the quorum state are synced. The leader treats a fetch as an acknowledgement that they are.
+    private var mayFetch: Bool { log.isDurable && !hasPendingDiskOperations }
 
     private var nextFetch: QuorumRequest {
-        if let (id, position) = snapshotInTransit {
+        if let (id, position) = snapshotDownload {
             return .fetchSnapshot(
                 QuorumRequest.FetchSnapshot(epoch: state.epoch, replica: local, snapshot: id, position: position))
         }
         return .fetch(
             QuorumRequest.Fetch(
                 epoch: state.epoch, replica: local, offset: log.end, lastEpoch: log.lastEpoch,
-                highWatermark: highWatermark, wait: settings.fetchWait))
+                highWatermark: highWatermark, maxWait: settings.fetchWait))
     }
 
-    /// A replica that does not know or reach the leader fetches from any voter, or from an address of
-    /// `controller.quorum.bootstrap.servers`.
+    /// Discovers an unknown or unreachable leader by fetching from a random voter or
+    /// `controller.quorum.bootstrap.servers` address.
     mutating func fetchFromAnyVoter(_ now: Instant) {
         guard mayFetch, maySend(.none) else { return }
         let others = voters.voters.filter { $0.key.id != local.id }
         let count = others.count + settings.bootstrapCount
         guard count > 0 else { return }
-        // Chooses another destination than last time, which may be dead: an attempt to reach it lasts until its
-        // timeout.
-        let isRepeatable = count == 1 || !(0..<count).contains(lastChosen)
+        // Avoid the previous destination. It may be down, and each attempt to reach it lasts until the request times
+        // out.
+        let isRepeatable = count == 1 || !(0..<count).contains(lastDestinationIndex)
         var chosen = Int.random(in: 0..<(isRepeatable ? count : count - 1), using: &random)
-        if !isRepeatable, chosen >= lastChosen { chosen += 1 }
-        lastChosen = chosen
+        if !isRepeatable, chosen >= lastDestinationIndex { chosen += 1 }
+        lastDestinationIndex = chosen
         let destination: Destination =
             chosen < others.count ? .voter(others[chosen].key.id) : .bootstrap(chosen - others.count)
-        snapshotInTransit = nil
+        snapshotDownload = nil
         send(nextFetch, to: destination, as: .none)
     }
 
@@ -73,7 +73,7 @@ extension Quorum {
         }
         switch response.body {
         case .entries(let batches, let committed):
-            guard log.continues(with: batches, upTo: state.epoch) else {
+            guard log.canAppend(with: batches, upTo: state.epoch) else {
                 retryAt[peer] = now + settings.retryBackoff
                 return
             }
@@ -84,7 +84,7 @@ extension Quorum {
             }
             commit(upTo: min(committed, log.end))
         case .diverges(let other):
-            let end = log.divergence(from: other)
+            let end = log.truncationOffset(from: other)
             guard other.end >= .zero else {
                 retryAt[peer] = now + settings.retryBackoff
                 return
@@ -103,7 +103,7 @@ extension Quorum {
             begin(work: .truncate(end))
         case .needsSnapshot(let id) where id.end > highWatermark && id.epoch <= state.epoch:
             resetFetchTimeout(now)
-            snapshotInTransit = (id, 0)
+            snapshotDownload = (id, 0)
         default: retryAt[peer] = now + settings.retryBackoff
         }
     }
@@ -112,37 +112,36 @@ extension Quorum {
         _ response: QuorumResponse, to fetch: QuorumRequest.FetchSnapshot, of peer: NodeId, now: Instant
     ) {
         guard role == .follower, fetch.epoch == state.epoch, response.epoch == state.epoch,
-            let transit = snapshotInTransit,
-            transit.id == fetch.snapshot, transit.position == fetch.position
+            let download = snapshotDownload, download.id == fetch.snapshot, download.position == fetch.position
         else {
             retryAt[peer] = now + settings.retryBackoff
             return
         }
         guard response.error == nil, case .snapshotChunk(let id, let position, let count, let size) = response.body,
-            id == transit.id, position == transit.position, count > 0, size >= position, count <= size - position
+            id == download.id, position == download.position, count > 0, size >= position, count <= size - position
         else {
-            // The leader does not have the snapshot any more: begin with a Fetch.
-            snapshotInTransit = nil
+            // The leader no longer has the snapshot, so start over with a Fetch.
+            snapshotDownload = nil
             retryAt[peer] = now + settings.retryBackoff
             return
         }
         resetFetchTimeout(now)
         begin(work: .storeSnapshotChunk(id, position: position))
-        snapshotInTransit = (id, position + count)
+        snapshotDownload = (id, position + count)
         if position + count == size {
-            snapshotInTransit = nil
+            snapshotDownload = nil
             begin(work: .install(id))
         }
     }
 
-    /// The snapshot has replaced the log.
-    mutating func installed(_ id: OffsetAndEpoch) {
+    /// Resets the log outline after snapshot `id` has replaced the log.
+    mutating func snapshotInstalled(_ id: OffsetAndEpoch) {
         log = LogOutline(behind: id)
         commit(upTo: id.end)
     }
 
-    /// The owner of this value calls this after the effect that brought a snapshot or records with voters; `offset` is
-    /// nil for a snapshot.
+    /// Reports a voter set found in fetched records or in a snapshot. The driver calls this after executing the effect
+    /// that stored them. `offset` is nil for a snapshot.
     package mutating func votersRead(_ voters: VoterSet, at offset: Offset?) {
         if let offset { voterHistory.append(voters, at: offset) } else { voterHistory = VoterHistory(voters) }
     }

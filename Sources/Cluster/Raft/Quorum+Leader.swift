@@ -1,31 +1,33 @@
-// Leaders (KIP-595, KIP-853). The fetch offset of a follower says how far its log is synced. A record is committed when
-// a majority of the voters has synced it, and a record of the leader's own epoch. Changes of the voters are in
-// `Quorum+Voters`.
+// The KRaft leader role (KIP-595, KIP-853). A follower's fetch offset tells how far its log is synced. A record is
+// committed once a majority of the voters has synced both it and a record of the leader's own epoch. Voter set changes
+// are in `Quorum+Voters`.
 //
-// A leader resigns when no majority of the voters fetches from it, so that two leaders do not decide for long.
+// A leader resigns when a majority of the voters stops fetching from it (check quorum). This bounds the time during
+// which two nodes can both act as leader.
 
 package import Basics
 
 /// A follower's or observer's replication progress, as tracked by the leader.
 package struct ReplicaProgress: Hashable, Sendable {
     package internal(set) var key: ReplicaKey
-    /// The directory id in its fetches. The configuration of the voters has no directory ids.
+    /// The directory ID from the replica's fetch requests. Statically configured voters have none in `key`.
     package var directory: Uuid
-    /// Records below this offset are synced there; `none` before the first fetch.
+    /// The replica has synced all records below this offset; `none` before its first fetch.
     package var offset = Offset.none
-    package var lastFetch: Instant
-    /// When its log last had all records of the leader.
+    package var lastFetchAt: Instant
+    /// When the replica was last caught up with the leader's log end.
     package var caughtUpAt: Instant?
-    var lastBegin: Instant?
+    /// When the leader last sent BeginQuorumEpoch to the replica.
+    var lastBeginEpochAt: Instant?
 
     init(key: ReplicaKey, at now: Instant) {
         self.key = key
         directory = key.directory
-        lastFetch = now
+        lastFetchAt = now
     }
 }
 
-/// A fetch that waits for records.
+/// A long-polling fetch request that is waiting for new records.
 struct ParkedFetch: Sendable {
     var fetch: QuorumRequest.Fetch
     var token: UInt64
@@ -37,18 +39,18 @@ extension Quorum {
     package static let observerTimeout: Duration = .seconds(300)
     private static let maxFollowers = 1000
 
-    // MARK: Begin and end
+    // MARK: Gaining and losing leadership
 
     mutating func becomeLeader(_ now: Instant) {
         let granting = voters.voters.map(\.key).filter { votes[$0.id] == true }
         clearRoleState()
         role = .leader
         failedElections = 0
-        epochStart = log.end
+        epochStartOffset = log.end
         electionDeadline = .distantFuture
         followers = otherVoters.map { ReplicaProgress(key: $0.key, at: now) }
-        let own = local.id
-        updateState { $0.leader = own }
+        let localId = local.id
+        updateState { $0.leader = localId }
         emit(.lead(state.epoch, granting: granting))
     }
 
@@ -65,24 +67,24 @@ extension Quorum {
         clearRoleState()
         role = .resigned
         successors = order
-        electionDeadline = now + electionTimeout()
+        electionDeadline = now + randomElectionTimeout()
     }
 
-    mutating func leaveLeadership() {
+    mutating func clearLeaderState() {
         role = .resigned
-        for waiting in parked { emit(.respond(response(.notLeader), token: waiting.token)) }
-        parked = []
+        for parkedFetch in parkedFetches { emit(.respond(response(.notLeader), token: parkedFetch.token)) }
+        parkedFetches = []
         finishVoterChange(.notLeader)
         pendingVoterChange = nil
         followers = []
-        if hasLed { emitNow(.stopLeading) }
-        hasLed = false
+        if hasAnnouncedLeadership { emitNow(.stopLeading) }
+        hasAnnouncedLeadership = false
     }
 
-    private var otherVoters: [Voter] { voters.voters.filter { !$0.key.refersTo(local) } }
+    private var otherVoters: [Voter] { voters.voters.filter { !$0.key.matches(local) } }
 
-    /// Returns the entry of a follower. If the directory id of the voter is known, a fetch with another id, or with
-    /// none, is from another replica and acknowledges nothing for the voter.
+    /// Returns a replica's index in `followers`. If a voter's directory ID is known, a fetch with a different or
+    /// missing directory ID comes from a different replica and acknowledges nothing for that voter.
     private func index(of key: ReplicaKey) -> Int? {
         followers.firstIndex { $0.key == key }
             ?? followers.firstIndex { $0.key.id == key.id && $0.key.directory == .zero }
@@ -95,7 +97,7 @@ extension Quorum {
     // MARK: Steps
 
     mutating func stepLeader(_ now: Instant) -> Bool {
-        if now >= checkQuorumAt {
+        if now >= checkQuorumDeadline {
             stepDown(now)
             return true
         }
@@ -105,23 +107,25 @@ extension Quorum {
         }
         for voter in otherVoters where beginEpochAt(voter) <= now && maySend(voter.key.id) {
             send(.beginEpoch(state.epoch, leader: local.id, voter: voter.key), to: voter.key.id)
-            update(voter.key, now: now) { $0.lastBegin = now }
+            updateProgress(voter.key, now: now) { $0.lastBeginEpochAt = now }
         }
         return false
     }
 
-    /// When the leader resigns unless more voters fetch.
-    var checkQuorumAt: Instant {
+    /// The time at which the leader resigns unless enough voters fetch before then.
+    var checkQuorumDeadline: Instant {
         let needed = voters.voters.count / 2 + (isVoter ? 0 : 1)
         guard needed > 0 else { return .distantFuture }
-        let lastFetchTimes = otherVoters.map { progress($0.key)?.lastFetch ?? Instant(nanoseconds: 0) }.sorted(by: >)
+        let lastFetchTimes = otherVoters.map { progress($0.key)?.lastFetchAt ?? Instant(nanoseconds: 0) }.sorted(by: >)
         return needed <= lastFetchTimes.count
             ? lastFetchTimes[needed - 1] + settings.checkQuorumTimeout : .distantFuture
     }
 
     private func beginEpochAt(_ voter: Voter) -> Instant {
-        guard let known = progress(voter.key), let begun = known.lastBegin else { return Instant(nanoseconds: 0) }
-        return max(known.lastFetch, begun) + settings.beginEpochInterval
+        guard let known = progress(voter.key), let begun = known.lastBeginEpochAt else {
+            return Instant(nanoseconds: 0)
+        }
+        return max(known.lastFetchAt, begun) + settings.beginEpochInterval
     }
 
     var nextBeginEpoch: Instant {
@@ -131,13 +135,13 @@ extension Quorum {
         return due.min() ?? .distantFuture
     }
 
-    private mutating func update(_ key: ReplicaKey, now: Instant, body: (inout ReplicaProgress) -> Void) {
+    private mutating func updateProgress(_ key: ReplicaKey, now: Instant, body: (inout ReplicaProgress) -> Void) {
         if let index = index(of: key) {
             body(&followers[index])
             return
         }
         let voters = voters
-        followers.removeAll { !voters.contains($0.key) && now - $0.lastFetch > Quorum.observerTimeout }
+        followers.removeAll { !voters.contains($0.key) && now - $0.lastFetchAt > Quorum.observerTimeout }
         guard followers.count < Quorum.maxFollowers else { return }
         var added = ReplicaProgress(key: key, at: now)
         body(&added)
@@ -147,7 +151,7 @@ extension Quorum {
 
     // MARK: Fetches
 
-    /// Why a request to the leader of `epoch` is rejected; nil if it is not.
+    /// Validates a request addressed to the leader of `epoch`. Returns nil if it is acceptable.
     private func requestError(epoch: LeaderEpoch, from replica: ReplicaKey) -> QuorumError? {
         if epoch < state.epoch { return .fencedEpoch }
         if epoch > state.epoch { return .unknownEpoch }
@@ -156,64 +160,66 @@ extension Quorum {
     }
 
     mutating func receive(_ fetch: QuorumRequest.Fetch, _ token: UInt64, _ now: Instant) {
-        let isPossible = fetch.offset >= .zero && fetch.lastEpoch.rawValue >= 0 && fetch.epoch.rawValue >= 0
-        let error = isPossible ? requestError(epoch: fetch.epoch, from: fetch.replica) : .invalidRequest
+        let isWellFormed = fetch.offset >= .zero && fetch.lastEpoch.rawValue >= 0 && fetch.epoch.rawValue >= 0
+        let error = isWellFormed ? requestError(epoch: fetch.epoch, from: fetch.replica) : .invalidRequest
         guard error == nil, fetch.lastEpoch <= fetch.epoch else {
             return emit(.respond(response(error ?? .invalidRequest), token: token))
         }
         let isPrefix = log.compare(end: fetch.offset, epoch: fetch.lastEpoch) == .prefix
         let isCaughtUp = fetch.offset >= log.end
         if fetch.replica.id != .none {
-            update(fetch.replica, now: now) { follower in
-                follower.lastFetch = now
+            updateProgress(fetch.replica, now: now) { follower in
+                follower.lastFetchAt = now
                 if fetch.replica.directory != .zero { follower.directory = fetch.replica.directory }
                 guard isPrefix else { return }
                 follower.offset = fetch.offset
                 if isCaughtUp { follower.caughtUpAt = now }
             }
-            if isPrefix { raiseHighWatermark(now) }
+            if isPrefix { advanceHighWatermark(now) }
         }
-        // The new high watermark may have ended the leadership.
+        // Advancing the high watermark may have committed this leader's removal and made it resign.
         guard isLeader else { return emit(.respond(response(.notLeader), token: token)) }
-        parked.append(ParkedFetch(fetch: fetch, token: token, deadline: now + fetch.wait))
+        parkedFetches.append(ParkedFetch(fetch: fetch, token: token, deadline: now + fetch.maxWait))
     }
 
     mutating func receive(_ fetch: QuorumRequest.FetchSnapshot, _ token: UInt64, _ now: Instant) {
         if let error = requestError(epoch: fetch.epoch, from: fetch.replica) {
             return emit(.respond(response(error), token: token))
         }
-        if fetch.replica.id != .none { update(fetch.replica, now: now) { $0.lastFetch = now } }
+        if fetch.replica.id != .none { updateProgress(fetch.replica, now: now) { $0.lastFetchAt = now } }
         emit(.serveSnapshotChunk(fetch, response(), token: token))
     }
 
-    /// Responds to parked fetches for which there is news, or whose deadline has come.
-    mutating func serveParked(_ now: Instant) {
-        guard !parked.isEmpty else { return }
+    /// Responds to parked fetches that have expired or have something to return: records, a higher high watermark, a
+    /// diverging epoch or a snapshot ID.
+    mutating func completeParkedFetches(_ now: Instant) {
+        guard !parkedFetches.isEmpty else { return }
         // Until it has committed a record of its own epoch, a leader may know a lower high watermark than its
         // followers. Apache Kafka nodes treat a lower one as a fatal fault, so the leader sends -1 (unknown).
-        let committed = committedInEpoch ?? Offset(-1)
+        let committed = leaderHighWatermark ?? Offset(-1)
         var stillParked: [ParkedFetch] = []
-        for waiting in parked {
-            let fetch = waiting.fetch
+        for parkedFetch in parkedFetches {
+            let fetch = parkedFetch.fetch
             switch log.compare(end: fetch.offset, epoch: fetch.lastEpoch) {
-            case .diverges(let other): emit(.respond(response(nil, body: .diverges(other)), token: waiting.token))
+            case .diverges(let other): emit(.respond(response(nil, body: .diverges(other)), token: parkedFetch.token))
             case .needs(let snapshot):
-                emit(.respond(response(nil, body: .needsSnapshot(snapshot)), token: waiting.token))
-            case .prefix where fetch.offset < log.end || committed > fetch.highWatermark || now >= waiting.deadline:
+                emit(.respond(response(nil, body: .needsSnapshot(snapshot)), token: parkedFetch.token))
+            case .prefix where fetch.offset < log.end || committed > fetch.highWatermark || now >= parkedFetch.deadline:
                 let response = response(nil, body: .entries([], highWatermark: committed))
-                emit(.serve(response, from: fetch.offset, token: waiting.token))
-            case .prefix: stillParked.append(waiting)
+                emit(.serve(response, from: fetch.offset, token: parkedFetch.token))
+            case .prefix: stillParked.append(parkedFetch)
             }
         }
-        parked = stillParked
+        parkedFetches = stillParked
     }
 
     // MARK: Appending and committing
 
     /// The high watermark, if this leader has committed a record of its own epoch.
-    package var committedInEpoch: Offset? { isLeader && highWatermark > epochStart ? highWatermark : nil }
+    package var leaderHighWatermark: Offset? { isLeader && highWatermark > epochStartOffset ? highWatermark : nil }
 
-    /// Appends `batch` to the leader's log, not synced yet. `voters` is set if the batch has a VotersRecord.
+    /// Records that the leader has appended `batch`, which is not synced yet. `voters` is set if the batch contains a
+    /// VotersRecord.
     package mutating func appended(_ batch: EntryBatch, voters: VoterSet? = nil, now: Instant) -> [Effect] {
         precondition(isLeader && batch.epoch == state.epoch, "only the leader appends, in its own epoch")
         log.append(batch)
@@ -229,14 +235,13 @@ extension Quorum {
     }
 
     /// Commits the records that a majority of the voters has synced.
-    mutating func raiseHighWatermark(_ now: Instant) {
+    mutating func advanceHighWatermark(_ now: Instant) {
         var ends = otherVoters.map { progress($0.key)?.offset ?? .none }
         if isVoter { ends.append(log.durableEnd) }
         ends.sort(by: >)
         guard !ends.isEmpty else { return }
         let end = min(ends[voters.voters.count / 2], log.end)
-        guard end > epochStart,
-            end > highWatermark
+        guard end > epochStartOffset, end > highWatermark
         else { return }
         commit(upTo: end)
         if let pending = pendingVoterChange, let changed = pending.end, changed <= end {

@@ -1,21 +1,21 @@
-// Changes of the voters, one at a time (KIP-853). The leader appends the new voters, which count from that record on,
-// and responds when the record is committed, or, if the request asks for it, when it is written.
+// Voter set changes, applied one at a time (KIP-853). The leader appends the new voter set, which takes effect from
+// that record on. It responds once the record is committed or, if the request says so, once it is written.
 //
-// With `controller.quorum.voters` the configuration has the voters, without directory ids. An upgrade to kraft.version
-// 1 records them in the log once; only then can they change.
+// A static quorum lists its voters in `controller.quorum.voters`, without directory IDs. Upgrading to kraft.version 1
+// records them in the log once; only then can the voter set change.
 
 package import Basics
 
-/// A change of the voters.
+/// A requested change to the voter set.
 package enum VoterChange: Hashable, Sendable {
     case add(Voter)
     case remove(ReplicaKey)
     case update(Voter)
-    /// Record the voters of the configuration in the log, with their directory ids (kraft.version 1).
+    /// Record the statically configured voters and their directory IDs in the log (upgrade to kraft.version 1).
     case recordInLog
 }
 
-/// Why the voters were not changed.
+/// The reason a voter set change failed.
 package enum VoterChangeError: Error, Hashable, Sendable {
     case notLeader
     /// The voters cannot change at this kraft.version.
@@ -27,11 +27,12 @@ package enum VoterChangeError: Error, Hashable, Sendable {
     case timedOut
 }
 
-/// A change in progress.
-struct PendingChange: Sendable {
-    /// The request to respond to; nil if it has its response.
+/// A voter set change in progress.
+struct PendingVoterChange: Sendable {
+    /// Identifies the request to respond to; nil once the response is sent.
     var token: UInt64?
-    /// The request gets its response when the record is written, committed or not (KIP-853, AckWhenCommitted).
+    /// Whether to respond as soon as the record is written, without waiting for the commit (KIP-853, AckWhenCommitted
+    /// is false).
     var finishesWhenWritten: Bool
     /// The offset after the record; nil until it is appended.
     var end: Offset?
@@ -39,14 +40,14 @@ struct PendingChange: Sendable {
 }
 
 extension Quorum {
-    /// Changes the voters. Rejects a change while another one is in progress, or before the leader has committed a
-    /// record in its epoch: else two leaders could commit with majorities that have no voter in common.
+    /// Starts a voter set change. Rejects it while another change is in progress, or before the leader has committed a
+    /// record in its epoch. Otherwise two leaders could commit with disjoint majorities.
     package mutating func changeVoters(
         _ change: VoterChange, token: UInt64, deadline: Instant, finishesWhenWritten: Bool = false, now: Instant
     ) -> [Effect] {
         do throws(VoterChangeError) {
             let changed = try voters(after: change, now: now)
-            pendingVoterChange = PendingChange(
+            pendingVoterChange = PendingVoterChange(
                 token: token, finishesWhenWritten: finishesWhenWritten, deadline: deadline)
             emit(.appendVoters(changed))
         } catch {
@@ -55,7 +56,7 @@ extension Quorum {
         return advance(now)
     }
 
-    /// Why the change would be rejected now; nil if it would not be.
+    /// Dry-runs `change` and returns its error, or nil if it would be accepted.
     package func voterChangeError(for change: VoterChange, now: Instant) -> VoterChangeError? {
         do throws(VoterChangeError) {
             _ = try voters(after: change, now: now)
@@ -65,14 +66,14 @@ extension Quorum {
         }
     }
 
-    /// Gives the followers that were known by their ids alone the directory ids of `voters`.
+    /// Copies the directory IDs from `voters` to the followers that were tracked by node ID only.
     mutating func assignFollowerDirectoryIds(as voters: VoterSet) {
         for index in followers.indices where followers[index].key.directory == .zero {
             if let voter = voters[followers[index].key.id] { followers[index].key = voter.key }
         }
     }
 
-    /// Responds to the request for the change in progress, once.
+    /// Responds to the pending voter change request, at most once.
     mutating func finishVoterChange(_ error: VoterChangeError?) {
         guard let token = pendingVoterChange?.token else { return }
         pendingVoterChange?.token = nil
@@ -82,7 +83,7 @@ extension Quorum {
     private func voters(after change: VoterChange, now: Instant) throws(VoterChangeError) -> VoterSet {
         if change == .recordInLog { return try votersWithDirectories() }
         guard isLeader else { throw .notLeader }
-        guard committedInEpoch != nil, pendingVoterChange == nil else { throw .timedOut }
+        guard leaderHighWatermark != nil, pendingVoterChange == nil else { throw .timedOut }
         guard voters.isDynamic else { throw .unsupported }
         guard voterHistory.latestOffset < highWatermark else { throw .timedOut }
         switch change {
@@ -90,31 +91,31 @@ extension Quorum {
         case .add(let voter):
             guard voters[voter.key.id] == nil else { throw .duplicateVoter }
             guard let known = progress(voter.key), known.caughtUpAt != nil,
-                now - known.lastFetch < settings.fetchTimeout
+                now - known.lastFetchAt < settings.fetchTimeout
             else { throw .timedOut }
             return voters.adding(voter)
         case .remove(let key):
-            guard voters.hasVoter(key), voters.voters.count > 1 else { throw .voterNotFound }
+            guard voters.containsExactly(key), voters.voters.count > 1 else { throw .voterNotFound }
             return voters.removing(key)
         case .update(let voter):
-            guard voters.hasVoter(voter.key) else { throw .voterNotFound }
+            guard voters.containsExactly(voter.key) else { throw .voterNotFound }
             return voters.updating(voter)
         }
     }
 
-    /// Returns the voters of the configuration with their directory ids. Fails as long as one of them has not fetched
-    /// from this leader.
+    /// Returns the statically configured voters with their directory IDs. Fails until each of them has fetched from
+    /// this leader.
     private func votersWithDirectories() throws(VoterChangeError) -> VoterSet {
         guard isLeader else { throw .notLeader }
         guard !voters.isDynamic else { throw .unsupported }
-        guard committedInEpoch != nil, pendingVoterChange == nil else { throw .timedOut }
-        let named = voters.voters.map { voter in
+        guard leaderHighWatermark != nil, pendingVoterChange == nil else { throw .timedOut }
+        let identified = voters.voters.map { voter in
             var voter = voter
             let directory = voter.key.id == local.id ? local.directory : progress(voter.key)?.directory
             voter.key = ReplicaKey(id: voter.key.id, directory: directory ?? .zero)
             return voter
         }
-        guard named.allSatisfy({ $0.key.directory != .zero }) else { throw .timedOut }
-        return VoterSet(named)
+        guard identified.allSatisfy({ $0.key.directory != .zero }) else { throw .timedOut }
+        return VoterSet(identified)
     }
 }

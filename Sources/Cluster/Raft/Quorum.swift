@@ -1,21 +1,31 @@
-// The KRaft consensus state machine (KIP-595, KIP-853, KIP-996) for one voter or observer. It decides the leader, the
-// epoch and the high watermark of the metadata log. It does no I/O and has no locks: each call takes an input and
-// returns effects for the owner to execute. Failed requests are retried after a backoff; a `fault` effect means that
-// the replica must stop.
+// The KRaft consensus state machine (KIP-595, KIP-853, KIP-996) for one voter or observer. It determines the leader,
+// the epoch and the high watermark of the metadata log.
+//
+// States (`Role`); a single voter passes through the same ones without delay:
+//
+//     unattached -> prospective -> candidate -> leader -> resigned -> unattached
+//
+// Any role becomes a follower when it learns of a new leader, or unattached when it sees a higher epoch without one.
+// When its fetch timeout expires, a follower becomes prospective (a voter) or unattached (an observer). See
+// `Quorum+Election`, `Quorum+Follower`, `Quorum+Leader` and `Quorum+Voters`.
+//
+// Threading: this value type does no I/O and has no locks. Each call takes an input and the current time, and returns
+// effects for the driver (`MetadataDriver`) to execute on its event loop.
+//
+// Failure handling: failed requests are retried after a backoff. A refused connection to the leader triggers an early
+// election. A leader resigns if a majority stops fetching, and after a restart. A `fault` effect means that the replica
+// must stop.
 //
 // Invariant: no request or response is sent before the state it depends on is synced. Messages are deferred while the
-// owner persists the quorum state, truncates the log or installs a snapshot. A fetch is sent only when the log is
+// driver persists the quorum state, truncates the log or installs a snapshot. A fetch is sent only when the log is
 // synced.
-//
-//     unattached -> prospective -> candidate -> leader -> resigned -> unattached      a lone voter goes the same way, at once
-//          \------> follower ------^
-//
-// Elections: `Quorum+Election`; followers and observers: `Quorum+Follower`; leaders: `Quorum+Leader`.
 
 package import Basics
 
-/// One replica of the quorum.
+/// The Raft state of the local replica of the metadata log.
 package struct Quorum: Sendable {
+    /// The KRaft states. An unattached replica knows no leader, a prospective one is collecting pre-votes, and a
+    /// resigned one has given up leadership of the current epoch.
     package enum Role: Hashable, Sendable {
         case unattached, prospective, candidate, leader, follower, resigned
     }
@@ -23,12 +33,13 @@ package struct Quorum: Sendable {
     /// The receiver of a request.
     package enum Destination: Hashable, Sendable {
         case voter(NodeId)
-        /// An address of `controller.quorum.bootstrap.servers`, by its position.
+        /// An index into `controller.quorum.bootstrap.servers`.
         case bootstrap(Int)
     }
 
+    /// An action for the driver to execute.
     package enum Effect: Hashable, Sendable {
-        // Work: do these in order, and call `workFinished` after each.
+        // Disk operations: execute these in order, and call `diskOperationFinished` after each.
         case persist(QuorumState)
         case truncate(Offset)
         /// Write the bytes that came with the response.
@@ -36,18 +47,18 @@ package struct Quorum: Sendable {
         /// The snapshot is complete: replace the whole log with it.
         case install(OffsetAndEpoch)
 
-        /// Send, then call `receive(_:to:)`, `failed` or `unsupported` once.
+        /// Send the request, then call exactly one of `receive(_:to:)`, `requestFailed` and `requestUnsupported`.
         case send(QuorumRequest, to: Destination, id: UInt64)
         case respond(QuorumResponse, token: UInt64)
-        /// Respond with records from the offset on; put them into the `body`.
+        /// Read records starting at the offset, add them to the response's `body` and send it.
         case serve(QuorumResponse, from: Offset, token: UInt64)
-        /// Respond with bytes of the snapshot, if it exists.
+        /// Respond with a chunk of the requested snapshot, if it exists.
         case serveSnapshotChunk(QuorumRequest.FetchSnapshot, QuorumResponse, token: UInt64)
         /// Write the records that came with the response, then call `synced` when they are synced.
         case append
-        /// This replica leads: append a LeaderChangeMessage as the first record of the epoch.
+        /// This replica became the leader. Append a LeaderChangeMessage as the first record of the epoch.
         case lead(LeaderEpoch, granting: [ReplicaKey])
-        /// This replica leads no more. Its decisions that are not committed may be lost.
+        /// This replica is no longer the leader. Its uncommitted records may be lost.
         case stopLeading
         /// Append a VotersRecord in a batch of its own.
         case appendVoters(VoterSet)
@@ -67,39 +78,41 @@ package struct Quorum: Sendable {
     /// All records below this offset are committed.
     package internal(set) var highWatermark: Offset
     var random: SeededRandom
-    /// Which destination `fetchFromAnyVoter` has chosen last.
-    var lastChosen = -1
+    /// The index of the destination that `fetchFromAnyVoter` chose last.
+    var lastDestinationIndex = -1
 
     // Elections
     /// End of the present election, or of the wait for the next one; for a follower, how long it waits for its leader.
     var electionDeadline = Instant.distantFuture
+    /// Whether each voter granted its vote. In the resigned role: whether it responded to EndQuorumEpoch.
     var votes: [NodeId: Bool] = [:]
     var failedElections = 0
     var isBackingOff = false
     var successors: [ReplicaKey] = []
     var hasFetchedFromLeader = false
-    /// The epoch whose leader was found to have ended. If that was wrong, the next election waits for the fetch
-    /// timeout.
+    /// The epoch whose leader appeared to have exited. Allows one early election; after a false alarm, the next
+    /// election waits for the fetch timeout.
     var exitedLeaderEpoch = LeaderEpoch.none
 
     // Requests in flight
     var inFlight: [InFlightRequest] = []
     var retryAt: [NodeId: Instant] = [:]
-    var nextId: UInt64 = 1
+    var nextRequestId: UInt64 = 1
     var fetchesFromAnyVoter = false
-    var snapshotInTransit: (id: OffsetAndEpoch, position: Int)?
+    var snapshotDownload: (id: OffsetAndEpoch, position: Int)?
 
     // Leading
-    var epochStart = Offset.zero
+    var epochStartOffset = Offset.zero
     package internal(set) var followers: [ReplicaProgress] = []
-    var parked: [ParkedFetch] = []
-    var pendingVoterChange: PendingChange?
-    var hasLed = false
+    var parkedFetches: [ParkedFetch] = []
+    var pendingVoterChange: PendingVoterChange?
+    /// Whether the driver has received the `lead` effect, and therefore needs a matching `stopLeading`.
+    var hasAnnouncedLeadership = false
 
     // Deferred effects
     private var effects: [Effect] = []
     private var deferredEffects: [Effect] = []
-    private var pendingWork: [Effect] = []
+    private var pendingDiskOperations: [Effect] = []
     private var isStateDirty = false
 
     /// A request that was sent and has no response yet.
@@ -109,8 +122,8 @@ package struct Quorum: Sendable {
         var request: QuorumRequest
     }
 
-    /// A replica with what a start found on disk: the whole log is synced, and its records below `committed` are
-    /// committed.
+    /// Creates a replica from the state recovered at startup. The whole log is synced, and the records below
+    /// `committed` are known to be committed.
     package init(
         local: ReplicaKey, voters: VoterHistory, state: QuorumState, log: LogOutline, committed: Offset = .zero,
         settings: QuorumSettings, seed: UInt64
@@ -126,15 +139,15 @@ package struct Quorum: Sendable {
 
     package var voters: VoterSet { voterHistory.latest }
     package var isVoter: Bool { voters.contains(local) }
-    /// Whether this replica may start an election. A voter whose removal is not committed may, without counting itself:
-    /// perhaps no other replica has all committed records.
+    /// Whether this replica may start an election. A voter whose removal is not yet committed may, without counting its
+    /// own vote, because it might be the only replica with all committed records.
     var mayStartElection: Bool { voterHistory.mayVote(local, committed: highWatermark) }
     package var isLeader: Bool { role == .leader }
     /// The leader, if it is known.
     package var leader: NodeId? { state.leader == .none || role == .resigned ? nil : state.leader }
     package var epoch: LeaderEpoch { state.epoch }
-    /// Whether the owner still has disk operations in progress.
-    var hasPendingWork: Bool { !pendingWork.isEmpty }
+    /// Whether the driver still has disk operations in progress.
+    var hasPendingDiskOperations: Bool { !pendingDiskOperations.isEmpty }
 
     // MARK: Inputs
 
@@ -152,46 +165,49 @@ package struct Quorum: Sendable {
         } else {
             state.leader = .none
         }
-        let isAlone = voters.voters.count == 1 && isVoter
-        electionDeadline = isAlone ? now : now + (role == .follower ? settings.fetchTimeout : electionTimeout())
+        let isOnlyVoter = voters.voters.count == 1 && isVoter
+        electionDeadline =
+            isOnlyVoter ? now : now + (role == .follower ? settings.fetchTimeout : randomElectionTimeout())
         return advance(now)
     }
 
-    /// Handles the passing of time; to be called at `deadline` or later.
+    /// Processes expired timeouts. Call it at or after `deadline`.
     package mutating func tick(now: Instant) -> [Effect] { advance(now) }
 
-    /// The owner has finished the oldest work.
-    package mutating func workFinished(now: Instant) -> [Effect] {
-        precondition(!pendingWork.isEmpty, "workFinished needs work in progress")
-        let done = pendingWork.removeFirst()
-        if case .install(let id) = done { installed(id) }
-        // Timeouts come first: a leadership that ended during the work is not announced.
+    /// Reports that the oldest pending disk operation has finished.
+    package mutating func diskOperationFinished(now: Instant) -> [Effect] {
+        precondition(!pendingDiskOperations.isEmpty, "workFinished needs work in progress")
+        let done = pendingDiskOperations.removeFirst()
+        if case .install(let id) = done { snapshotInstalled(id) }
+        // Timeouts are processed before deferred effects, so leadership lost during the disk operation is never
+        // announced.
         return advance(now)
     }
 
-    /// The log is synced below `end`.
+    /// Reports that all records below `end` are synced.
     package mutating func synced(upTo end: Offset, now: Instant) -> [Effect] {
-        log.synced(upTo: end)
-        if isLeader { raiseHighWatermark(now) }
+        log.markSynced(upTo: end)
+        if isLeader { advanceHighWatermark(now) }
         return advance(now)
     }
 
-    /// Records a snapshot. The log may begin at `start` now; `startEpoch` is the epoch of the last record below.
-    package mutating func snapshotted(_ id: OffsetAndEpoch, start: Offset, startEpoch: LeaderEpoch) {
-        log.snapshotted(id, start: start, startEpoch: startEpoch)
+    /// Records a new snapshot. The log may now begin at `start`; `startEpoch` is the epoch of the last record before
+    /// it.
+    package mutating func recordSnapshot(_ id: OffsetAndEpoch, start: Offset, startEpoch: LeaderEpoch) {
+        log.recordSnapshot(id, start: start, startEpoch: startEpoch)
         voterHistory.trim(below: highWatermark)
     }
 
     // MARK: Effects
 
-    /// Adds an effect that the caller gets when all work is finished.
+    /// Queues an effect to be returned once all pending disk operations have finished.
     mutating func emit(_ effect: Effect) { deferredEffects.append(effect) }
 
-    /// Adds an effect that the caller gets at once, since it depends on no unsynced state.
+    /// Queues an effect to be returned immediately. It must not depend on unsynced state.
     mutating func emitNow(_ effect: Effect) { effects.append(effect) }
 
     mutating func begin(work: Effect) {
-        pendingWork.append(work)
+        pendingDiskOperations.append(work)
         effects.append(work)
     }
 
@@ -204,16 +220,17 @@ package struct Quorum: Sendable {
         if state != before { isStateDirty = true }
     }
 
+    /// Releases the deferred effects, dropping those that a role change has made obsolete.
     private mutating func emitDeferred() {
         for effect in deferredEffects {
             switch effect {
             case .lead(let epoch, _):
                 guard isLeader, epoch == state.epoch else { continue }
-                hasLed = true
+                hasAnnouncedLeadership = true
             case .appendVoters:
                 guard isLeader, let pending = pendingVoterChange, pending.end == nil else { continue }
             case .send(_, _, let id):
-                // The replica does not wait for the response any more.
+                // Drop the request if a role change has abandoned it.
                 guard inFlight.contains(where: { $0.id == id }) else { continue }
             default: break
             }
@@ -222,21 +239,21 @@ package struct Quorum: Sendable {
         deferredEffects = []
     }
 
-    /// Takes all steps that are possible now, and returns the effects.
+    /// Runs the state machine until it can make no more progress, and returns the resulting effects.
     mutating func advance(_ now: Instant) -> [Effect] {
         if !retryAt.isEmpty { retryAt = retryAt.filter { $0.value > now } }
         while step(now) {}
-        if isLeader, !hasPendingWork, !isStateDirty { serveParked(now) }
+        if isLeader, !hasPendingDiskOperations, !isStateDirty { completeParkedFetches(now) }
         if isStateDirty {
             isStateDirty = false
             begin(work: .persist(state))
         }
-        if pendingWork.isEmpty { emitDeferred() }
+        if pendingDiskOperations.isEmpty { emitDeferred() }
         defer { effects = [] }
         return effects
     }
 
-    /// Takes one step. Returns whether another one may be possible at once.
+    /// Runs one step of the current role. Returns whether another step may be possible immediately.
     private mutating func step(_ now: Instant) -> Bool {
         switch role {
         case .unattached: return stepUnattached(now)
@@ -251,8 +268,10 @@ package struct Quorum: Sendable {
     package var deadline: Instant {
         var earliest = electionDeadline
         if isLeader {
-            earliest = min(checkQuorumAt, nextBeginEpoch)
-            if !hasPendingWork { earliest = min(earliest, parked.map(\.deadline).min() ?? .distantFuture) }
+            earliest = min(checkQuorumDeadline, nextBeginEpoch)
+            if !hasPendingDiskOperations {
+                earliest = min(earliest, parkedFetches.map(\.deadline).min() ?? .distantFuture)
+            }
             earliest = min(earliest, pendingVoterChange?.deadline ?? .distantFuture)
         }
         // An observer without a leader waits only for responses.
@@ -269,37 +288,37 @@ package struct Quorum: Sendable {
     func maySend(_ peer: NodeId) -> Bool { retryAt[peer] == nil && !isInFlight(to: peer) }
 
     mutating func send(_ request: QuorumRequest, to destination: Destination, as peer: NodeId) {
-        inFlight.append(InFlightRequest(id: nextId, peer: peer, request: request))
-        emit(.send(request, to: destination, id: nextId))
-        nextId += 1
+        inFlight.append(InFlightRequest(id: nextRequestId, peer: peer, request: request))
+        emit(.send(request, to: destination, id: nextRequestId))
+        nextRequestId += 1
     }
 
     mutating func send(_ request: QuorumRequest, to peer: NodeId) { send(request, to: .voter(peer), as: peer) }
 
     /// Handles a request that failed without a response. `isRefused` means the connection was refused, so the peer's
     /// process has exited.
-    package mutating func failed(_ id: UInt64, isRefused: Bool = false, now: Instant) -> [Effect] {
+    package mutating func requestFailed(_ id: UInt64, isRefused: Bool = false, now: Instant) -> [Effect] {
         guard let index = inFlight.firstIndex(where: { $0.id == id }) else { return advance(now) }
-        let flight = inFlight.remove(at: index)
-        retryAt[flight.peer] = now + settings.retryBackoff
-        if case .endEpoch = flight.request { votes[flight.peer] = false }
+        let pending = inFlight.remove(at: index)
+        retryAt[pending.peer] = now + settings.retryBackoff
+        if case .endEpoch = pending.request { votes[pending.peer] = false }
         // Count an exited voter as a rejection, so two candidates with one vote each do not wait for the third.
-        if isRefused, role == .candidate, case .vote = flight.request { votes[flight.peer] = false }
-        if case .fetch = flight.request { fetchesFromAnyVoter = true }
-        if case .fetchSnapshot = flight.request { fetchesFromAnyVoter = true }
-        if isRefused, flight.peer == state.leader { leaderExited(now) }
+        if isRefused, role == .candidate, case .vote = pending.request { votes[pending.peer] = false }
+        if case .fetch = pending.request { fetchesFromAnyVoter = true }
+        if case .fetchSnapshot = pending.request { fetchesFromAnyVoter = true }
+        if isRefused, pending.peer == state.leader { leaderExited(now) }
         return advance(now)
     }
 
-    /// Forgets all requests in flight: they belong to the former role.
-    mutating func forgetInFlight() {
+    /// Abandons all in-flight requests, which belong to the previous role.
+    mutating func abandonInFlightRequests() {
         inFlight = []
         retryAt = [:]
         fetchesFromAnyVoter = false
-        snapshotInTransit = nil
+        snapshotDownload = nil
     }
 
-    mutating func electionTimeout() -> Duration {
+    mutating func randomElectionTimeout() -> Duration {
         let base = settings.electionTimeout.wholeNanoseconds
         return .nanoseconds(base + Int64.random(in: 0...max(base, 1), using: &random))
     }

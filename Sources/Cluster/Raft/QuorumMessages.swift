@@ -1,9 +1,9 @@
-// The messages between replicas of the quorum, without their wire format: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch
-// and FetchSnapshot (KIP-595, KIP-630, KIP-996). Records and bytes of snapshots are sent beside these values.
+// The KRaft messages, independent of their wire format: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch and FetchSnapshot
+// (KIP-595, KIP-630, KIP-996). Record and snapshot payloads are passed separately from these values.
 
 package import Basics
 
-/// A request of one replica to another.
+/// A request from one quorum replica to another.
 package enum QuorumRequest: Hashable, Sendable {
     case vote(Vote)
     /// The leader of the epoch announces itself to `voter`.
@@ -33,32 +33,33 @@ package enum QuorumRequest: Hashable, Sendable {
             self.isPreVote = isPreVote
         }
 
-        /// Whether the fields agree: a candidate has no records yet of the epoch for which it wants votes.
-        var isPlausible: Bool {
+        /// Whether the fields are consistent. A candidate cannot have records from the epoch for which it requests
+        /// votes.
+        var isWellFormed: Bool {
             end >= .zero && lastEpoch.rawValue >= 0 && (isPreVote ? lastEpoch <= epoch : lastEpoch < epoch)
         }
     }
 
-    /// A fetch from `offset` says that `replica` has synced all records below.
+    /// A fetch from `offset` also acknowledges that `replica` has synced all earlier records.
     package struct Fetch: Hashable, Sendable {
         package var epoch: LeaderEpoch
         package var replica: ReplicaKey
         package var offset: Offset
         package var lastEpoch: LeaderEpoch
-        /// The high watermark of the replica. The leader responds at once if its own is higher (KIP-1166).
+        /// The fetching replica's high watermark. The leader responds immediately if its own is higher (KIP-1166).
         package var highWatermark: Offset
-        package var wait: Duration
+        package var maxWait: Duration
 
         package init(
             epoch: LeaderEpoch, replica: ReplicaKey, offset: Offset, lastEpoch: LeaderEpoch, highWatermark: Offset,
-            wait: Duration
+            maxWait: Duration
         ) {
             self.epoch = epoch
             self.replica = replica
             self.offset = offset
             self.lastEpoch = lastEpoch
             self.highWatermark = highWatermark
-            self.wait = wait
+            self.maxWait = maxWait
         }
     }
 
@@ -67,7 +68,7 @@ package enum QuorumRequest: Hashable, Sendable {
         package var replica: ReplicaKey
         package var snapshot: OffsetAndEpoch
         package var position: Int
-        /// The most bytes that the replica accepts in one response.
+        /// The maximum number of bytes to return in one response.
         package var maxBytes: Int
 
         package init(
@@ -89,7 +90,8 @@ package enum QuorumError: Hashable, Sendable {
     /// The receiver is in an earlier epoch.
     case unknownEpoch
     case notLeader
-    /// The request is for another replica with this id: this one has lost its log, or is no voter.
+    /// The request is addressed to a different replica with this node ID: the receiver has lost its log, or is not a
+    /// voter.
     case invalidVoterKey
     case invalidRequest
     case snapshotNotFound
@@ -99,16 +101,16 @@ package enum QuorumError: Hashable, Sendable {
     case other
 }
 
-/// A response, with the epoch and leader that the receiver of the request knows.
+/// A response, with the responder's current epoch and leader.
 package struct QuorumResponse: Hashable, Sendable {
     package enum Body: Hashable, Sendable {
         case none
         case vote(isGranted: Bool)
-        /// The batches that are sent beside this value, and the leader's high watermark.
+        /// Describes the batches in the accompanying payload, and carries the leader's high watermark.
         case entries([EntryBatch], highWatermark: Offset)
         case diverges(OffsetAndEpoch)
         case needsSnapshot(OffsetAndEpoch)
-        /// The bytes that are sent beside this value. The snapshot has `size` bytes.
+        /// Describes the snapshot chunk in the accompanying payload. `size` is the size of the whole snapshot in bytes.
         case snapshotChunk(OffsetAndEpoch, position: Int, count: Int, size: Int)
     }
 

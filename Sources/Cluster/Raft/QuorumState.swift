@@ -1,12 +1,12 @@
-// The identity of a replica of the metadata quorum, and the state that it must not forget.
+// The identity, persistent election state and timeouts of a metadata quorum replica.
 //
-// A node that lost its log is another replica: a replica has the id of its node and the id of the log directory with
-// the metadata log (KIP-853). The state is kept in the file `quorum-state`. `Quorum` returns no message that depends on
-// state that is not synced.
+// A replica is identified by its node ID and the ID of its metadata log directory (KIP-853), so a node that lost its
+// log is a different replica. The election state is stored in the `quorum-state` file. `Quorum` never emits a message
+// that depends on unsynced state.
 
 package import Basics
 
-/// A replica of the quorum: the id of its node, and the id of its log directory, which is zero if unknown.
+/// Identifies a quorum replica by node ID and log directory ID. The directory ID is zero if unknown.
 package struct ReplicaKey: Hashable, Comparable, Sendable {
     package var id: NodeId
     package var directory: Uuid
@@ -16,8 +16,8 @@ package struct ReplicaKey: Hashable, Comparable, Sendable {
         self.directory = directory
     }
 
-    /// Whether a request for `self` is for the replica `other`. Directory ids are compared if both are known.
-    package func refersTo(_ other: ReplicaKey) -> Bool {
+    /// Whether both keys identify the same replica. Directory IDs are compared only if both are known.
+    package func matches(_ other: ReplicaKey) -> Bool {
         id == other.id && (directory == .zero || other.directory == .zero || directory == other.directory)
     }
 
@@ -26,7 +26,7 @@ package struct ReplicaKey: Hashable, Comparable, Sendable {
     }
 }
 
-/// The content of the file `quorum-state`: the epoch, its leader, and the vote of this replica.
+/// The contents of the `quorum-state` file: the epoch, its leader and this replica's vote.
 package struct QuorumState: Hashable, Sendable {
     package var epoch: LeaderEpoch
     package var leader: NodeId
@@ -49,23 +49,23 @@ package struct QuorumState: Hashable, Sendable {
     }
 }
 
-/// Limits of epochs. A quorum that elects a leader each second needs 34 years to reach `maxEpoch`, so a greater epoch
-/// comes from a damaged file or message.
+/// Epoch limits. A quorum that elects a leader every second needs 34 years to reach `maxEpoch`, so a greater epoch
+/// indicates a corrupt file or message.
 extension QuorumState {
-    /// A replica accepts any epoch up to this one from others.
+    /// A replica accepts any epoch up to this value from its peers.
     static let maxEpoch = LeaderEpoch(1 << 30)
     /// The largest epoch increase that a replica accepts above `maxEpoch`.
-    static let maxEpochLeap: Int32 = 1 << 16
-    /// Epochs from this one on are rejected, also by a start: there would soon be none left for elections.
-    package static let epochEnd = LeaderEpoch(.max - maxEpochLeap)
+    static let maxEpochIncrease: Int32 = 1 << 16
+    /// Epochs at or above this value are rejected, even at startup, because too few would remain for elections.
+    package static let firstInvalidEpoch = LeaderEpoch(.max - maxEpochIncrease)
 }
 
 extension LeaderEpoch {
-    /// The epoch of the next election; nil if there is none.
+    /// The epoch of the next election; nil on overflow.
     var next: LeaderEpoch? { rawValue < .max ? LeaderEpoch(rawValue + 1) : nil }
 }
 
-/// Timeouts of the quorum: `controller.quorum.*` in the configuration.
+/// Quorum timeouts, from the `controller.quorum.*` settings.
 package struct QuorumSettings: Sendable {
     package var electionTimeout: Duration = .seconds(1)
     package var maxElectionBackoff: Duration = .seconds(1)
@@ -78,8 +78,8 @@ package struct QuorumSettings: Sendable {
 
     package init() {}
 
-    /// A leader resigns if no majority of the voters has fetched from it for so long.
+    /// A leader resigns if it has not received fetches from a majority of the voters within this time.
     var checkQuorumTimeout: Duration { fetchTimeout * 3 / 2 }
-    /// The leader sends BeginQuorumEpoch again to a voter that has not fetched for so long.
+    /// The leader resends BeginQuorumEpoch to a voter that has not fetched within this time.
     var beginEpochInterval: Duration { fetchTimeout / 2 }
 }

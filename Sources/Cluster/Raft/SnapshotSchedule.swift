@@ -1,15 +1,16 @@
-// When to make a snapshot of the metadata, and which old snapshots and log segments to delete (KIP-630). A snapshot is
-// due after a number of bytes of records, or after a time in which records were committed.
+// Scheduling and retention of metadata snapshots (KIP-630). A snapshot is due after enough bytes have been appended, or
+// after an interval during which records were committed. Retention selects the old snapshots and log segments to
+// delete.
 
 package import Basics
 
 /// Decides when the next snapshot is due.
 package struct SnapshotSchedule: Sendable {
     private let maxBytes: Int
-    /// Nil if only the number of bytes counts.
+    /// Nil disables time-based snapshots.
     private let maxInterval: Duration?
     private var bytes: Int
-    private var last: Instant
+    private var lastSnapshotAt: Instant
     /// Whether records were committed since the last snapshot.
     private var hasNewCommits = false
 
@@ -18,24 +19,24 @@ package struct SnapshotSchedule: Sendable {
         self.maxBytes = maxBytes
         self.maxInterval = maxInterval
         self.bytes = bytes
-        last = now
+        lastSnapshotAt = now
     }
 
-    package mutating func appended(_ count: Int) { bytes += count }
-    package mutating func committed() { hasNewCommits = true }
+    package mutating func recordAppend(_ count: Int) { bytes += count }
+    package mutating func recordCommit() { hasNewCommits = true }
 
     package func isDue(at now: Instant) -> Bool {
         guard hasNewCommits else { return false }
         return bytes >= maxBytes || (dueAt.map { $0 <= now } ?? false)
     }
 
-    /// When the interval makes a snapshot due; nil if nothing was committed since the last one.
-    package var dueAt: Instant? { hasNewCommits ? maxInterval.map { last + $0 } : nil }
+    /// When the next time-based snapshot is due; nil if nothing was committed since the last snapshot.
+    package var dueAt: Instant? { hasNewCommits ? maxInterval.map { lastSnapshotAt + $0 } : nil }
 
-    /// Records that a snapshot was begun.
-    package mutating func began(at now: Instant) {
+    /// Resets the schedule when a snapshot starts.
+    package mutating func snapshotStarted(at now: Instant) {
         bytes = 0
-        last = now
+        lastSnapshotAt = now
         hasNewCommits = false
     }
 }
@@ -55,11 +56,11 @@ package struct SnapshotDescription: Hashable, Sendable {
     }
 }
 
-/// How much of the metadata log is kept: `metadata.max.retention.bytes` and `metadata.max.retention.ms`.
+/// Metadata log retention: `metadata.max.retention.bytes` and `metadata.max.retention.ms`.
 package struct SnapshotRetention: Sendable {
-    /// Nil: no limit.
+    /// Nil means unlimited.
     package var maxBytes: Int?
-    /// Nil: no limit.
+    /// Nil means unlimited.
     package var maxAge: Duration?
 
     package init(maxBytes: Int?, maxAge: Duration?) {
@@ -67,9 +68,9 @@ package struct SnapshotRetention: Sendable {
         self.maxAge = maxAge
     }
 
-    /// Returns the new log start offset. Deletes from the oldest snapshot on, each with the log below the next one,
-    /// while all files together are too large or the snapshot is too old. The newest snapshot stays. `snapshots` and
-    /// `segments` ascend.
+    /// Returns the new log start offset. While the total file size is over the limit or the oldest snapshot is too old,
+    /// drops that snapshot and the log up to the next one. The newest snapshot is always kept. `snapshots` and
+    /// `segments` must be in ascending order.
     package func start(
         _ snapshots: [SnapshotDescription], segments: [(base: Offset, size: Int)], start: Offset, now: Timestamp
     ) -> Offset {
@@ -87,11 +88,11 @@ package struct SnapshotRetention: Sendable {
         return start
     }
 
-    /// Bytes of the segments with records at or above `start`.
+    /// The total size of the segments that contain records at or above `start`.
     private func logSize(_ segments: [(base: Offset, size: Int)], from start: Offset) -> Int {
         segments.indices.reduce(0) { sum, index in
-            let isNeedless = index + 1 < segments.count && segments[index + 1].base <= start
-            return isNeedless ? sum : sum + segments[index].size
+            let isBelowStart = index + 1 < segments.count && segments[index + 1].base <= start
+            return isBelowStart ? sum : sum + segments[index].size
         }
     }
 }

@@ -21,7 +21,7 @@ package struct Voter: Hashable, Sendable {
 
     package var key: ReplicaKey
     package var endpoints: [Endpoint]
-    /// The levels of kraft.version that it supports.
+    /// The kraft.version levels that the voter supports.
     package var versions: ClosedRange<Int16>
 
     package init(key: ReplicaKey, endpoints: [Endpoint] = [], versions: ClosedRange<Int16> = 0...1) {
@@ -39,7 +39,7 @@ package struct VoterSet: Hashable, Sendable {
 
     package subscript(id: NodeId) -> Voter? { voters.first { $0.key.id == id } }
 
-    package func contains(_ key: ReplicaKey) -> Bool { voters.contains { $0.key.refersTo(key) } }
+    package func contains(_ key: ReplicaKey) -> Bool { voters.contains { $0.key.matches(key) } }
 
     /// Whether `count` voters are more than half.
     func isMajority(_ count: Int) -> Bool { count > voters.count / 2 }
@@ -49,13 +49,13 @@ package struct VoterSet: Hashable, Sendable {
     func updating(_ voter: Voter) -> VoterSet { VoterSet(voters.map { $0.key == voter.key ? voter : $0 }) }
 
     /// Whether a voter has exactly this id and directory id.
-    func hasVoter(_ key: ReplicaKey) -> Bool { voters.contains { $0.key == key } }
+    func containsExactly(_ key: ReplicaKey) -> Bool { voters.contains { $0.key == key } }
 
     /// Whether the voters can change: their directory ids are known (KIP-853).
     package var isDynamic: Bool { !voters.isEmpty && voters.allSatisfy { $0.key.directory != .zero } }
 }
 
-/// The voters that the log has had, with the offset of each change.
+/// The voter sets in the log, each with the offset of its record.
 package struct VoterHistory: Hashable, Sendable {
     private struct Entry: Hashable, Sendable {
         var offset: Offset
@@ -68,7 +68,7 @@ package struct VoterHistory: Hashable, Sendable {
     package init(_ voters: VoterSet) { entries = [Entry(offset: .none, voters: voters)] }
 
     package var latest: VoterSet { entries[entries.count - 1].voters }
-    /// The offset of the latest voters in the log; `none` if they are not from the log.
+    /// The offset of the latest VotersRecord; `none` if the current set does not come from the log.
     package var latestOffset: Offset { entries[entries.count - 1].offset }
 
     /// The voter set in effect for a log that ends at `end`.
@@ -87,12 +87,12 @@ package struct VoterHistory: Hashable, Sendable {
         entries.append(Entry(offset: offset, voters: voters))
     }
 
-    /// Forgets changes at or above `end`.
+    /// Discards the voter sets at or above `end`.
     mutating func truncate(to end: Offset) {
         while entries.count > 1, latestOffset >= end { entries.removeLast() }
     }
 
-    /// Forgets voters that were replaced below `offset`, which is committed.
+    /// Discards the voter sets that were superseded below the committed `offset`.
     mutating func trim(below offset: Offset) {
         while entries.count > 1, entries[1].offset < offset { entries.removeFirst() }
     }

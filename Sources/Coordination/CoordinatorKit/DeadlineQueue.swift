@@ -107,7 +107,7 @@ package struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
     @inlinable
     package mutating func popDue(_ now: Instant) -> Key? {
         while let first = heap.min, first.instant <= now {
-            heap.popMin()
+            heap.minPop()
             // The top of the heap is never stale.
             guard let deadline = current[first.key] else { continue }
             if deadline.number == first.number {
@@ -125,7 +125,7 @@ package struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
     /// Removes stale entries from the top of the heap.
     @inlinable
     mutating func dropStale() {
-        while let first = heap.min, current[first.key]?.entry.number != first.number { heap.popMin() }
+        while let first = heap.min, current[first.key]?.entry.number != first.number { heap.minPop() }
     }
 
     @inlinable

@@ -153,7 +153,7 @@ extension GroupSettings {
             isControl: false)
         if batch.bytes.count <= maxRecordBytes { return true }
         guard compression != .none else { return false }
-        let compressed = try? batch.recompressed(compression, level: nil, expansionLimit: .max)
+        let compressed = try? batch.recompressed(compression, level: nil, maxDecompressedBytes: .max)
         return compressed.map { $0.count <= maxRecordBytes } ?? false
     }
 }

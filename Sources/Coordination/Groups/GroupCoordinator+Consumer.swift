@@ -108,8 +108,7 @@ extension GroupCoordinator {
 
     private mutating func upgrade(
         _ group: ClassicGroup, request: ConsumerGroupHeartbeatRequest, client: GroupClient,
-        token: ReplyToken<ConsumerGroupHeartbeatResponse>,
-        context: GroupContext, result: inout GroupResult
+        token: ReplyToken<ConsumerGroupHeartbeatResponse>, context: GroupContext, result: inout GroupResult
     ) {
         let upgraded = ConsumerGroup.upgrading(
             group.id, classic: group.classicMembers, request: request, client: client, token: token, context: context,
@@ -171,8 +170,7 @@ extension ClassicGroup {
                 ClassicMembers.Member(
                     id: member.id, instanceId: member.instanceId, clientId: member.clientId,
                     clientHost: member.clientHost, rebalanceTimeoutMs: member.rebalanceTimeout,
-                    sessionTimeoutMs: member.sessionTimeout,
-                    protocols: member.protocols,
+                    sessionTimeoutMs: member.sessionTimeout, protocols: member.protocols,
                     assignment: member.assignment)
             })
     }

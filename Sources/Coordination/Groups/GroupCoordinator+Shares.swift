@@ -136,8 +136,7 @@ extension GroupCoordinator {
     /// existing state that rejected reinitialization.
     package mutating func endShareInitialization(
         _ initialization: ShareInitialization, done: [Uuid: Set<Int32>], conflictingEpoch: Int32?,
-        token: ReplyToken<ShareChange>,
-        moment: Moment
+        token: ReplyToken<ShareChange>, moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         let context = context(moment)

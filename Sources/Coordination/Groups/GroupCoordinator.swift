@@ -193,7 +193,9 @@ package struct GroupCoordinator: CoordinatorCore {
         _ image: ClusterImage, changes known: ImageChanges? = nil, settings: GroupSettings? = nil, moment: Moment
     ) -> GroupResult {
         let before = self.image
-        let all = known.flatMap { $0.since == before.endOffset ? $0 : nil } ?? ImageChanges(from: before, to: image)
+        let all =
+            known.flatMap { $0.previousEndOffset == before.endOffset ? $0 : nil }
+            ?? ImageChanges(from: before, to: image)
         let hasNewSettings = settings.map { $0 != self.settings } ?? false
         shared = SharedGroupContext(image: image, settings: settings ?? self.settings)
         var result = GroupResult()
@@ -210,9 +212,9 @@ package struct GroupCoordinator: CoordinatorCore {
             }
         }
         applyConfigurations(of: all.groups, from: before, moment: moment, result: &result)
-        guard !offsets.isEmpty, !all.deleted.isEmpty else { return result }
+        guard !offsets.isEmpty, !all.deletedTopics.isEmpty else { return result }
         for groupId in offsets.groups.sorted() {
-            for id in offsets.partitions(of: groupId) where all.deleted[id.topic] != nil {
+            for id in offsets.partitions(of: groupId) where all.deletedTopics[id.topic] != nil {
                 removeOffset(groupId, id: id, result: &result, moment: moment)
                 result.endPart()
             }

@@ -20,7 +20,7 @@ package struct GroupSample: Sendable {
         offsets.groups.filter { readers[$0] != nil || RedriveGroup.topic(of: $0) == nil }.union(readers.keys).sorted()
     }
 
-    /// The topics of which a group reads all partitions, as `ReadingPosition` says.
+    /// The topics of which a group reads all partitions, as `ConsumerLagPosition` says.
     package func topics(of group: String) -> Set<String> {
         guard let readers = readers[group] else { return [] }
         return Set(offsets[group].keys).union(readers.topics?.names ?? [])

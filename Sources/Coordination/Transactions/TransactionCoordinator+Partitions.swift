@@ -11,8 +11,7 @@ extension TransactionCoordinator {
     /// Adds partitions, and begins the transaction with the first ones.
     package mutating func addPartitions(
         _ partitions: Set<TopicPartition>, to id: String, producer: ProducerIdentity, clientVersion: Int16,
-        token: ReplyToken<ErrorCode>,
-        moment: Moment
+        token: ReplyToken<ErrorCode>, moment: Moment
     ) -> TransactionResult {
         var result = TransactionResult()
         add(
@@ -23,8 +22,7 @@ extension TransactionCoordinator {
 
     mutating func add(
         _ partitions: Set<TopicPartition>, to id: String, producer: ProducerIdentity, clientVersion: Int16,
-        token: ReplyToken<ErrorCode>,
-        result: inout TransactionResult, moment: Moment
+        token: ReplyToken<ErrorCode>, result: inout TransactionResult, moment: Moment
     ) {
         guard !id.isEmpty else { return result.respond(token, reply: .invalidRequest) }
         switch find(id, producer: producer) {

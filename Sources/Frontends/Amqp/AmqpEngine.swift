@@ -38,7 +38,7 @@ final class AmqpEngine {
     let loop: any EventLoop
     let logger: Logger
     let table = DefinitionTable()
-    let producerIds: ProducerIds
+    let producerIds: ProducerIdManager
     let inFlightLimiter = InFlightByteLimiter()
     private(set) lazy var writer = DefinitionWriter(self)
     private(set) lazy var linger = Linger(self)
@@ -85,7 +85,7 @@ final class AmqpEngine {
         nodeId = context.node.nodeId
         loop = context.loop
         logger = context.logger
-        producerIds = ProducerIds(node, on: loop)
+        producerIds = ProducerIdManager(node, on: loop)
         lastSerial = max(0, node.wallClock.milliseconds) << 16
         let given = node.configuration[BrokerKeys.amqpQueuesMaxBytes]
         let memory = node.environment.memoryBytes

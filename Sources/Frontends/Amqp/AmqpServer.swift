@@ -69,8 +69,7 @@ package final class AmqpServer: Sendable {
             ApiCall.serve(request, by: caller, engine: engine) { response in
                 caller.audit?.record(
                     request.method, resource: .path(request.auditedPath), request: "HTTP",
-                    isAllowed: response.status != 401,
-                    rule: "tags: \(caller.tags.joined(separator: ", "))")
+                    isAllowed: response.status != 401, rule: "tags: \(caller.tags.joined(separator: ", "))")
                 completion(response)
             }
         }
@@ -154,7 +153,7 @@ private final class LazyAmqpEngine: QueueFrontend {
     func updateView() {
         if let created { return created.updateView() }
         let view = groups.context.view
-        let hasQueues = view.changed.contains { view.topic($0)?.configuration.queue.isDeclared ?? false }
+        let hasQueues = view.changedTopicIds.contains { view.topic($0)?.configuration.queue.isDeclared ?? false }
         if hasQueues || !view.changes.shards(of: .amqpDefinitions).isEmpty { _ = engine }
     }
 

@@ -19,7 +19,7 @@ final class AmqpSession: Session {
     private static let closeTimeout = Duration.seconds(3)
     /// Limit on unhandled command bytes. One queue needs a batch in flight plus the next; several queues need more to
     /// fill their batches.
-    private static let maxUnhandledBytes = (usual: 448 << 10, spread: 1 << 20)
+    private static let maxUnhandledBytes = (user: 448 << 10, spread: 1 << 20)
     /// Sent bytes are reported to the engine once this many have accumulated.
     private static let sentReportBytes = 64 << 10
 
@@ -200,8 +200,7 @@ final class AmqpSession: Session {
             peer: transport.remoteAddress, local: transport.localAddress,
             isEncrypted: connection.listener.name != "AMQP",
             mechanism: handshake.mechanism, heartbeatSeconds: Int(handshake.heartbeat.components.seconds),
-            properties: handshake.properties,
-            time: server.node.wallClock)
+            properties: handshake.properties, time: server.node.wallClock)
         let id = connection.number
         let session = Confined(self, to: loop)
         server.post { [parameters] engine in
@@ -237,7 +236,7 @@ final class AmqpSession: Session {
 
     func resume() {
         connection.admitPartial()
-        let limit = targetsMultipleQueues ? AmqpSession.maxUnhandledBytes.spread : AmqpSession.maxUnhandledBytes.usual
+        let limit = targetsMultipleQueues ? AmqpSession.maxUnhandledBytes.spread : AmqpSession.maxUnhandledBytes.user
         connection.adjustReading(canTakeMore: unhandledBytes < limit && !isBlocked, isIdle: unhandledBytes == 0)
     }
 

@@ -9,26 +9,26 @@ import MetadataService
 import ReplicaManagement
 
 enum AclsHandler {
-    private typealias Rules = DescribeAclsResponse.DescribeAclsResource
+    private typealias AclResource = DescribeAclsResponse.DescribeAclsResource
 
     static func describe(_ request: DescribeAclsRequest, call: Call) {
         guard call.shard.node.access != nil else {
-            return fail(.securityDisabled, message: ErrorCode.securityDisabled.accessMessage, call: call)
+            return fail(.securityDisabled, message: ErrorCode.securityDisabled.aclErrorMessage, call: call)
         }
-        guard let filter = AccessFilter(request) else {
+        guard let filter = AclFilter(request) else {
             return fail(
                 .invalidRequest,
                 message: "The filter has a type, pattern, operation or permission that does not exist.", call: call)
         }
-        var resources: [Rules] = []
-        for (_, rule) in call.shard.view.image.accessRules.matching(filter) {
+        var resources: [AclResource] = []
+        for (_, rule) in call.shard.view.image.acls.matching(filter) {
             if let last = resources.last, last.resourceType == rule.type.rawValue, last.resourceName == rule.name,
                 last.patternType == rule.pattern.rawValue
             {
                 resources[resources.count - 1].acls.append(description(rule))
             } else {
                 resources.append(
-                    Rules {
+                    AclResource {
                         $0.resourceType = rule.type.rawValue
                         $0.resourceName = rule.name
                         $0.patternType = rule.pattern.rawValue
@@ -47,7 +47,7 @@ enum AclsHandler {
             })
     }
 
-    private static func description(_ rule: AccessRule) -> DescribeAclsResponse.AclDescription {
+    private static func description(_ rule: AclBinding) -> DescribeAclsResponse.AclDescription {
         DescribeAclsResponse.AclDescription {
             $0.principal = "\(rule.principal)"
             $0.host = rule.host

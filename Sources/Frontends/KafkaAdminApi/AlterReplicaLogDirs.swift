@@ -1,6 +1,6 @@
-// AlterReplicaLogDirs (KIP-113): starts folder moves of this broker's replicas. The response says whether the moves
-// have started; DescribeLogDirs shows their progress. A request that names the replica's present log directory cancels
-// its move.
+// AlterReplicaLogDirs (KIP-113): moves this broker's replicas between log directories. The response only reports
+// whether each move has started; DescribeLogDirs shows the progress. Naming a replica's current directory cancels its
+// move.
 
 import Basics
 import ClusterImage
@@ -15,13 +15,13 @@ enum AlterReplicaLogDirsHandler {
     static func handle(_ request: AlterReplicaLogDirsRequest, call: Call) {
         let replicas = call.shard.replicas
         let image = call.shard.view.image
-        call.runOnPool({ begin(request, replicas: replicas.local, image: image) }) { response in
+        call.runOnPool({ startMoves(request, replicas: replicas.local, image: image) }) { response in
             replicas.startPendingDirectoryMoves()
             call.respond(response)
         }
     }
 
-    private static func begin(
+    private static func startMoves(
         _ request: AlterReplicaLogDirsRequest, replicas: LocalReplicas, image: ClusterImage
     ) -> AlterReplicaLogDirsResponse {
         let results = request.dirs.flatMap { directory in
@@ -39,7 +39,7 @@ enum AlterReplicaLogDirsHandler {
                 }
             }
         }
-        // The response has one entry for each topic, whichever log directories the request names for its partitions.
+        // Merge the results into one entry per topic, even if its partitions move to different directories.
         var response = AlterReplicaLogDirsResponse()
         response.results.append(results, by: \.topicName) { $0.partitions += $1.partitions }
         return response

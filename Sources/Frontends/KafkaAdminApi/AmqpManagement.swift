@@ -14,9 +14,9 @@ import KafkaProtocol
 import MetadataService
 
 enum AmqpManagement {
-    /// For GET. The caller has checked for DESCRIBE_CONFIGS on the cluster.
-    static func explain(_ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void) {
-        // Serve only the first resource, since a request may name many.
+    /// Serves GET requests. The caller has already checked DESCRIBE_CONFIGS on the cluster.
+    static func query(_ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void) {
+        // Serve only the first resource, to bound the work per request.
         guard let name = names.first, name.hasPrefix("GET ") else { return completion([]) }
         serve(name, body: "", mayChange: call.access?.mayManageAmqp(isListing: true) ?? true, call: call) {
             let entries = DiagnosticRpc.entries(of: $0)
@@ -24,8 +24,9 @@ enum AmqpManagement {
         }
     }
 
-    /// Returns false for unrelated requests. Clients may not write the stored form of definitions directly.
-    static func change(_ request: IncrementalAlterConfigsRequest, call: Call) -> Bool {
+    /// Serves a modifying request, or returns false if the request is for another resource type. Clients cannot write
+    /// the stored AMQP definitions directly.
+    static func handleAlter(_ request: IncrementalAlterConfigsRequest, call: Call) -> Bool {
         guard call.context.origin.kind == .broker, let command = DiagnosticRpc.amqp.command(in: request) else {
             return false
         }
@@ -40,21 +41,21 @@ enum AmqpManagement {
     }
 
     private static func serve(
-        _ line: String, body: String, mayChange: Bool, call: Call, completion: @escaping (String) -> Void
+        _ requestLine: String, body: String, mayChange: Bool, call: Call, completion: @escaping (String) -> Void
     ) {
         guard call.shard.node.configuration.isBroker else {
             return completion(text(ManagementError.unavailable("this node is no broker").response))
         }
-        let method = String(line.prefix { $0 != " " })
+        let method = String(requestLine.prefix { $0 != " " })
         let request = ManagementRequest(
-            method: method, target: String(line.dropFirst(method.count + 1)), body: ByteSlice(Array(body.utf8)))
-        let answering = Confined(completion, to: call.loop)
+            method: method, target: String(requestLine.dropFirst(method.count + 1)), body: ByteSlice(Array(body.utf8)))
+        let confinedCompletion = Confined(completion, to: call.loop)
         AmqpServer(call.shard.replicas, queues: call.shard.server.queueGroups).manage(
             request, by: ApiUser(mayChange: mayChange)
         ) {
             response in
             let text = text(response)
-            answering.confinement.post { answering.value(text) }
+            confinedCompletion.confinement.post { confinedCompletion.value(text) }
         }
     }
 

@@ -8,7 +8,7 @@ import Monitoring
 import ReplicaManagement
 
 extension ApiTable {
-    /// All APIs of a node.
+    /// The full dispatch table, including the admin APIs.
     package static let complete = ApiTable(adding: administration)
 
     private static let administration: [Api] = [
@@ -78,16 +78,18 @@ extension ApiTable {
     private static func forController<Request: ControllerRequest>(_ type: Request.Type, remark: String = "") -> Api {
         Api(type, forwardedAs: type, remark: remark) { request, call in
             if let request = request as? IncrementalAlterConfigsRequest,
-                ConnectionChanges.handle(request, call: call) || LoggerLevels.change(request, call: call)
-                    || AmqpManagement.change(request, call: call) || DelayDiagnostics.cancel(request, call: call)
+                ConnectionChanges.handle(request, call: call) || LoggerLevels.handleAlter(request, call: call)
+                    || AmqpManagement.handleAlter(request, call: call) || DelayDiagnostics.cancel(request, call: call)
             {
                 return
             }
-            if let request = request as? any DelegationTokenRequest, DelegationTokensHandler.refuse(request, call: call)
+            if let request = request as? any DelegationTokenRequest,
+                DelegationTokensHandler.rejectIfNotAllowed(request, call: call)
             {
                 return
             }
-            // On a listener for controllers the active controller decides at once.
+            // Broker-side validation is skipped on a controller listener, where the controller handles the request
+            // directly.
             if call.context.origin.kind == .broker, let request = request as? any AlterRequest {
                 return SubscriptionChanges.handle(request, call: call)
             }

@@ -1,5 +1,6 @@
-// Changes of the certificates of a listener by AlterConfigs (KIP-226). The broker of the listener checks that it can
-// use them before the controller stores the change. It reads the files again even if their names stay the same.
+// Validates dynamic changes to a listener's certificates (AlterConfigs, KIP-226). The affected broker checks that it
+// can use the certificates before the controller stores the change, and reloads the files even if their paths are
+// unchanged.
 
 import Authorization
 import Basics
@@ -14,18 +15,18 @@ import ReplicaManagement
 
 /// AlterConfigs or IncrementalAlterConfigs.
 protocol AlterRequest: ControllerRequest, AlterConfigsRequestMessage {
-    /// The settings of a broker after the change of `resource`, given those before it.
+    /// Returns the broker settings that result from applying `resource` to `before`.
     static func settings(after resource: Resource, before: [String: String]) -> [String: String]
 }
 
-/// Why a broker does not forward the change of a resource.
+/// A resource change that the broker rejected instead of forwarding it to the controller.
 struct AlterFailure {
     var resource: ConfigurationResource
     var code: ErrorCode
-    var text: String
+    var message: String
 
-    static func broker(_ name: String, text: String) -> AlterFailure {
-        AlterFailure(resource: ConfigurationResource(.broker, name: name), code: .invalidRequest, text: text)
+    static func broker(_ name: String, message: String) -> AlterFailure {
+        AlterFailure(resource: ConfigurationResource(.broker, name: name), code: .invalidRequest, message: message)
     }
 }
 
@@ -41,29 +42,32 @@ enum CertificateChanges {
         guard !brokers.isEmpty, call.context.origin.kind == .broker, let security = node.security,
             call.access?.mayConfigureNode() ?? true
         else { return ControllerHandler.forward(request, for: call, completion: completion) }
-        let own = "\(node.nodeId)"
-        let others = brokers.filter { $0 != own }
-        var rest = request
-        rest.remove(.broker, names: Set(others))
+        let localId = "\(node.nodeId)"
+        let others = brokers.filter { $0 != localId }
+        var remaining = request
+        remaining.remove(.broker, names: Set(others))
         let failures = others.map { broker in
-            AlterFailure.broker(broker, text: "Unexpected broker id, expected \(own), but received \(broker)")
+            AlterFailure.broker(broker, message: "Unexpected broker id, expected \(localId), but received \(broker)")
         }
         guard brokers.count > others.count else {
-            return forward(rest, failures: failures, call: call) { response, _ in completion(response) }
+            return forward(remaining, failures: failures, call: call) { response, _ in completion(response) }
         }
-        let before = call.shard.view.image.configuration(.broker, name: own)
-        let after = request.settings(ofBroker: own, before: before).filter { ListenerKey.isStore($0.key) }
-        let isSame = before.filter { ListenerKey.isStore($0.key) } == after
-        let waiting = Confined((call: call, request: rest, completion: completion), to: call.loop)
+        let before = call.shard.view.image.configuration(.broker, name: localId)
+        let after = request.settings(ofBroker: localId, before: before).filter { ListenerKey.isStore($0.key) }
+        let isUnchanged = before.filter { ListenerKey.isStore($0.key) } == after
+        let confined = Confined((call: call, request: remaining, completion: completion), to: call.loop)
         node.environment.pool.run {
-            let rejection = security.rejection(of: after)
-            waiting.confinement.post {
-                var (call, rest, completion) = waiting.value
-                if rejection != nil { rest.remove(.broker, names: [own]) }
-                forward(rest, failures: failures + (rejection.map { [.broker(own, text: $0)] } ?? []), call: call) {
-                    response, isDone in
+            let rejection = security.validationError(of: after)
+            confined.confinement.post {
+                var (call, remaining, completion) = confined.value
+                if rejection != nil { remaining.remove(.broker, names: [localId]) }
+                forward(
+                    remaining, failures: failures + (rejection.map { [.broker(localId, message: $0)] } ?? []),
+                    call: call
+                ) {
+                    response, isAccepted in
                     // If the paths changed, the files are reloaded when the metadata is applied.
-                    if isDone, isSame, rejection == nil, !rest.validateOnly {
+                    if isAccepted, isUnchanged, rejection == nil, !remaining.validateOnly {
                         node.environment.pool.run { security.reloadCertificates() }
                     }
                     completion(response)
@@ -72,30 +76,32 @@ enum CertificateChanges {
         }
     }
 
-    /// `completion` also learns whether the controller has accepted all that is left of the request.
+    /// The second argument of `completion` is whether the controller accepted all the remaining changes.
     private static func forward<Request: AlterRequest>(
         _ request: Request, failures: [AlterFailure], call: Call, completion: @escaping (Request.Response, Bool) -> Void
     ) {
-        guard !request.resources.isEmpty else { return completion(request.respond(nil, adding: failures), false) }
+        guard !request.resources.isEmpty else {
+            return completion(request.mergedResponse(nil, adding: failures), false)
+        }
         ControllerHandler.forward(request, for: call) { response in
-            let isDone = !Request.errorCodes(in: response).contains { $0.isError }
-            completion(request.respond(response, adding: failures), isDone)
+            let isAccepted = !Request.errorCodes(in: response).contains { $0.isError }
+            completion(request.mergedResponse(response, adding: failures), isAccepted)
         }
     }
 }
 
-/// The type of the resources that are brokers.
+/// The wire code of the BROKER resource type.
 private let broker = ConfigurationResource.Kind.broker.rawValue
 
 extension AlterRequest {
-    /// The names of the brokers with a change of certificates.
+    /// The resource names (broker IDs) whose certificate settings this request changes.
     fileprivate var brokersWithNewCertificates: [String] {
         resources.filter { resource in
             resource.resourceType == broker && resource.configs.contains { ListenerKey.isStore($0.name) }
         }.map(\.resourceName).filter { !$0.isEmpty }
     }
 
-    /// The settings of the broker `name` after the request, given those before it.
+    /// Returns the settings of broker `name` that result from applying this request to `before`.
     fileprivate func settings(ofBroker name: String, before: [String: String]) -> [String: String] {
         resources.filter { $0.resourceType == broker && $0.resourceName == name }.reduce(before) {
             Self.settings(after: $1, before: $0)
@@ -106,12 +112,12 @@ extension AlterRequest {
         resources.removeAll { $0.resourceType == kind.rawValue && names.contains($0.resourceName) }
     }
 
-    func respond(_ response: Response?, adding failures: [AlterFailure]) -> Response {
-        var whole = response ?? Response()
-        whole.responses += failures.map {
-            .init($0.resource.kind.rawValue, name: $0.resource.name, code: $0.code, message: $0.text)
+    func mergedResponse(_ response: Response?, adding failures: [AlterFailure]) -> Response {
+        var merged = response ?? Response()
+        merged.responses += failures.map {
+            .init($0.resource.kind.rawValue, name: $0.resource.name, code: $0.code, message: $0.message)
         }
-        return whole
+        return merged
     }
 }
 

@@ -1,5 +1,5 @@
-// GetTelemetrySubscriptions and PushTelemetry (KIP-714): clients ask which metrics they shall push, and push them.
-// `TelemetryTable` decides.
+// GetTelemetrySubscriptions and PushTelemetry (KIP-714): clients ask which metrics to report, then push them.
+// `TelemetryTable` holds the state and validates the requests.
 
 import Authorization
 import Basics
@@ -44,7 +44,7 @@ enum ClientMetricsHandler {
         let time = call.shard.node.wallClock
         let metrics = request.metrics
         call.runOnPool({ () -> ErrorCode in
-            // The frame of the request may hold more than the metrics.
+            // Copy the metrics so that storing them does not retain the whole request buffer.
             let push = TelemetryTable.Push(time: time, compression: compression, bytes: ByteSlice(metrics.array))
             let code = push.rejection(maxDecompressedBytes: Int(maxBytes))
             if !code.isError { server.telemetry.withLock { $0.store(push, of: client.instance) } }
@@ -61,25 +61,26 @@ enum ClientMetricsHandler {
     }
 }
 
-/// The clients that push metrics to this node; for the name of one, its last values. The entries are:
+/// Lists the clients that push metrics to this node. If the resource name is a client instance ID, also returns that
+/// client's latest values. Response entries:
 ///
-/// `client.<instance>`: client id, software, version, address, milliseconds between two pushes, and the time of the
-/// last one in milliseconds since 1970 (empty if there was none)
-///
-/// `value.<number>`: name, labels and value of a metric
-enum ClientMetricsExplanation {
-    static func explain(_ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void) {
-        let listed = call.shard.server.telemetry.withLock(\.clients)
-        let maxUnpacked = call.shard.node.configuration[BrokerKeys.telemetryMaxBytes]
+/// - `client.<instance>`: client ID, software name, version, address, push interval in milliseconds, and the last push
+///   time in epoch milliseconds (empty if none)
+/// - `value.<number>`: a metric's name, labels and value
+enum ClientMetricsDiagnostics {
+    static func query(_ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void) {
+        let clients = call.shard.server.telemetry.withLock(\.clients)
+        let maxDecompressedBytes = call.shard.node.configuration[BrokerKeys.telemetryMaxBytes]
         call.runOnPool(
-            { names.map { explanation(of: $0, listed: listed, maxUnpacked: maxUnpacked) } }, completion: completion)
+            { names.map { result(of: $0, clients: clients, maxDecompressedBytes: maxDecompressedBytes) } },
+            completion: completion)
     }
 
-    private static func explanation(of name: String, listed: [TelemetryTable.Listed], maxUnpacked: Int)
+    private static func result(of name: String, clients: [TelemetryTable.Listed], maxDecompressedBytes: Int)
         -> DiagnosticQueries.Result
     {
-        let chosen = name.isEmpty ? listed : listed.filter { $0.client.instance.description == name }
-        var entries = chosen.map { item in
+        let selected = name.isEmpty ? clients : clients.filter { $0.client.instance.description == name }
+        var entries = selected.map { item in
             let client = item.client
             let push = item.push
             let parts = [
@@ -88,7 +89,7 @@ enum ClientMetricsExplanation {
             ]
             return (name: "client.\(client.instance)", value: DiagnosticRpc.row(parts))
         }
-        if !name.isEmpty, let metrics = try? chosen.first?.push?.metrics(maxDecompressedBytes: maxUnpacked) {
+        if !name.isEmpty, let metrics = try? selected.first?.push?.metrics(maxDecompressedBytes: maxDecompressedBytes) {
             entries += metrics.enumerated().map { number, metric in
                 (
                     name: "value.\(number)",

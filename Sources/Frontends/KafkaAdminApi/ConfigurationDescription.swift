@@ -1,4 +1,4 @@
-// The description of a resource for DescribeConfigs: each key with its value and with all sources that set one.
+// Builds the DescribeConfigs entries for a resource: each setting's effective value, its source and its synonyms.
 
 import ClusterImage
 import Configuration
@@ -13,66 +13,68 @@ struct ConfigurationDescription {
     let includesSynonyms: Bool
     let includesDocumentation: Bool
 
-    /// Returns all keys in the order of the table. For the empty broker name, which stands for all brokers, it returns
-    /// only the values in the metadata. `LoggerLevels` has the entries of loggers.
+    /// Returns all settings in table order. For the empty broker name (the cluster-wide default), returns only the
+    /// dynamically configured values. `LoggerLevels` describes broker loggers.
     func entries(_ kind: ConfigurationResource.Kind, name: String) -> [Entry] {
-        let own = image.configuration(kind, name: name)
+        let overrides = image.configuration(kind, name: name)
         switch kind {
         case .topic:
             let layers = TopicLayers(
-                topic: own, brokerDynamic: image.configuration(.broker, name: String(node.nodeId)),
+                topic: overrides, brokerDynamic: image.configuration(.broker, name: String(node.nodeId)),
                 clusterDynamic: image.configuration(.broker, name: ""), node: node,
                 syncsByDefault: image.syncsByDefault(topic: name))
-            return KeyTable.topic.keys.filter { !$0.isListedOnlyIfSet || own[$0.name] != nil }
+            return KeyTable.topic.keys.filter { !$0.isListedOnlyIfSet || overrides[$0.name] != nil }
                 .map { key in
-                    let found = layers.all(key.name)
-                    // A default is no synonym if it is from a key in another unit (hours for milliseconds), or from no
-                    // broker key.
+                    let sources = layers.all(key.name)
+                    // Omit the default from the synonyms if it comes from a setting in a different unit (hours instead
+                    // of milliseconds), or from no broker setting.
                     let synonym = topicSynonyms[key.name]?.first
                     return entry(
-                        key, found: found.filter { $0.source != .defaultValue || $0.name == synonym },
+                        key, sources: sources.filter { $0.source != .defaultValue || $0.name == synonym },
                         isReadOnly: TieringConfiguration.isInternalState(key.name),
-                        value: found.first?.value)
+                        value: sources.first?.value)
                 }
         case .broker where name.isEmpty:
             let known = KeyTable.broker.keys.compactMap { key -> Entry? in
-                guard let value = own[key.name] else { return nil }
-                let found = TopicLayers.LayerValue(name: key.name, value: value, source: .dynamicCluster)
-                return entry(key, found: [found], isReadOnly: key.mode == .readOnly)
+                guard let value = overrides[key.name] else { return nil }
+                let sources = TopicLayers.LayerValue(name: key.name, value: value, source: .dynamicCluster)
+                return entry(key, sources: [sources], isReadOnly: key.mode == .readOnly)
             }
-            return known + custom([(own, .dynamicCluster)])
+            return known + customEntries([(overrides, .dynamicCluster)])
         case .broker:
             let shown = KeyTable.broker.keys.filter {
                 !KeyTable.internalKeys.contains($0.name) || node.configured[$0.name] != nil
             }
-            return shown.map { entry($0, found: brokerLayers($0.name), isReadOnly: $0.mode == .readOnly) }
-                + custom([(own, .dynamicBroker), (image.configuration(.broker, name: ""), .dynamicCluster)])
+            return shown.map { entry($0, sources: brokerLayers($0.name), isReadOnly: $0.mode == .readOnly) }
+                + customEntries([
+                    (overrides, .dynamicBroker), (image.configuration(.broker, name: ""), .dynamicCluster),
+                ])
         case .group:
-            return KeyTable.group.keys.filter { !$0.isExtension || own[$0.name] != nil }.map {
-                entry($0, found: layers($0, own: own, source: .group), isReadOnly: false)
+            return KeyTable.group.keys.filter { !$0.isExtension || overrides[$0.name] != nil }.map {
+                entry($0, sources: layers($0, overrides: overrides, source: .group), isReadOnly: false)
             }
         case .clientMetrics:
             return KeyTable.clientMetrics.keys.map {
-                entry($0, found: layers($0, own: own, source: .clientMetrics), isReadOnly: false)
+                entry($0, sources: layers($0, overrides: overrides, source: .clientMetrics), isReadOnly: false)
             }
         case .brokerLogger: return []
         }
     }
 
     private func entry(
-        _ key: ConfigurationKey, found: [TopicLayers.LayerValue], isReadOnly: Bool, value: String? = nil
+        _ key: ConfigurationKey, sources: [TopicLayers.LayerValue], isReadOnly: Bool, value: String? = nil
     ) -> Entry {
         let isSensitive = key.kind == .password
         return Entry {
             $0.name = key.name
-            $0.value = isSensitive ? nil : value ?? found.first?.value ?? key.defaultValue
+            $0.value = isSensitive ? nil : value ?? sources.first?.value ?? key.defaultValue
             $0.readOnly = isReadOnly
-            $0.configSource = (found.first?.source ?? .defaultValue).rawValue
+            $0.configSource = (sources.first?.source ?? .defaultValue).rawValue
             $0.isSensitive = isSensitive
             $0.configType = key.kind.wireType
             $0.documentation = includesDocumentation ? key.summary : nil
             if includesSynonyms {
-                $0.synonyms = found.map { layer in
+                $0.synonyms = sources.map { layer in
                     DescribeConfigsResponse.DescribeConfigsSynonym {
                         $0.name = layer.name
                         $0.value = isSensitive ? nil : layer.value
@@ -83,9 +85,9 @@ struct ConfigurationDescription {
         }
     }
 
-    /// Returns the keys of listeners and plug-ins; the first of `layers` that sets a key counts. Values for plug-ins
-    /// are not shown, since any of them may be a secret.
-    private func custom(_ layers: [([String: String], TopicLayers.Source)]) -> [Entry] {
+    /// Returns the listener-prefixed and plugin settings. Earlier `layers` take precedence. Plugin values are hidden,
+    /// because any of them could be a secret.
+    private func customEntries(_ layers: [([String: String], TopicLayers.Source)]) -> [Entry] {
         let names = Set(layers.flatMap(\.0.keys)).filter {
             KeyTable.broker[$0] == nil && !$0.hasPrefix(TieringConfiguration.writerPrefix)
         }
@@ -102,9 +104,9 @@ struct ConfigurationDescription {
     }
 
     private func brokerLayers(_ key: String) -> [TopicLayers.LayerValue] {
-        var found: [TopicLayers.LayerValue] = []
+        var sources: [TopicLayers.LayerValue] = []
         func add(_ value: String?, _ source: TopicLayers.Source) {
-            if let value { found.append(TopicLayers.LayerValue(name: key, value: value, source: source)) }
+            if let value { sources.append(TopicLayers.LayerValue(name: key, value: value, source: source)) }
         }
         add(image.configuration(.broker, name: String(node.nodeId))[key], .dynamicBroker)
         add(image.configuration(.broker, name: "")[key], .dynamicCluster)
@@ -114,28 +116,28 @@ struct ConfigurationDescription {
             add(node[key], .node)
             add(KeyTable.broker[key]?.defaultValue, .defaultValue)
         }
-        return found
+        return sources
     }
 
-    /// Returns the sources of a key of a group or subscription: its own value, then the value of the broker key for
-    /// groups, then the default.
+    /// Returns the sources of a group or client metrics setting in order of precedence: the resource's override, the
+    /// broker synonym (groups only), then the default.
     private func layers(
-        _ key: ConfigurationKey, own: [String: String], source: TopicLayers.Source
+        _ key: ConfigurationKey, overrides: [String: String], source: TopicLayers.Source
     ) -> [TopicLayers.LayerValue] {
-        var found: [TopicLayers.LayerValue] = []
-        if let value = own[key.name] {
-            found.append(TopicLayers.LayerValue(name: key.name, value: value, source: source))
+        var sources: [TopicLayers.LayerValue] = []
+        if let value = overrides[key.name] {
+            sources.append(TopicLayers.LayerValue(name: key.name, value: value, source: source))
         }
-        if source == .group, let synonym = groupSynonym(of: key.name) { return found + brokerLayers(synonym) }
+        if source == .group, let synonym = groupSynonym(of: key.name) { return sources + brokerLayers(synonym) }
         if let value = key.defaultValue {
-            found.append(TopicLayers.LayerValue(name: key.name, value: value, source: .defaultValue))
+            sources.append(TopicLayers.LayerValue(name: key.name, value: value, source: .defaultValue))
         }
-        return found
+        return sources
     }
 }
 
 extension ConfigurationKey.Kind {
-    /// Code of the type in the protocol (KIP-569).
+    /// The config type code in the Kafka protocol (KIP-569).
     fileprivate var wireType: Int8 {
         switch self {
         case .bool: 1

@@ -22,22 +22,22 @@ enum DelegationTokensHandler {
             || listener.protocolName == "SSL" && origin.principal != .anonymous
     }
 
-    /// Rejects `request` if the client may not ask for tokens. Returns whether it did.
-    static func refuse(_ request: some DelegationTokenRequest, call: Call) -> Bool {
+    /// Rejects `request` and returns true if the client may not make delegation token requests.
+    static func rejectIfNotAllowed(_ request: some DelegationTokenRequest, call: Call) -> Bool {
         guard !allowsTokenRequests(call) else { return false }
         call.respond(request.errorResponse(.delegationTokenRequestNotAllowed, for: call.context.origin.principal))
         return true
     }
 
     static func describe(_ request: DescribeDelegationTokenRequest, call: Call) {
-        func refuse(_ code: ErrorCode) { call.respond(DescribeDelegationTokenResponse { $0.errorCode = code }) }
-        guard allowsTokenRequests(call) else { return refuse(.delegationTokenRequestNotAllowed) }
+        func reject(_ code: ErrorCode) { call.respond(DescribeDelegationTokenResponse { $0.errorCode = code }) }
+        guard allowsTokenRequests(call) else { return reject(.delegationTokenRequestNotAllowed) }
         guard let key = DelegationTokenKey(call.shard.node.configuration[BrokerKeys.delegationTokenSecretKey]) else {
-            return refuse(.delegationTokenAuthDisabled)
+            return reject(.delegationTokenAuthDisabled)
         }
         let owners = request.owners.map { Set($0.map { Principal(type: $0.principalType, name: $0.principalName) }) }
         let found = call.shard.view.image.delegationTokens.filter { token in
-            owners.map { !$0.isDisjoint(with: token.maySee) } ?? true
+            owners.map { !$0.isDisjoint(with: token.allowedDescribers) } ?? true
         }
         call.respond(
             DescribeDelegationTokenResponse {

@@ -1,6 +1,6 @@
-// DeleteRecords (KIP-107): raises the log start offset of partitions. The leader first syncs the log, so that its
-// recovery point cannot lie below the new start, and writes the log start checkpoint. The response leaves when all live
-// replicas have the new start, as their fetches say, or with REQUEST_TIMED_OUT.
+// DeleteRecords (KIP-107): advances the log start offset of partitions. The leader first syncs the log, so the recovery
+// point cannot be below the new start offset, and then checkpoints that offset. It responds once every live replica has
+// reported the new start offset in a fetch, or with REQUEST_TIMED_OUT.
 
 import Basics
 import ClusterImage
@@ -15,9 +15,9 @@ import MetadataService
 import Partitions
 import ReplicaManagement
 
-/// One DeleteRecords request in flight. Owner: the loop of its connection.
+/// An in-flight DeleteRecords request. Owner: the connection's event loop.
 final class DeleteRecordsOperation {
-    /// A partition whose records are deleted below `offset`. `topic` and `partition` are its position in the response.
+    /// The deletion of one partition's records below `offset`. `topic` and `partition` are indexes into the response.
     private struct Deletion: Sendable {
         var topic: Int
         var partition: Int
@@ -25,7 +25,7 @@ final class DeleteRecordsOperation {
         var offset: Offset
     }
 
-    /// Requested offset that stands for the high watermark.
+    /// The sentinel offset that means "up to the high watermark".
     private static let highWatermarkOffset: Int64 = -1
     private static let unknownLowWatermark: Int64 = -1
 
@@ -33,7 +33,7 @@ final class DeleteRecordsOperation {
     private let call: Call
     private let deadline: Instant
     private var response = DeleteRecordsResponse()
-    /// Deletions that not all live replicas have done yet.
+    /// Deletions that some live replica has not applied yet.
     private var pending: [Deletion] = []
     private var watches: [(replica: Partition, token: Partition.WatchToken)] = []
     private var timer: TimerToken?
@@ -54,7 +54,7 @@ final class DeleteRecordsOperation {
                     $0.partitionIndex = partition.partitionIndex
                 }
                 do throws(PartitionError) {
-                    let (replica, offset) = try plan(partition, topic: view)
+                    let (replica, offset) = try validate(partition, topic: view)
                     pending.append(
                         Deletion(topic: topicIndex, partition: partitionIndex, replica: replica, offset: offset))
                 } catch {
@@ -68,8 +68,8 @@ final class DeleteRecordsOperation {
         deleteLocally()
     }
 
-    /// Returns the replica and its new log start offset.
-    private func plan(
+    /// Validates the request for one partition and returns the replica and its new log start offset.
+    private func validate(
         _ requested: DeleteRecordsRequest.DeleteRecordsPartition, topic: TopicView?
     ) throws(PartitionError) -> (Partition, Offset) {
         guard let topic, topic.image.partitions[requested.partitionIndex] != nil else {
@@ -78,7 +78,7 @@ final class DeleteRecordsOperation {
         guard !TopicName.isInternal(topic.name) else { throw .internalTopic }
         let replica = try call.shard.context.replica(requested.partitionIndex, of: topic)
         guard replica.leader != nil else { throw .notLeader }
-        // A compacted topic promises the last value of every key, so its records may not be deleted by offset.
+        // A compact-only topic must retain the latest value of every key, so it does not allow deletion by offset.
         guard !topic.configuration.isCompacted || topic.configuration.hasDeletePolicy else {
             throw .compactedTopic
         }
@@ -88,20 +88,21 @@ final class DeleteRecordsOperation {
         return (replica, offset)
     }
 
-    // MARK: This replica
+    // MARK: Local deletion
 
     private func deleteLocally() {
         let replicas = call.shard.replicas
         let deletions = pending
         call.runOnPool({ () -> [Bool] in
             let areDeleted = deletions.map { deletion in
-                DeleteRecordsOperation.logFailure(replicas, message: "cannot sync the log to delete its records") {
+                DeleteRecordsOperation.runLoggingErrors(replicas, message: "cannot sync the log to delete its records")
+                {
                     () throws(StorageError) in
                     try deletion.replica.log.sync()
                     deletion.replica.log.advanceStart(to: deletion.offset)
                 }
             }
-            let isCheckpointed = DeleteRecordsOperation.logFailure(
+            let isCheckpointed = DeleteRecordsOperation.runLoggingErrors(
                 replicas, message: "cannot write the checkpoints of a log directory"
             ) {
                 () throws(StorageError) in
@@ -118,7 +119,7 @@ final class DeleteRecordsOperation {
         }
     }
 
-    private static func logFailure(
+    private static func runLoggingErrors(
         _ replicas: ReplicaService, message: String, body: () throws(StorageError) -> Void
     ) -> Bool {
         do throws(StorageError) {
@@ -137,10 +138,11 @@ final class DeleteRecordsOperation {
         response.topics[deletion.topic].partitions[deletion.partition].lowWatermark = lowWatermark
     }
 
-    // MARK: All replicas
+    // MARK: Waiting for followers
 
-    /// Responds if all live replicas have deleted the records or if the time is up; else parks the request.
-    private func respondOrPark(isLast: Bool = false) {
+    /// Responds if all live replicas have deleted the records or the request has timed out. Otherwise parks the
+    /// request.
+    private func respondOrPark(isFinalAttempt: Bool = false) {
         guard !isComplete else { return }
         stopWatching()
         watch()
@@ -154,11 +156,11 @@ final class DeleteRecordsOperation {
             finishPartition(deletion, code: isReached ? .none : .requestTimedOut, lowWatermark: low.rawValue)
             return isReached
         }
-        guard !pending.isEmpty, !isLast, call.loop.now < deadline else { return finish() }
+        guard !pending.isEmpty, !isFinalAttempt, call.loop.now < deadline else { return finish() }
         park()
     }
 
-    /// Registers for all changes before the low watermarks are read, so that none is missed.
+    /// Watches the low watermarks. Call this before reading them, so that no change is missed.
     private func watch() {
         let operation = Confined(self, to: call.loop)
         let loop = call.loop
@@ -169,12 +171,12 @@ final class DeleteRecordsOperation {
 
     private func park() {
         call.park { reason in
-            if reason == .disconnected { self.stop() } else { self.respondOrPark(isLast: true) }
+            if reason == .disconnected { self.stop() } else { self.respondOrPark(isFinalAttempt: true) }
         }
         guard timer == nil else { return }
         timer = call.loop.schedule(at: deadline) {
             self.timer = nil
-            self.respondOrPark(isLast: true)
+            self.respondOrPark(isFinalAttempt: true)
         }
     }
 

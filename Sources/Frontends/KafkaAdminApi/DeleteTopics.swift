@@ -23,7 +23,7 @@ enum DeleteTopicsHandler {
         guard !partitions.isEmpty, wait > .zero else { return ControllerHandler.handle(request, call: call) }
         call.markWaiting()
         flush(partitions, until: call.loop.now + wait, call: call) {
-            // A client that has given up may already have created a new topic with the name.
+            // A client that has disconnected may already have created a new topic with the same name.
             if call.isDisconnected {
                 call.respond(request.errorResponse(.requestTimedOut))
             } else {
@@ -47,7 +47,8 @@ enum DeleteTopicsHandler {
     private static func flush(
         _ partitions: [TopicPartition], until deadline: Instant, call: Call, completion: @escaping () -> Void
     ) {
-        call.shard.context.peers.find(.flushToBucket, of: partitions, timeout: deadline - call.loop.now) { remaining in
+        call.shard.context.peers.listOffsets(.flushToBucket, of: partitions, timeout: deadline - call.loop.now) {
+            remaining in
             let pending = partitions.filter { remaining[$0]?.offset ?? .zero > .zero }
             guard let first = pending.first else { return completion() }
             guard call.loop.now + pollInterval * 2 < deadline else {

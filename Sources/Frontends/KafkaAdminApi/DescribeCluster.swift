@@ -1,5 +1,5 @@
-// DescribeCluster (KIP-700): the nodes that a client can reach. On a listener for clients they are brokers, on a
-// listener for controllers they are controllers (KIP-919). Tools with `--bootstrap-controller` send it first.
+// DescribeCluster (KIP-700): lists the brokers on a client listener, or the controllers on a controller listener
+// (KIP-919). It is the first request that tools send with `--bootstrap-controller`.
 
 import Basics
 import ClusterImage
@@ -9,21 +9,21 @@ import MetadataService
 import ReplicaManagement
 
 enum DescribeClusterHandler {
-    /// The kind of nodes behind a listener.
+    /// The kind of node that a listener exposes.
     private enum EndpointType: Int8 {
         case broker = 1
         case controller = 2
     }
 
     static func handle(_ request: DescribeClusterRequest, call: Call) {
-        let own = call.context.origin.kind == .controller ? EndpointType.controller : .broker
+        let listenerType = call.context.origin.kind == .controller ? EndpointType.controller : .broker
         switch EndpointType(rawValue: request.endpointType) {
-        case own: call.respond(own == .controller ? controllers(call) : response(request, call: call))
-        case let wanted?:
+        case listenerType: call.respond(listenerType == .controller ? controllers(call) : response(request, call: call))
+        case let requested?:
             respondWithError(
                 call, code: .mismatchedEndpointType,
                 message:
-                    "The request was sent to an endpoint of type \(name(own)), but we wanted an endpoint of type \(name(wanted))"
+                    "The request was sent to an endpoint of type \(name(listenerType)), but we wanted an endpoint of type \(name(requested))"
             )
         case nil:
             respondWithError(
@@ -42,7 +42,7 @@ enum DescribeClusterHandler {
             })
     }
 
-    /// Describes the registered controllers by their endpoints with the name of this listener.
+    /// Lists the registered controllers, using the endpoints that match the request's listener name.
     private static func controllers(_ call: Call) -> DescribeClusterResponse {
         let image = call.shard.view.image
         return DescribeClusterResponse {
@@ -68,7 +68,7 @@ enum DescribeClusterHandler {
         return DescribeClusterResponse {
             $0.isMartlet = request.includeSoftware
             $0.clusterId = view.image.clusterId
-            $0.controllerId = view.contact(for: call.shard.node.nodeId).rawValue
+            $0.controllerId = view.advertisedController(for: call.shard.node.nodeId).rawValue
             for broker in brokers.sorted(by: { $0.id < $1.id }) {
                 guard let endpoint = broker.endpoint(call.context.origin.listener) else { continue }
                 $0.brokers.append(

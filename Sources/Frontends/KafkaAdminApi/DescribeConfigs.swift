@@ -1,5 +1,5 @@
-// DescribeConfigs: all keys of a topic, a broker, a group or a client metrics subscription, with their values and
-// sources (`ConfigurationDescription`).
+// DescribeConfigs: returns the settings of a topic, broker, group or client metrics subscription (see
+// `ConfigurationDescription`). Martlet-specific resource types go to `DiagnosticQueries`.
 
 import Authorization
 import Basics
@@ -12,15 +12,15 @@ import ReplicaManagement
 
 enum DescribeConfigsHandler {
     static func handle(_ request: DescribeConfigsRequest, call: Call) {
-        // A repeated resource is described once. Else a small request could ask for a response without limit.
-        var wanted: DescribeConfigsRequest = request
+        // Deduplicate the resources, so a small request cannot produce an unbounded response.
+        var requested: DescribeConfigsRequest = request
         var seen: [Int8: Set<String>] = [:]
-        wanted.resources.removeAll { !seen[$0.resourceType, default: []].insert($0.resourceName).inserted }
-        let unique = wanted
-        DiagnosticQueries.collect(unique, call: call) { answer(unique, explanations: $0, call: call) }
+        requested.resources.removeAll { !seen[$0.resourceType, default: []].insert($0.resourceName).inserted }
+        let unique = requested
+        DiagnosticQueries.collect(unique, call: call) { respond(unique, diagnostics: $0, call: call) }
     }
 
-    private static func answer(_ request: DescribeConfigsRequest, explanations: DiagnosticQueries, call: Call) {
+    private static func respond(_ request: DescribeConfigsRequest, diagnostics: DiagnosticQueries, call: Call) {
         let description = ConfigurationDescription(
             image: call.shard.view.image, node: call.shard.node.configuration,
             includesSynonyms: request.includeSynonyms,
@@ -28,7 +28,7 @@ enum DescribeConfigsHandler {
         call.respond(
             DescribeConfigsResponse {
                 $0.results = request.resources.map { resource in
-                    explanations[resource.resourceType, resource.resourceName]
+                    diagnostics[resource.resourceType, resource.resourceName]
                         ?? describe(resource, description: description, call: call)
                 }
             })
@@ -49,10 +49,10 @@ enum DescribeConfigsHandler {
         var entries =
             kind == .brokerLogger ? LoggerLevels.entries(call.shard.logger) : description.entries(kind, name: name)
         if let keys = resource.configurationKeys, !keys.isEmpty {
-            let wanted = Set(keys)
-            entries.removeAll { !wanted.contains($0.name) }
+            let requested = Set(keys)
+            entries.removeAll { !requested.contains($0.name) }
         } else if kind == .topic {
-            // Tools create topics from the settings of others, and must not copy their identity in the bucket.
+            // Tools copy one topic's settings to create another, and must not copy its tiered storage identity.
             entries.removeAll { TieringConfiguration.isInternalState($0.name) }
         }
         return .init {

@@ -1,5 +1,5 @@
-// DescribeLogDirs: the log directories of this node, the partitions in them, and the free space. The pool collects
-// this, since it may wait for the disks.
+// DescribeLogDirs: reports this node's log directories, their partitions and their free space. Runs on the thread pool
+// because it may block on disk I/O.
 
 import Basics
 import Environment
@@ -12,57 +12,57 @@ import ReplicaManagement
 
 enum DescribeLogDirsHandler {
     static func handle(_ request: DescribeLogDirsRequest, call: Call) {
-        let wanted = request.topics.map { topics in
+        let requested = request.topics.map { topics in
             Set(topics.flatMap { topic in topic.partitions.map { TopicPartition(topic.topic, $0) } })
         }
         let replicas = call.shard.replicas
         let loop = call.loop
         let confinedCall = Confined(call, to: loop)
         replicas.node.environment.pool.run {
-            let results = describe(replicas.local, wanted: wanted)
+            let results = describe(replicas.local, requested: requested)
             loop.post { confinedCall.value.respond(DescribeLogDirsResponse { $0.results = results }) }
         }
     }
 
-    /// Describes a log directory that is offline.
-    private static func failed(_ path: String) -> DescribeLogDirsResponse.DescribeLogDirsResult {
+    private static func offlineResult(_ path: String) -> DescribeLogDirsResponse.DescribeLogDirsResult {
         DescribeLogDirsResponse.DescribeLogDirsResult {
             $0.logDir = path
             $0.errorCode = .kafkaStorageError
         }
     }
 
-    /// A log of a partition: that of its replica, or of the future replica in another log directory.
+    /// The log of a current replica, or of a future replica in another log directory.
     private struct Entry {
         var id: TopicPartition
         var log: PartitionLog
         var directory: LogDirectory
-        /// Offsets between the end of this log and the offset that it has to reach.
+        /// How far the log end offset trails the high watermark or, for a future replica, the current replica's log end
+        /// offset.
         var lag: Int64
         var isFuture: Bool
     }
 
-    private static func entries(_ replicas: LocalReplicas, wanted: Set<TopicPartition>?) -> [Entry] {
-        let current = replicas.all().map { entry in
+    private static func entries(_ replicas: LocalReplicas, requested: Set<TopicPartition>?) -> [Entry] {
+        let current = replicas.allReplicas().map { entry in
             let lag = max(0, entry.partition.highWatermark - entry.partition.log.endOffset)
-            return Entry(id: entry.id, log: entry.partition.log, directory: entry.folder, lag: lag, isFuture: false)
+            return Entry(id: entry.id, log: entry.partition.log, directory: entry.directory, lag: lag, isFuture: false)
         }
-        let futures = replicas.futures.moving.compactMap { id -> Entry? in
+        let futures = replicas.futures.movingPartitions.compactMap { id -> Entry? in
             guard let future = replicas.futures.future(of: id)?.future else { return nil }
             let lag = future.replica.log.endOffset - future.log.endOffset
             return Entry(id: id, log: future.log, directory: future.logDirectory, lag: lag, isFuture: true)
         }
-        return (current + futures).filter { wanted?.contains($0.id) ?? true }.sorted { $0.id < $1.id }
+        return (current + futures).filter { requested?.contains($0.id) ?? true }.sorted { $0.id < $1.id }
     }
 
     private static func describe(
-        _ replicas: LocalReplicas, wanted: Set<TopicPartition>?
+        _ replicas: LocalReplicas, requested: Set<TopicPartition>?
     ) -> [DescribeLogDirsResponse.DescribeLogDirsResult] {
-        let all = entries(replicas, wanted: wanted)
-        let unopened = replicas.unopened.map { failed($0) }
+        let all = entries(replicas, requested: requested)
+        let unopened = replicas.unopenedDirectories.map { offlineResult($0) }
         return unopened
             + replicas.directories.map { directory in
-                guard !directory.health.isOffline else { return failed(directory.path) }
+                guard !directory.health.isOffline else { return offlineResult(directory.path) }
                 return DescribeLogDirsResponse.DescribeLogDirsResult {
                     $0.logDir = directory.path
                     $0.isCordoned = replicas.isCordoned(directory)

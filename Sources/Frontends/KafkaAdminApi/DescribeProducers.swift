@@ -1,4 +1,4 @@
-// DescribeProducers (KIP-664): the producer states of a partition with their open transactions.
+// DescribeProducers (KIP-664): lists a partition's active producers and their open transactions.
 
 import Basics
 import DataPath
@@ -10,14 +10,14 @@ import ReplicaManagement
 
 enum DescribeProducersHandler {
     static func handle(_ request: DescribeProducersRequest, call: Call) {
-        // A repeated partition is described once. Else a small request could ask for a response without limit.
+        // Deduplicate the partitions, so a small request cannot produce an unbounded response.
         var seen: Set<TopicPartition> = []
         let topics = request.topics.map { topic in
             let view = call.shard.view.topic(topic.name)
-            let wanted = topic.partitionIndexes.filter { seen.insert(TopicPartition(topic.name, $0)).inserted }
+            let requested = topic.partitionIndexes.filter { seen.insert(TopicPartition(topic.name, $0)).inserted }
             return DescribeProducersResponse.TopicResponse {
                 $0.name = topic.name
-                $0.partitions = wanted.map { describe($0, of: view, shard: call.shard) }
+                $0.partitions = requested.map { describe($0, of: view, shard: call.shard) }
             }
         }
         call.respond(DescribeProducersResponse { $0.topics = topics })

@@ -1,5 +1,5 @@
-// DescribeTopicPartitions (KIP-966): topics with their eligible leader replicas, sorted by name, one page per request.
-// A page has a limited number of partitions. Its cursor says where the next page begins.
+// DescribeTopicPartitions (KIP-966): describes topics in name order, including their eligible leader replicas.
+// Responses are paginated by partition count, with a cursor that points to the next page.
 
 import Basics
 import ClusterImage
@@ -12,46 +12,49 @@ enum DescribeTopicPartitionsHandler {
     private typealias Response = DescribeTopicPartitionsResponse
 
     static func handle(_ request: DescribeTopicPartitionsRequest, call: Call) {
-        let isAll = request.topics.isEmpty
+        let describesAllTopics = request.topics.isEmpty
         if let cursor = request.cursor,
-            cursor.partitionIndex < 0 || !(isAll || request.topics.contains { $0.name == cursor.topicName })
+            cursor.partitionIndex < 0
+                || !(describesAllTopics || request.topics.contains { $0.name == cursor.topicName })
         {
             return call.respond(
-                Response { $0.topics = request.topics.map { failed($0.name, code: .invalidRequest) } })
+                Response { $0.topics = request.topics.map { errorEntry($0.name, code: .invalidRequest) } })
         }
-        let names = isAll ? Array(call.shard.view.image.topicIds.keys) : Array(Set(request.topics.map(\.name)))
+        let names =
+            describesAllTopics ? Array(call.shard.view.image.topicIds.keys) : Array(Set(request.topics.map(\.name)))
         let first = request.cursor?.topicName ?? ""
-        let wanted = names.filter { $0 >= first }.sorted()
-        var left = max(1, min(call.shard.limits.maxDescribedPartitions, Int(request.responsePartitionLimit)))
+        let requested = names.filter { $0 >= first }.sorted()
+        var remaining = max(1, min(call.shard.limits.maxDescribedPartitions, Int(request.responsePartitionLimit)))
         var response = Response()
-        for name in wanted {
+        for name in requested {
             let start = name == first ? request.cursor?.partitionIndex ?? 0 : 0
-            guard left > 0 else {
+            guard remaining > 0 else {
                 response.nextCursor = Response.Cursor { $0.topicName = name }
                 break
             }
             guard let topic = call.shard.view.topic(name) else {
                 let isLegal = TopicName.validationError(for: name) == nil
-                var entry = failed(name, code: isLegal ? .unknownTopicOrPartition : .invalidTopicException)
+                var entry = errorEntry(name, code: isLegal ? .unknownTopicOrPartition : .invalidTopicException)
                 entry.topicAuthorizedOperations = AuthorizedOperations.topic
                 response.topics.append(entry)
                 continue
             }
             let partitions = topic.image.sortedPartitions.filter { $0.index >= start }
-            response.topics.append(describe(topic, partitions: partitions.prefix(left), image: call.shard.view.image))
-            if partitions.count > left {
+            response.topics.append(
+                describe(topic, partitions: partitions.prefix(remaining), image: call.shard.view.image))
+            if partitions.count > remaining {
                 response.nextCursor = Response.Cursor {
                     $0.topicName = name
-                    $0.partitionIndex = partitions[left].index
+                    $0.partitionIndex = partitions[remaining].index
                 }
                 break
             }
-            left -= partitions.count
+            remaining -= partitions.count
         }
         call.respond(response)
     }
 
-    private static func failed(_ name: String, code: ErrorCode) -> Response.DescribeTopicPartitionsResponseTopic {
+    private static func errorEntry(_ name: String, code: ErrorCode) -> Response.DescribeTopicPartitionsResponseTopic {
         Response.DescribeTopicPartitionsResponseTopic {
             $0.name = name
             $0.errorCode = code

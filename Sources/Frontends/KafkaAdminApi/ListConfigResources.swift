@@ -1,5 +1,5 @@
-// ListConfigResources (KIP-1142): all resources that can have a configuration. Version 0 lists only client metrics
-// subscriptions (KIP-714).
+// ListConfigResources (KIP-1142): lists all configurable resources. Version 0 lists only client metrics subscriptions
+// (KIP-714).
 
 import Balance
 import Basics

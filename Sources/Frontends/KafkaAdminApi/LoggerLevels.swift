@@ -1,6 +1,6 @@
-// Log levels as configuration (KIP-412): DescribeConfigs lists the components of this node's log with their levels, and
-// IncrementalAlterConfigs changes them until the process ends. The node that gets the request changes its own loggers,
-// and forwards the rest of the request to the controller.
+// Dynamic log levels (KIP-412). DescribeConfigs lists this node's loggers and their levels, and IncrementalAlterConfigs
+// changes them until the process exits. The receiving node applies logger changes locally and forwards the rest of the
+// request to the controller.
 
 import Authorization
 import Basics
@@ -15,7 +15,7 @@ enum LoggerLevels {
     private typealias Resource = IncrementalAlterConfigsRequest.AlterConfigsResource
     private typealias Result = IncrementalAlterConfigsResponse.AlterConfigsResourceResponse
 
-    /// `DYNAMIC_BROKER_LOGGER_CONFIG`, the source of log levels.
+    /// The config source code `DYNAMIC_BROKER_LOGGER_CONFIG`.
     private static let source: Int8 = 6
 
     static func entries(_ logger: Logger) -> [DescribeConfigsResponse.DescribeConfigsResourceResult] {
@@ -28,16 +28,16 @@ enum LoggerLevels {
         }
     }
 
-    /// Handles a request that names loggers; returns false if it names none.
-    static func change(_ request: IncrementalAlterConfigsRequest, call: Call) -> Bool {
+    /// Handles a request that contains logger resources. Returns false for any other request.
+    static func handleAlter(_ request: IncrementalAlterConfigsRequest, call: Call) -> Bool {
         let isLogger = { (resource: Resource) in
             resource.resourceType == ConfigurationResource.Kind.brokerLogger.rawValue
         }
-        let named = request.resources.filter(isLogger)
-        guard !named.isEmpty else { return false }
+        let loggerResources = request.resources.filter(isLogger)
+        guard !loggerResources.isEmpty else { return false }
         let isAllowed = call.access?.mayConfigureNode() ?? true
-        let counts = Dictionary(named.map { ($0.resourceName, 1) }, uniquingKeysWith: +)
-        let results = named.map { resource in
+        let counts = Dictionary(loggerResources.map { ($0.resourceName, 1) }, uniquingKeysWith: +)
+        let results = loggerResources.map { resource in
             let failure =
                 !isAllowed
                 ? (.clusterAuthorizationFailed, ErrorCode.clusterAuthorizationFailed.message)
@@ -47,12 +47,12 @@ enum LoggerLevels {
             return Result(
                 resource.resourceType, name: resource.resourceName, code: failure?.0 ?? .none, message: failure?.1)
         }
-        var rest = request
-        rest.resources.removeAll(where: isLogger)
-        if rest.resources.isEmpty {
+        var remaining = request
+        remaining.resources.removeAll(where: isLogger)
+        if remaining.resources.isEmpty {
             call.respond(IncrementalAlterConfigsResponse { $0.responses = results })
         } else {
-            SubscriptionChanges.forward(rest, for: call) { response in
+            SubscriptionChanges.forward(remaining, for: call) { response in
                 call.respond(IncrementalAlterConfigsResponse { $0.responses = response.responses + results })
             }
         }

@@ -1,15 +1,15 @@
-// The APIs and versions that this broker serves. `Docs/protocol-support.md` is this text.
+// Lists the Kafka APIs and versions that the broker supports, and generates `Docs/protocol-support.md`.
 
 import KafkaApi
 import KafkaProtocol
 
 package enum ProtocolSupport {
-    /// Versions of the APIs on listeners for clients, by API key.
+    /// The supported versions on client listeners, by API key.
     package static var served: [Int16: ClosedRange<Int16>] {
         Dictionary(ApiTable.complete.served(on: .broker).map { ($0.key.rawValue, $0.versions) }) { first, _ in first }
     }
 
-    /// A page in Markdown with every API that the protocol has for brokers, made from `ApiTable`.
+    /// A Markdown table of every Kafka API, generated from `ApiTable`.
     package static var markdown: String {
         var page = """
             # Protocol support
@@ -24,15 +24,15 @@ package enum ProtocolSupport {
             """
         for key in ApiKey.allCases.sorted(by: { $0.rawValue < $1.rawValue }) {
             guard let api = ApiTable.complete[key] else {
-                page += "| \(key.rawValue) | \(key) | – | \(absence(of: key)) |\n"
+                page += "| \(key.rawValue) | \(key) | – | \(unsupportedReason(of: key)) |\n"
                 continue
             }
-            page += "| \(key.rawValue) | \(key) | \(spelled(api.versions)) | \(remark(on: api)) |\n"
+            page += "| \(key.rawValue) | \(key) | \(formatted(api.versions)) | \(remark(on: api)) |\n"
         }
         return page
     }
 
-    private static func spelled(_ versions: ClosedRange<Int16>) -> String {
+    private static func formatted(_ versions: ClosedRange<Int16>) -> String {
         versions.lowerBound == versions.upperBound
             ? "\(versions.lowerBound)" : "\(versions.lowerBound)–\(versions.upperBound)"
     }
@@ -41,8 +41,7 @@ package enum ProtocolSupport {
         api.key.listeners.contains(.broker) ? api.remark : "between nodes, on the listener of controllers"
     }
 
-    /// Why an API is not served.
-    private static func absence(of key: ApiKey) -> String {
+    private static func unsupportedReason(of key: ApiKey) -> String {
         key.listeners.contains(.broker) ? "not built yet" : "between nodes; not built yet"
     }
 }

@@ -8,14 +8,16 @@ import ReplicaManagement
 enum ScramUsersHandler {
     private typealias Result = DescribeUserScramCredentialsResponse.DescribeUserScramCredentialsResult
 
-    /// Lists users with their mechanisms. A request for users by name gets an error for each that has none.
+    /// Lists users and their mechanisms. Each explicitly requested user without credentials gets an error.
     static func describe(_ request: DescribeUserScramCredentialsRequest, call: Call) {
-        let known = Dictionary(grouping: call.shard.view.image.scramCredentials, by: \.name)
+        let credentialsByUser = Dictionary(grouping: call.shard.view.image.scramCredentials, by: \.name)
         let counts = Dictionary((request.users ?? []).map { ($0.name, 1) }, uniquingKeysWith: +)
-        let names = counts.isEmpty ? known.keys.sorted() : counts.keys.sorted()
+        let names = counts.isEmpty ? credentialsByUser.keys.sorted() : counts.keys.sorted()
         call.respond(
             DescribeUserScramCredentialsResponse {
-                $0.results = names.map { result($0, credentials: known[$0], isRepeated: counts[$0, default: 0] > 1) }
+                $0.results = names.map {
+                    result($0, credentials: credentialsByUser[$0], isRepeated: counts[$0, default: 0] > 1)
+                }
             })
     }
 

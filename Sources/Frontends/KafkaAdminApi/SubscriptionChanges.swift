@@ -1,5 +1,5 @@
-// Changes of client metrics subscriptions by AlterConfigs (KIP-714). The broker checks the regular expressions in them,
-// since the controller's decisions use none.
+// Validates AlterConfigs changes to client metrics subscriptions (KIP-714). The broker checks their match patterns,
+// because the controller does not evaluate regular expressions.
 
 import Authorization
 import ClientTelemetry
@@ -11,18 +11,18 @@ import KafkaProtocol
 enum SubscriptionChanges {
     static func handle(_ request: some AlterRequest, call: Call) { forward(request, for: call) { call.respond($0) } }
 
-    /// Sends a request to the controller, without the subscriptions that no client could match. `completion` gets the
-    /// response with their errors.
+    /// Forwards the request without the subscriptions whose patterns are invalid, and adds their errors to the
+    /// response.
     static func forward<Request: AlterRequest>(
         _ request: Request, for call: Call, completion: @escaping (Request.Response) -> Void
     ) {
         // The controller rejects unauthorized requests.
         let failures = call.access?.mayConfigureNode() ?? true ? request.resources.compactMap(failure) : []
         guard !failures.isEmpty else { return CertificateChanges.forward(request, for: call, completion: completion) }
-        var rest = request
-        rest.remove(.clientMetrics, names: Set(failures.map(\.resource.name)))
-        guard !rest.resources.isEmpty else { return completion(request.respond(nil, adding: failures)) }
-        CertificateChanges.forward(rest, for: call) { completion(request.respond($0, adding: failures)) }
+        var remaining = request
+        remaining.remove(.clientMetrics, names: Set(failures.map(\.resource.name)))
+        guard !remaining.resources.isEmpty else { return completion(request.mergedResponse(nil, adding: failures)) }
+        CertificateChanges.forward(remaining, for: call) { completion(request.mergedResponse($0, adding: failures)) }
     }
 
     private static func failure(_ resource: some AlteredResource) -> AlterFailure? {
@@ -33,14 +33,14 @@ enum SubscriptionChanges {
             }
             return AlterFailure(
                 resource: ConfigurationResource(.clientMetrics, name: resource.resourceName), code: .invalidConfig,
-                text: "Invalid value \(value) for configuration match: \(problem)")
+                message: "Invalid value \(value) for configuration match: \(problem)")
         }
         return nil
     }
 }
 
 extension AlteredSetting {
-    /// Whether the value is only taken away.
+    /// Whether this is a DELETE or SUBTRACT operation.
     fileprivate var isRemoval: Bool {
         guard let change = self as? IncrementalAlterConfigsRequest.AlterableConfig else { return false }
         let operation = ConfigurationChange.Operation(rawValue: change.configOperation)

@@ -69,10 +69,9 @@ package final class Api: Sendable {
     /// With `forwardedAs`, a broker forwards the request and the active controller authorizes it. `fastPath` handles
     /// the most common form of the request without fully decoding it; for other forms it must return false without side
     /// effects.
-    package init<Request: GuardedRequest>(
+    package init<Request: AuthorizableRequest>(
         _ type: Request.Type, kind: RequestKind = .administration, concurrentWith: Concurrency? = nil,
-        length: Length? = nil,
-        upTo latest: Int16? = nil, minAdvertisedVersion: Int16? = nil,
+        length: Length? = nil, upTo latest: Int16? = nil, minAdvertisedVersion: Int16? = nil,
         forwardedAs forwardedType: (any ControllerRequest.Type)? = nil,
         remark: String = "", fastPath: (@Sendable (ByteReader, Call) -> Bool)? = nil,
         handler: @escaping @Sendable (Request, Call) -> Void

@@ -14,18 +14,20 @@ final class ResponseCompletion<Response: ResponseMessage> {
 
 extension Call {
     /// Passes the authorized part of `request` to `handler`.
-    func restrict<Request: GuardedRequest>(
+    func restrict<Request: AuthorizableRequest>(
         _ request: Request, to access: ClientAccess, handler: (Request, Call) -> Void
     ) {
         var request = request
         let isForControllers = context.origin.isForControllers
-        switch request.restrict(to: access, form: RequestForm(version: version, isForControllers: isForControllers)) {
+        switch request.restrict(
+            to: access, form: AuthorizationContext(version: version, isForControllers: isForControllers))
+        {
         case .none: handler(request, self)
-        case .refused(let response): respond(response)
-        case .partly(let complete):
+        case .denied(let response): respond(response)
+        case .filtered(let complete):
             responseCompletion = ResponseCompletion(complete)
             handler(request, self)
-        case .partlyWithoutResponse:
+        case .filteredWithoutResponse:
             closesWithoutResponse = true
             handler(request, self)
         }

@@ -86,8 +86,7 @@ package final class Call: Caller {
 
     init(
         context: RequestContext, shard: Shard, session: KafkaSession, slot: UInt64, frameByteCount: Int,
-        arrivedAt: Instant,
-        startedAt: Instant
+        arrivedAt: Instant, startedAt: Instant
     ) {
         self.arrivedAt = arrivedAt
         self.startedAt = startedAt
@@ -173,7 +172,7 @@ package final class Call: Caller {
     private func frame(_ response: some ResponseMessage, version: Int16) -> [Outgoing] {
         let frame = completed(response).frameWithErrors(version: version, correlationId: context.correlationId)
         for code in frame.errorCodes { shard.counters.count(ErrorCode(rawValue: code), of: context.apiKey) }
-        return frame.pieces
+        return frame.chunks
     }
 
     /// Sends the response to a heartbeat. The connection repeats it for equal heartbeats as long as `lease` is valid.

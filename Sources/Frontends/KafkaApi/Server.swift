@@ -78,7 +78,7 @@ package final class Server: Sendable {
                 if loop.index == loops.count - 1 {
                     shard.receiveAmqpMessages = configureQueueLoop(shard.shares, shard.delays)
                 }
-                self.replicas.addViewer(Confined(shard.updateView, to: loop))
+                self.replicas.addViewObserver(Confined(shard.updateView, to: loop))
                 if remaining.decrement() == 0 { self.node.controllerLoop.post(completion) }
             }
         }
@@ -132,8 +132,7 @@ package final class Server: Sendable {
         }
         let address = try listeners.open(
             descriptor, as: kind == .controller ? .controller : .kafka, for: listener,
-            at: configuration.address(of: listener),
-            on: node.network(of: name))
+            at: configuration.address(of: listener), on: node.network(of: name))
         openAddresses.withLock { $0.append(address) }
         return address.port
     }

@@ -57,7 +57,7 @@ package final class Shard {
     private let fetchers: ReplicaFetchers
     var sessions: FetchSessions
     /// The quota types that are configured.
-    private(set) var activeQuotas: LimitedKinds
+    private(set) var activeQuotas: EnabledQuotaKinds
     var counters = LoopCounters()
     /// The buffer of the last fast-path response, kept for reuse.
     var spareBuffer = Memory(capacity: 0)
@@ -80,7 +80,7 @@ package final class Shard {
             }
         fetchers = ReplicaFetchers(loop: loop, service: server.replicas)
         sessions = FetchSessions(max: limits.maxFetchSessions / server.node.environment.loops.count)
-        activeQuotas = LimitedKinds(context.view.image.quotas)
+        activeQuotas = EnabledQuotaKinds(context.view.image.quotas)
         if loop.index == 0 { server.quotas.setRules(context.view.image.quotas) }
         loop.observeIterations { [self] start, end in
             counters.busyNanoseconds += end.nanoseconds - start.nanoseconds
@@ -95,11 +95,11 @@ package final class Shard {
 
     /// Applies a newer view.
     func updateView(_ view: ClusterView) {
-        if node.access != nil, view.image.accessRules.revision != self.view.image.accessRules.revision {
+        if node.access != nil, view.image.acls.revision != self.view.image.acls.revision {
             for case let session as KafkaSession in connections.sessions { session.invalidateCachedHeartbeat() }
         }
         context.view = view
-        activeQuotas = LimitedKinds(view.image.quotas)
+        activeQuotas = EnabledQuotaKinds(view.image.quotas)
         // Only one loop updates the shared quotas. It receives views in order, so older rules never overwrite newer
         // ones.
         if loop.index == 0 { server.quotas.setRules(view.image.quotas) }

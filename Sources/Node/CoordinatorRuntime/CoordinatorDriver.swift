@@ -389,7 +389,7 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
             plain: batch.records, at: .zero, epoch: .none, timestamp: time, isControl: false,
             transaction: batch.kind.producer)
         guard kind.compression != .none else { return plain }
-        let bytes = try? plain.recompressed(kind.compression, level: nil, expansionLimit: .max)
+        let bytes = try? plain.recompressed(kind.compression, level: nil, maxDecompressedBytes: .max)
         return bytes.flatMap { RecordBatch($0) } ?? plain
     }
 

@@ -89,7 +89,7 @@ extension CoordinatorTopic {
     /// Creates the topic if it does not exist, then calls `completion`, whatever the result.
     package func createIfMissing(_ context: LoopContext, completion: @escaping () -> Void) {
         guard context.view.topic(name) == nil else { return completion() }
-        let request = creation(context.node.configuration, brokers: context.view.image.brokers.count)
+        let request = makeCreateRequest(context.node.configuration, brokers: context.view.image.brokers.count)
         context.node.sendToController(request, timeout: .seconds(10), on: context.loop) { result in
             if case .success(let response) = result, let created = response.topics.first,
                 created.errorCode != .none, created.errorCode != .topicAlreadyExists

@@ -27,7 +27,7 @@ struct CoordinatorLoader<Record: CoordinatorRecord>: Sendable {
 
     private let log: PartitionLog
     private let topic: String
-    private let view: PartitionLog.Published
+    private let view: PartitionLog.ReadView
     private var segment = 0
     private var position = 0
     private var nextOffset: Offset
@@ -76,7 +76,7 @@ struct CoordinatorLoader<Record: CoordinatorRecord>: Sendable {
         }
         let producerId = header.isTransactional ? header.producerId : nil
         do {
-            var reader = try RecordReader(batch, expansionLimit: CoordinatorLoader.maxExpansion)
+            var reader = try RecordReader(batch, maxDecompressedBytes: CoordinatorLoader.maxExpansion)
             while let record = try reader.next() {
                 guard let key = record.key else {
                     logProblem("it has no key", offset: record.offset, logger: logger)

@@ -11,8 +11,7 @@ extension GroupCoordinators {
     /// Commits offsets and completes on this loop. With `transaction`, they take effect only when it commits.
     package func commit(
         _ parts: ResolvedOffsetCommit, in transaction: OffsetTransaction? = nil, by client: GroupClient,
-        within delay: Duration,
-        completion: @escaping ([OffsetCommit.Topic]) -> Void
+        within delay: Duration, completion: @escaping ([OffsetCommit.Topic]) -> Void
     ) {
         guard !parts.isEmpty else { return completion(parts.result([])) }
         submit(parts.known.groupId, within: delay) { [commit = parts.known] core, token, moment in

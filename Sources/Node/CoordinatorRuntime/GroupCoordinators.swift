@@ -60,7 +60,7 @@ package final class GroupCoordinators {
                 finish(
                     Result { () throws(CoordinatorError) in
                         try owner.activeLog(partition).admitTransaction(
-                            of: producer.id, epoch: producer.epoch, sequence: nil, isNewProtocol: isNewProtocol)
+                            of: producer.id, epoch: producer.epoch, sequence: nil, isTransactionV2: isNewProtocol)
                     })
             }, completion: completion)
     }

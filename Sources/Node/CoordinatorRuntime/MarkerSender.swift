@@ -125,7 +125,7 @@ final class MarkerSender {
         busy.insert(leader)
         context.peers.send(
             leader, request: WriteTxnMarkersRequest(entries), lane: .transactions, timeout: .seconds(30),
-            here: writer.write
+            localHandler: writer.write
         ) {
             self.busy.remove(leader)
             self.handle($0, to: entries)

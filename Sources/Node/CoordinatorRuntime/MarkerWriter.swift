@@ -114,7 +114,7 @@ package struct MarkerWriter {
             partition,
             work: { owner, finish in
                 // Dry-run the append, because a rejected append forces the coordinator to reload its log.
-                let decision = try? owner.activeLog(partition).verdict(
+                let decision = try? owner.activeLog(partition).appendDecision(
                     on: RecordBatch(ending, at: time), from: .marker(version: ending.version))
                 switch decision {
                 case .append:

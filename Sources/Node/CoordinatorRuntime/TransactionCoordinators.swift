@@ -19,7 +19,7 @@ package final class TransactionCoordinators {
 
     private let context: LoopContext
     private let driver: CoordinatorDriver<TransactionCoordinator>
-    package let producerIds: ProducerIds
+    package let producerIds: ProducerIdManager
     /// Writes the ends of transactions to the partitions that this node leads.
     package let markerWriter: MarkerWriter
 
@@ -29,7 +29,7 @@ package final class TransactionCoordinators {
     ) {
         self.context = context
         driver = CoordinatorDriver(.transactions(context.node.configuration), context: context, among: drivers)
-        producerIds = ProducerIds(context.node, on: context.loop)
+        producerIds = ProducerIdManager(context.node, on: context.loop)
         markerWriter = MarkerWriter(context: context, groups: groups.driver)
         let markers = MarkerSender(context, transactions: driver, writer: markerWriter)
         driver.perform = { [unowned self] effect, term in

@@ -112,7 +112,7 @@ package final class AppendOperation {
         caller.runOnPool({ [validator] in Result { () throws(InvalidBatchError) in try validator.validate(bytes) } }) {
             result in
             switch result {
-            case .success(let batch): self.append(batch, from: .waitingLog, replica: replica, part: part)
+            case .success(let batch): self.append(batch, from: .delayLog, replica: replica, part: part)
             case .failure(let error): self.fail(part, error: error, replica: replica)
             }
         }
@@ -212,7 +212,7 @@ package final class AppendOperation {
     /// Records a part's first result, and finishes the operation after the last part.
     private func complete(_ part: Int, result: AppendOutcome) {
         guard parts[part].result == nil else { return }
-        if case .failed = result { parts[part].topic?.replicas[parts[part].partition]?.traffic.failedAppend() }
+        if case .failed = result { parts[part].topic?.replicas[parts[part].partition]?.traffic.recordFailedAppend() }
         parts[part].result = result
         remaining -= 1
         guard remaining == 0 else { return }

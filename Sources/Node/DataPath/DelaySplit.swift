@@ -33,7 +33,7 @@ struct DelaySplit: Sendable {
             builder.producerId = header.producerId
             builder.producerEpoch = header.producerEpoch
             builder.baseSequence = header.baseSequence
-            return builder.finishPlain()
+            return builder.finishUncompressed()
         }
     }
 
@@ -49,7 +49,7 @@ struct DelaySplit: Sendable {
             let selection = try batch.selectRecords { record, sent in
                 do throws(InvalidBatchError) {
                     guard let due = try due(of: record, sent: sent) else { return true }
-                    let headers = RecordDelay.laterHeaders(of: record, sent: sent)
+                    let headers = RecordDelay.deliveryHeaders(of: record, sent: sent)
                     let size = RecordBatchBuilder.maxSize(key: record.key, value: record.value, headers: headers)
                     byteCount += size
                     isTooLarge = isTooLarge || byteCount > DelayedBatch.maxBytes || size + BatchHeader.size > maxSize
@@ -60,7 +60,7 @@ struct DelaySplit: Sendable {
                     day.builder.append(timestamp: due, key: record.key, value: record.value, headers: headers)
                 } catch {
                     let fault = InvalidBatchError.Fault(index: record.offsetDelta, message: error.message ?? "")
-                    if faults.count < RecordBatch.maxFaults { faults.append(fault) }
+                    if faults.count < RecordBatch.maxReportedInvalidRecords { faults.append(fault) }
                 }
                 return false
             }
@@ -70,7 +70,7 @@ struct DelaySplit: Sendable {
             guard !isTooLarge else { return .failure(tooLarge) }
             guard hasCapacity else { return .success(nil) }
             let delayed = days.sorted { $0.key < $1.key }.map { $0.value.finish(like: batch.header) }
-            let rest = selection.isWhole ? batch : try batch.reduced(to: selection)
+            let rest = selection.keepsAll ? batch : try batch.filtered(to: selection)
             return .success(
                 Parts(rest: rest, delayed: delayed, sentAt: batch.header.baseTimestamp, reservation: reservation))
         } catch {
@@ -93,7 +93,7 @@ struct DelaySplit: Sendable {
         func invalid(_ message: String) -> InvalidBatchError { InvalidBatchError(kind: .invalid, message: message) }
         let requested: Timestamp?
         do {
-            requested = try RecordDelay.due(of: record, sent: sent, now: now)
+            requested = try RecordDelay.dueTime(of: record, sent: sent, now: now)
         } catch {
             throw invalid(error.description)
         }

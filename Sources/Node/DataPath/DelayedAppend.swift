@@ -49,8 +49,8 @@ struct DelayedAppend {
 
     /// Dry-run the append, so a rejected or duplicate batch schedules no delayed records.
     private func dryRun(_ parts: DelaySplit.Parts) {
-        if let gap = context.node.featureGaps[.delaysAndIds] {
-            guard gap.isCertain else { return requestRetry(of: parts.rest.header) }
+        if let gap = context.node.blockedFeatures[.delaysAndIds] {
+            guard gap.isConfirmed else { return requestRetry(of: parts.rest.header) }
             let error = InvalidBatchError(
                 kind: .invalid, message: "No record can be delayed until \(gap.enablingCondition).")
             return completion(.failed(AppendFailure(error, replica: replica)))

@@ -25,15 +25,14 @@ package struct ImmediateRead {
         guard position.offset < end, replica.divergence(from: position) == nil else { return nil }
         do {
             let read = try replica.log.read(
-                from: position.offset, limit: end, maxCount: min(position.maxBytes, maxBytes), wholeFirst: true,
-                wait: .memoryOnly,
-                scratch: context.headerScratch)
+                from: position.offset, limit: end, maxBytes: min(position.maxBytes, maxBytes), minOneBatch: true,
+                access: .memoryOnly, scratch: context.headerScratch)
             guard let region = read.region, region.count > 0 else { return nil }
             if limit == .lastStable, try !replica.log.abortedTransactions(in: read, mayWait: false).isEmpty {
                 return nil
             }
-            if let ahead = read.ahead { context.node.environment.pool.run { ahead.begin() } }
-            replica.traffic.fetched(region.count, hasFailed: false)
+            if let ahead = read.readAhead { context.node.environment.pool.run { ahead.prefetch() } }
+            replica.traffic.recordFetch(region.count, hasFailed: false)
             return ImmediateRead(
                 highWatermark: highWatermark, lastStable: lastStable, logStart: read.startOffset, region: region)
         } catch {

@@ -84,11 +84,11 @@ package final class LoopContext {
     ) {
         runOnPool {
             Result { () throws(StorageError) in
-                try replica.log.firstOffset(atOrAfter: time, limit: limit, wait: .mayBlock)?.offset
+                try replica.log.firstOffset(atOrAfter: time, limit: limit, access: .mayBlock)?.offset
             }
         } completion: { [self] found in
             guard isWanted() else { return }
-            guard case .failure(.inBucket) = found else { return completion(found) }
+            guard case .failure(.notDownloaded) = found else { return completion(found) }
             _ = loop.schedule(at: loop.now + LoopContext.remoteRetryDelay) {
                 self.findOffset(at: time, in: replica, limit: limit, while: isWanted, completion: completion)
             }

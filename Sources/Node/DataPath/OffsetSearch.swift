@@ -38,7 +38,7 @@ package struct OffsetSearch: Sendable {
         package var offset = Offset.none
         package var time = Timestamp.none
         package var epoch = LeaderEpoch.none
-        /// An encoded `LogBeginning`.
+        /// An encoded `InitialLogState`.
         package var beginning = ByteSlice.empty
     }
 
@@ -76,7 +76,7 @@ package struct OffsetSearch: Sendable {
             Result { () throws(PartitionError) in
                 let replica = try context.replica(index, of: topic)
                 guard let epoch else {
-                    guard !context.replicas.local.isRefilled(replica.id) else { throw .storage }
+                    guard !context.replicas.local.isRefillingReplacedLog(replica.id) else { throw .storage }
                     return Part(replica: replica, target: target)
                 }
                 let leader = try replica.leader(knownIn: epoch)
@@ -134,7 +134,8 @@ package struct OffsetSearch: Sendable {
         do {
             if case .beginning(let skipsUploaded) = part.target {
                 guard access == .mayBlock else { return nil }
-                let beginning = try part.replica.log.beginning(near: skipsUploaded ? part.replica.uploadedEnd : .zero)
+                let beginning = try part.replica.log.initialState(
+                    near: skipsUploaded ? part.replica.uploadedEnd : .zero)
                 return .success(Found(offset: beginning.offset, beginning: beginning.encoded))
             }
             let found = try find(part.target, replica: part.replica, access: access)
@@ -147,7 +148,7 @@ package struct OffsetSearch: Sendable {
             return .success(Found(offset: found.offset, time: found.timestamp, epoch: epoch ?? .none))
         } catch .file(let error) where error.kind == .wouldBlock {
             return nil
-        } catch .inBucket {
+        } catch .notDownloaded {
             return .failure(.bucketIsLate)
         } catch {
             logger.error(
@@ -167,8 +168,8 @@ package struct OffsetSearch: Sendable {
         case .start: return TimestampedOffset(timestamp: .none, offset: replica.log.startOffset)
         case .localStart: return TimestampedOffset(timestamp: .none, offset: replica.log.localStartOffset)
         case .end: return TimestampedOffset(timestamp: .none, offset: end)
-        case .time(let time): return try replica.log.firstOffset(atOrAfter: time, limit: end, wait: access)
-        case .maxTimestamp: return try replica.log.maxTimestamp(limit: end, wait: access)
+        case .time(let time): return try replica.log.firstOffset(atOrAfter: time, limit: end, access: access)
+        case .maxTimestamp: return try replica.log.maxTimestamp(limit: end, access: access)
         case .lastUploaded:
             let end = replica.uploadedEnd
             return end > replica.log.startOffset ? TimestampedOffset(timestamp: .none, offset: end + -1) : nil

@@ -154,23 +154,22 @@ package struct PartitionReader: Sendable {
         }
         do throws(LogReadError) {
             let read = try replica.log.read(
-                from: position.offset, limit: limit, maxCount: min(position.maxBytes, budget), wholeFirst: isFirst,
-                wait: access,
-                asksBucket: self.limit != .logEnd, scratch: scratch)
+                from: position.offset, limit: limit, maxBytes: min(position.maxBytes, budget), minOneBatch: isFirst,
+                access: access, allowsRemoteRead: self.limit != .logEnd, scratch: scratch)
             if self.limit == .lastStable {
                 result.aborted = try abortedTransactions(in: read, replica: replica, access: access)
             }
             result.logStart = read.startOffset
             result.region = read.region
-            result.readAhead = read.ahead
+            result.readAhead = read.readAhead
             result.count = read.count
-            result.availableBytes = read.availableCount
+            result.availableBytes = read.availableBytes
             result.isFromBucket = read.isFromBucket
-            if access == .mayBlock { result.readAhead?.begin() }
+            if access == .mayBlock { result.readAhead?.prefetch() }
             return result
         } catch {
             if case .storage(.file(let error)) = error, error.kind == .wouldBlock { return nil }
-            if case .storage(.inBucket) = error {
+            if case .storage(.notDownloaded) = error {
                 guard self.limit != .logEnd else { return PartitionRead(.movedToBucket) }
                 result.logStart = replica.log.startOffset
                 result.pendingRemoteOffset = position.offset

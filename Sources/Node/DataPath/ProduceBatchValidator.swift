@@ -159,7 +159,7 @@ package struct ProduceBatchValidator {
         }
         try checkSize(batch.bytes.count)
         var rules = rules
-        if let limit { rules.expansionLimit = min(rules.expansionLimit, limit) }
+        if let limit { rules.maxDecompressedBytes = min(rules.maxDecompressedBytes, limit) }
         let found: ValidatedBatch
         do throws(BatchError) {
             found = try batch.validate(rules)
@@ -169,18 +169,18 @@ package struct ProduceBatchValidator {
         }
         try checkTimeType(batch.header)
         if let target = target(batch.header) {
-            if isInline, found.expandedCount >= ProduceBatchValidator.offloadThresholdBytes { return nil }
+            if isInline, found.decompressedBytes >= ProduceBatchValidator.offloadThresholdBytes { return nil }
             batch = try recompressed(batch, target: target)
             try checkSize(batch.bytes.count)
         }
         if topic.configuration.usesLogAppendTime {
             batch.stampAppendTime(now)
         } else {
-            batch.setTimes(isLogAppendTime: false, max: found.maxTimestamp)
+            batch.setTimestamps(isLogAppendTime: false, max: found.maxTimestamp)
         }
         batch.hasTtl = found.hasTtl
         batch.hasDelay = found.hasDelay
-        return (batch, found.expandedCount)
+        return (batch, found.decompressedBytes)
     }
 
     // MARK: Format
@@ -224,7 +224,7 @@ package struct ProduceBatchValidator {
         guard header.isLogAppendTime, topic.configuration.usesLogAppendTime || header.maxTimestamp == .none else {
             return
         }
-        let count = min(header.recordCount, Int32(clamping: RecordBatch.maxFaults))
+        let count = min(header.recordCount, Int32(clamping: RecordBatch.maxReportedInvalidRecords))
         throw InvalidBatchError(
             kind: .timestamp, message: "One or more records have been rejected due to invalid timestamp",
             faults: (0..<count).map {
@@ -241,7 +241,7 @@ package struct ProduceBatchValidator {
         var rules = BatchRules()
         guard !isFromDelayLog else { return rules }
         rules.requiresKeys = topic.configuration.isCompacted
-        rules.expansionLimit = expansionLimit
+        rules.maxDecompressedBytes = expansionLimit
         if !topic.configuration.usesLogAppendTime {
             // The default `message.timestamp.before.max.ms` gives a very negative lower bound, which still applies.
             let low = now.milliseconds.subtractingReportingOverflow(topic.configuration.maxTimestampBefore)
@@ -295,7 +295,7 @@ package struct ProduceBatchValidator {
         _ batch: RecordBatch, target: CompressionType
     ) throws(InvalidBatchError) -> RecordBatch {
         do {
-            let bytes = try batch.recompressed(target, level: level(target), expansionLimit: expansionLimit)
+            let bytes = try batch.recompressed(target, level: level(target), maxDecompressedBytes: expansionLimit)
             guard let made = RecordBatch(bytes) else { throw InvalidBatchError(kind: .codec) }
             return made
         } catch {

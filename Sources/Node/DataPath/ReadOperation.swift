@@ -31,7 +31,7 @@ package final class ReadOperation {
 
     /// When this many partitions await remote storage, the read accumulates their records briefly, unless it has enough
     /// or local records exist. Otherwise each downloaded chunk would cause a read of all partitions and a round trip.
-    private static let remoteBatching = (partitionsMin: 200, delayForEach: Duration.microseconds(30), bytesMax: 1 << 20)
+    private static let remoteBatching = (partitionsMin: 200, delayForEach: Duration.microseconds(30), maxBytes: 1 << 20)
 
     private let context: LoopContext
     private let caller: any Caller
@@ -53,8 +53,7 @@ package final class ReadOperation {
     /// Reads at most `maxBytes`, and waits up to `waitMs` for `minBytes`.
     package static func start(
         _ context: LoopContext, for caller: any Caller, client: any ReadClient, limit: PartitionReader.Limit,
-        minBytes: Int,
-        maxBytes: Int, waitMs: Int32
+        minBytes: Int, maxBytes: Int, waitMs: Int32
     ) {
         ReadOperation(
             context, caller: caller, client: client, limit: limit, minBytes: minBytes, maxBytes: maxBytes,
@@ -91,7 +90,7 @@ package final class ReadOperation {
         if let results = reader.read(afterAppend ? .memoryOnlyAfterAppend : .memoryOnly, scratch: context.headerScratch)
         {
             for index in results.indices {
-                if let ahead = results[index].readAhead { context.node.environment.pool.run { ahead.begin() } }
+                if let ahead = results[index].readAhead { context.node.environment.pool.run { ahead.prefetch() } }
             }
             return finishOrPark(results, isLast: isLast)
         }
@@ -126,7 +125,7 @@ package final class ReadOperation {
     private func waitsForRemoteRecords(_ results: [PartitionRead]) -> Bool {
         let awaitedCount = results.indices.count { results[$0].pendingRemoteOffset != .none }
         guard awaitedCount >= ReadOperation.remoteBatching.partitionsMin,
-            results.indices.reduce(0, { $0 + results[$1].count }) < ReadOperation.remoteBatching.bytesMax,
+            results.indices.reduce(0, { $0 + results[$1].count }) < ReadOperation.remoteBatching.maxBytes,
             results.indices.allSatisfy({ results[$0].isFromBucket || results[$0].availableBytes == 0 })
         else { return false }
         guard remoteBatchingTimer == nil else { return true }

@@ -87,7 +87,7 @@ package final class SingleAppend: Sendable {
         case .waiting(let timer): loop.cancel(timer)
         case .finished: return
         }
-        if case .failed = outcome { topic.replicas[partition]?.traffic.failedAppend() }
+        if case .failed = outcome { topic.replicas[partition]?.traffic.recordFailedAppend() }
         caller.value.finish(self, with: outcome)
     }
 }

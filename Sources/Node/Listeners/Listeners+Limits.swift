@@ -11,7 +11,8 @@ import Synchronization
 
 extension Listeners {
     /// Decides whether to admit a connection. An admitted one must be released when it closes.
-    func admitConnection(from host: String, on listener: ListenerDescriptor, at now: Instant) -> ConnectionGate.Verdict
+    func admitConnection(from host: String, on listener: ListenerDescriptor, at now: Instant)
+        -> ConnectionGate.AdmissionDecision
     {
         let limits = ConnectionLimits(
             maxCount: replicas.setting(BrokerKeys.maxConnections),
@@ -19,7 +20,7 @@ extension Listeners {
             maxHostCount: maxConnections(of: host), rate: rate(replicas.setting(BrokerKeys.maxConnectionCreationRate)),
             listenerRate: rate(limit(BrokerKeys.maxConnectionCreationRate, of: listener.name)),
             hostRate: replicas.image.quotas.connectionRate(of: host),
-            isForNodes: listener.isForNodes)
+            isInterNode: listener.isForNodes)
         return connectionGate.withLock { $0.admit(from: host, on: listener.name, limits: limits, at: now) }
     }
 
@@ -55,8 +56,7 @@ extension Listeners {
     func logExcess(of host: String, on listener: ListenerDescriptor, beyond limit: ConnectionGate.Limit) {
         node.logger.warning(
             "connection", message: "closed a new connection beyond \(limit.rawValue)",
-            fields: [("address", host), ("listener", listener.name)],
-            atMostEvery: .seconds(10))
+            fields: [("address", host), ("listener", listener.name)], atMostEvery: .seconds(10))
     }
 
     /// Called when a throttled connection's delay ends.

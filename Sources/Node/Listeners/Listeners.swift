@@ -81,8 +81,7 @@ package final class Listeners: Sendable {
     /// Opens a listener, and returns its address with the real port. Each loop must have its `LoopConnections`.
     package func open(
         _ descriptor: ListenerDescriptor, as service: OpenPort.Service, for listener: Listener,
-        at address: SocketAddress,
-        on network: any Network
+        at address: SocketAddress, on network: any Network
     ) throws(StartFailure) -> SocketAddress {
         clientLimits.update(replicas.setting(BrokerKeys.maxConnectionsPerIpOverrides))
         do throws(NetworkError) {

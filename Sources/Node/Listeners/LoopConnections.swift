@@ -129,7 +129,7 @@ package final class LoopConnections {
 
     /// Closes idle connections and those that send a request too slowly, and frees unused buffers.
     func closeIdle() {
-        loop.buffers.freeUnneeded()
+        loop.buffers.freeIdleBlocks()
         let now = loop.now
         // If the process was suspended, the bytes that arrived meanwhile are read before any connection counts as slow.
         let wasRunning = now - lastIdleCheck < Listeners.idleCheckInterval * 2

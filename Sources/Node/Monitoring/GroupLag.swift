@@ -84,8 +84,7 @@ package final class GroupLagCache: Sendable {
 
     func lags(
         of consumedPartitions: [ConsumedPartition], view: ClusterView, remote: [TopicPartition: RemoteLogEnds.Bounds],
-        now: Instant,
-        wallClock: Timestamp
+        now: Instant, wallClock: Timestamp
     ) -> [GroupLag] {
         // The logs are read without the lock: another sample may be made meanwhile.
         let known = state.withLock { state in
@@ -99,7 +98,7 @@ package final class GroupLagCache: Sendable {
             let replica = view.topic(consumed.partition.topic)?.replicas[consumed.partition.partition]
             let remote = remote[consumed.partition]
             guard let end = replica?.highWatermark ?? remote?.end else { return nil }
-            let position = ReadingPosition(
+            let position = ConsumerLagPosition(
                 committed: consumed.committed, start: replica?.log.startOffset ?? remote?.start ?? .zero, end: end)
             let next = position.next
             var lag = GroupLag(

@@ -33,7 +33,7 @@ extension MetricTable {
             help: "The part of its capacity that the replicas of a broker take."
         ) {
             let known = ($0.balanceReport?.brokers ?? []).filter { $0.capacity > 0 }
-            return known.map { LabeledValue("\($0.id)", value: Double($0.now.bytes) / Double($0.capacity)) }
+            return known.map { LabeledValue("\($0.id)", value: Double($0.current.bytes) / Double($0.capacity)) }
         },
         .counter(
             "martlet_balance_moves_total", by: "reason",
@@ -46,7 +46,7 @@ extension MetricTable {
             "martlet_balance_copied_bytes_total",
             help: "Bytes that this broker has copied under the throttle of the balance."
         ) {
-            $0.replicas.quotas.balance.copiedBytes > 0 ? $0.replicas.quotas.balance.copiedBytes : nil
+            $0.replicas.quotas.balancer.copiedBytes > 0 ? $0.replicas.quotas.balancer.copiedBytes : nil
         },
     ]
 }

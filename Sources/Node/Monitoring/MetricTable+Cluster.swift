@@ -59,7 +59,7 @@ extension MetricTable {
             "martlet_feature_waiting", by: "feature", "until",
             help: "1 for a feature that the cluster does not offer until all nodes have it, else 0."
         ) { sample in
-            let waiting = sample.node.featureGaps.certain
+            let waiting = sample.node.blockedFeatures.confirmed
             return ClusterFeature.allCases.map { feature in
                 let end = waiting.first { $0.feature == feature }?.gap.enablingCondition
                 return LabeledValue(feature.name, end ?? "", value: end == nil ? 0 : 1)
@@ -80,7 +80,7 @@ extension MetricTable {
         .gauge(
             "martlet_quorum_voter_silence_seconds", by: "voter",
             help: "Time since a voter has followed this node, if it leads the metadata quorum."
-        ) { sample in (sample.quorum?.voterSilence ?? []).map { LabeledValue("\($0.voter)", value: $0.time) } },
+        ) { sample in (sample.quorum?.timeSinceVoterFetch ?? []).map { LabeledValue("\($0.voter)", value: $0.time) } },
         .gauge("martlet_quorum_epoch", help: "Epoch of the metadata quorum. It rises with each election.") {
             $0.quorum.map { Int($0.epoch.rawValue) }
         },
@@ -96,7 +96,7 @@ extension MetricTable {
             "martlet_quorum_commit_seconds",
             help: "Time until records of the metadata log were committed, on their leader."
         ) {
-            $0.quorum?.commitTimes
+            $0.quorum?.commitLatency
         },
     ]
 

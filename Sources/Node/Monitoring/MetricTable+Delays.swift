@@ -43,8 +43,8 @@ extension MetricTable {
             "martlet_dedup_forgotten_total", by: "topic",
             help: "Ids that were forgotten within martlet.dedup.window.ms, since a partition keeps a million."
         ) {
-            $0.traffic.filter { $0.counts.forgottenIds > 0 }.map {
-                LabeledValue($0.topic, value: $0.counts.forgottenIds)
+            $0.traffic.filter { $0.counts.evictedIds > 0 }.map {
+                LabeledValue($0.topic, value: $0.counts.evictedIds)
             }
         },
     ]

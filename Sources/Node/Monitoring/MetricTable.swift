@@ -45,7 +45,7 @@ package enum MetricTable {
             "martlet_failed_handshakes_total", by: "listener",
             help: "Clients that could not begin an encrypted connection."
         ) { sample in
-            sample.encryptedListeners.map { LabeledValue($0.name, value: $0.failureCount) }
+            sample.encryptedListeners.map { LabeledValue($0.name, value: $0.failedHandshakeCount) }
         },
         .counter("martlet_connections_accepted_total", help: "Connections since the start.") {
             $0.counters.connectionsAccepted
@@ -173,14 +173,14 @@ package enum MetricTable {
 
     private static let directories: [Metric] = [
         .counter("martlet_folder_syncs_total", by: "folder", help: "Syncs for acknowledgements.") { sample in
-            sample.syncs.map { LabeledValue($0.folder, value: $0.syncs.count.load(ordering: .relaxed)) }
+            sample.syncs.map { LabeledValue($0.directory, value: $0.syncs.count.load(ordering: .relaxed)) }
         },
         .histogram("martlet_log_sync_seconds", by: "folder", help: "Time of each sync for acknowledgements.") {
             sample in
-            sample.syncs.map { LabeledHistogram($0.folder, value: $0.syncs.times) }
+            sample.syncs.map { LabeledHistogram($0.directory, value: $0.syncs.latencies) }
         },
         .gauge("martlet_folder_size_bytes", by: "folder", help: "Bytes of the logs in the directory.") { sample in
-            sample.directorySizes.map { LabeledValue($0.folder, value: $0.size) }
+            sample.directorySizes.map { LabeledValue($0.directory, value: $0.size) }
         },
         .gauge("martlet_folder_free_bytes", by: "folder", help: "Free bytes of the disk.") { sample in
             perDirectory(sample) { $0.freeBytes.load(ordering: .relaxed) }
@@ -197,7 +197,7 @@ package enum MetricTable {
             help: "1 while producers are throttled because the disk gets full."
         ) {
             sample in
-            perDirectory(sample) { $0.lacksSpace && !$0.isRejecting }
+            perDirectory(sample) { $0.isLowOnSpace && !$0.isRejecting }
         },
         .gauge("martlet_folder_offline", by: "folder", help: "1 if the log directory is offline.") { sample in
             perDirectory(sample) { $0.isOffline }

@@ -30,10 +30,10 @@ extension NodeSample {
     }
 
     /// The listeners with TLS.
-    var encryptedListeners: [EncryptedListener] { node.security?.encrypted ?? [] }
+    var encryptedListeners: [TlsListenerStatus] { node.security?.tlsListeners ?? [] }
 
     /// Authorization failure counts. Empty without an authorizer.
-    var authorizationFailures: [(operation: AccessOperation, type: ResourceType, count: Int)] {
+    var authorizationFailures: [(operation: AclOperation, type: ResourceType, count: Int)] {
         (node.access?.denialCounts ?? [:]).map { ($0.key.operation, $0.key.type, $0.value) }
             .sorted { ($0.operation.rawValue, $0.type.rawValue) < ($1.operation.rawValue, $1.type.rawValue) }
     }
@@ -58,11 +58,11 @@ extension NodeSample {
         }
     }
 
-    var syncs: [(folder: String, syncs: SyncQueue)] {
+    var syncs: [(directory: String, syncs: SyncQueue)] {
         zip(replicas.local.directories.map(\.path), replicas.local.syncs).map { ($0, $1) }
     }
 
-    var directorySizes: [(folder: String, size: Int)] {
+    var directorySizes: [(directory: String, size: Int)] {
         var sizes = Dictionary(replicas.local.directories.map { ($0.path, 0) }) { first, _ in first }
         for replica in replicas.view.replicas { sizes[replica.directory.path, default: 0] += replica.log.size }
         return sizes.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }

@@ -21,8 +21,7 @@ package struct OpenConnection: Sendable {
 
     package init(
         number: UInt64, software: ClientSoftware?, principal: Principal, address: SocketAddress, listener: String,
-        age: Duration,
-        idleTime: Duration, throttled: Duration?, rates: (received: Int, sent: Int)
+        age: Duration, idleTime: Duration, throttled: Duration?, rates: (received: Int, sent: Int)
     ) {
         self.number = number
         self.software = software

@@ -17,8 +17,7 @@ package enum RabbitMetricTable {
     private static let identity: [Metric] = [
         .gauge(
             "rabbitmq_identity_info", by: "rabbitmq_node", "rabbitmq_cluster", "rabbitmq_cluster_permanent_id",
-            "rabbitmq_endpoint",
-            help: "1, with the names of the node and of its cluster."
+            "rabbitmq_endpoint", help: "1, with the names of the node and of its cluster."
         ) { sample in
             let cluster = sample.node.identity.clusterId
             return [LabeledValue("martlet@\(sample.node.nodeId)", cluster, cluster, "aggregated", value: 1)]

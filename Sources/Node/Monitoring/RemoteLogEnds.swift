@@ -23,7 +23,7 @@ enum RemoteLogEnds {
         peers.confinement.post {
             var found: [LogEdge: [TopicPartition: PeerOffset]] = [:]
             for edge in [LogEdge.start, .end] {
-                peers.value.find(edge, of: partitions.sorted(), timeout: timeout) { offsets in
+                peers.value.listOffsets(edge, of: partitions.sorted(), timeout: timeout) { offsets in
                     found[edge] = offsets
                     guard let starts = found[.start], let ends = found[.end] else { return }
                     var bounds: [TopicPartition: Bounds] = [:]

@@ -29,7 +29,7 @@ package final class SampleHistory: Sendable {
             if let last, now - last.at < SampleHistory.minInterval { return last.changes }
             var changes = RecentChanges(times: counters.times)
             let end = quorum?.endOffset ?? .zero
-            let commits = quorum?.commitTimes ?? Histogram()
+            let commits = quorum?.commitLatency ?? Histogram()
             if let last {
                 let seconds = Double((now - last.at).wholeNanoseconds) / 1e9
                 let busy = Double(counters.busyNanoseconds - last.busyNanoseconds) / 1e9
@@ -42,8 +42,7 @@ package final class SampleHistory: Sendable {
             }
             last = PreviousSample(
                 at: now, busyNanoseconds: counters.busyNanoseconds, times: counters.times, metadataEnd: end,
-                commits: commits,
-                changes: changes)
+                commits: commits, changes: changes)
             return changes
         }
     }

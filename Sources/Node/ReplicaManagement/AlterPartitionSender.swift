@@ -1,7 +1,7 @@
-// Sends changes of in-sync sets from the leaders on this node to the controller (KIP-497): one AlterPartition request
-// at a time, and all changes that arrive meanwhile in the next one.
+// Sends ISR changes from the partition leaders on this node to the controller (KIP-497). One AlterPartition request is
+// in flight at a time; changes that arrive in the meantime are batched into the next request.
 //
-// Owner: loop 0. A change without a response is repeated unchanged until a response or the metadata show its result.
+// Owner: loop 0. A change that gets no response is resent unchanged until a response or the metadata shows its outcome.
 
 package import Basics
 import ClusterImage
@@ -22,8 +22,8 @@ final class AlterPartitionSender {
     private let controllerClient: ControllerClient
     private let loop: any EventLoop
     private let service: ReplicaService
-    private var waiting: [Change] = []
-    /// Also true during the delay before a retry.
+    private var pendingChanges: [Change] = []
+    /// Also true during the backoff before a retry.
     private var isRequestInFlight = false
     private var isClosed = false
     private var backoff = Backoff()
@@ -34,34 +34,33 @@ final class AlterPartitionSender {
         self.service = service
     }
 
-    /// Limits the partitions in one request.
-    private static let maxRequest = 1000
+    private static let maxPartitionsPerRequest = 1000
 
-    /// Time after which a request is built again, since the broker epoch may have changed.
+    /// After this timeout the request is rebuilt, because the broker epoch may have changed.
     private static let requestTimeout: Duration = .seconds(10)
 
-    /// Adds a change. It replaces a waiting one of the same partition, since a request names a partition once and only
-    /// the newest change counts.
+    /// Queues an ISR change. It replaces any pending change for the same partition, because a request can list a
+    /// partition only once and the newest change supersedes the others.
     func add(_ partition: Partition, proposal: InSyncProposal) {
         loop.assertInside()
-        waiting.removeAll { $0.partition === partition }
-        waiting.append(Change(partition: partition, proposal: proposal))
+        pendingChanges.removeAll { $0.partition === partition }
+        pendingChanges.append(Change(partition: partition, proposal: proposal))
         sendNext()
     }
 
     func close() { isClosed = true }
 
     private func sendNext() {
-        guard !isRequestInFlight, !isClosed, !waiting.isEmpty else { return }
+        guard !isRequestInFlight, !isClosed, !pendingChanges.isEmpty else { return }
         isRequestInFlight = true
-        let changes = Array(waiting.prefix(AlterPartitionSender.maxRequest))
-        waiting.removeFirst(changes.count)
-        controllerClient.send(request(changes), deadline: loop.now + AlterPartitionSender.requestTimeout) {
+        let changes = Array(pendingChanges.prefix(AlterPartitionSender.maxPartitionsPerRequest))
+        pendingChanges.removeFirst(changes.count)
+        controllerClient.send(makeRequest(changes), deadline: loop.now + AlterPartitionSender.requestTimeout) {
             self.handleResponse(changes, response: try? $0.get())
         }
     }
 
-    private func request(_ changes: [Change]) -> AlterPartitionRequest {
+    private func makeRequest(_ changes: [Change]) -> AlterPartitionRequest {
         AlterPartitionRequest {
             $0.brokerId = service.node.nodeId.rawValue
             $0.brokerEpoch = service.node.brokerEpoch
@@ -89,8 +88,8 @@ final class AlterPartitionSender {
             if case .decided(let decision) = result, let before = change.partition.leader?.inSync.count {
                 service.inSyncChanges.record(from: before, to: decision.inSync.count)
             }
-            if case .again(let proposal) = change.partition.handleResponse(result, to: change.proposal) {
-                waiting.append(Change(partition: change.partition, proposal: proposal))
+            if case .retry(let proposal) = change.partition.handleResponse(result, to: change.proposal) {
+                pendingChanges.append(Change(partition: change.partition, proposal: proposal))
                 mustRetry = true
             }
         }
@@ -106,7 +105,7 @@ final class AlterPartitionSender {
         }
     }
 
-    /// Returns the result of one partition; nil if the response has none.
+    /// Returns the result for `partition`, or nil if the response has a top-level error or omits the partition.
     private static func result(of partition: Partition, in response: AlterPartitionResponse) -> InSyncResponse? {
         guard !response.errorCode.isError else { return nil }
         let topic = response.topics.first { $0.topicId == partition.topicId }
@@ -130,7 +129,8 @@ final class AlterPartitionSender {
 }
 
 extension AlterPartitionRequest.PartitionData {
-    /// `leaderRecoveryState` keeps its default, recovered: a leader has nothing to recover after an unclean election.
+    /// Leaves `leaderRecoveryState` at its default, RECOVERED, because a leader has no recovery work to do after an
+    /// unclean election.
     fileprivate init(_ index: Int32, proposal: InSyncProposal) {
         self.init()
         partitionIndex = index
@@ -147,7 +147,7 @@ extension AlterPartitionRequest.PartitionData {
 }
 
 extension ReplicaService {
-    /// Proposes a new in-sync set for `partition` if one is due. Any thread may call.
+    /// Proposes an ISR shrink or expansion for `partition` if one is needed. May be called from any thread.
     package func proposeInSyncChange(_ partition: Partition, eligible: [NodeId: Int64]) {
         guard
             let proposal = partition.proposal(at: node.environment.clock.now, maxLag: maxReplicaLag, eligible: eligible)
@@ -159,8 +159,8 @@ extension ReplicaService {
         }
     }
 
-    /// Proposes new in-sync sets where due, for all partitions that this node leads in the topics `ids`, or in all
-    /// topics. Inside the controller's loop.
+    /// Proposes any needed ISR changes for the partitions that this node leads in the topics `ids`, or in all topics if
+    /// `ids` is nil. Must be called on the controller loop.
     func proposeInSyncChanges(_ ids: Set<Uuid>? = nil) {
         let view = view
         let eligible = view.eligibleEpochs
@@ -176,9 +176,9 @@ extension ReplicaService {
     }
 }
 
-/// How often the in-sync sets of partitions that this node leads have shrunk and grown. A healthy cluster has neither.
-/// Any thread may call.
-package final class InSyncChanges: Sendable {
+/// Counts ISR shrinks and expansions for the partitions that this node leads. Neither happens in a healthy cluster.
+/// Thread-safe.
+package final class IsrChangeCounters: Sendable {
     private let shrinks = Atomic(0)
     private let expansions = Atomic(0)
 

@@ -1,5 +1,5 @@
-// The cluster as a loop sees it: the committed image, and the replicas of this node by topic. A view never changes. A
-// newer one shares all topics without changes, and every loop gets it by a message.
+// An immutable snapshot of the committed metadata image together with this node's replicas, grouped by topic. Each new
+// view shares unchanged topics with the previous one and is posted to every event loop.
 
 package import Basics
 package import ClusterImage
@@ -22,8 +22,8 @@ package final class TopicView: Sendable {
     package var name: String { image.name }
     package var id: Uuid { image.id }
 
-    /// Returns the replica of a partition on `node`, which is this node. There is none in service if its log has
-    /// failed.
+    /// Returns the local replica of a partition; `node` is this node's ID. Throws `.storage` if the replica is assigned
+    /// to this node but its log has failed.
     package func replica(_ index: Int32, at node: NodeId) throws(PartitionError) -> Partition {
         guard let partition = image.partitions[index] else { throw .unknownPartition }
         guard let replica = replicas[index] else { throw partition.replicas.contains(node) ? .storage : .notLeader }
@@ -31,29 +31,29 @@ package final class TopicView: Sendable {
     }
 }
 
-/// The cluster at one committed offset.
+/// The cluster state at one committed offset of the metadata log.
 package final class ClusterView: Sendable {
     package let image: ClusterImage
-    /// The end offset of `image`. Another one means another image.
+    /// The end offset of `image`. Compare it to detect that the image has changed.
     package let endOffset: Offset
-    /// The last registration of this broker in any image.
+    /// This broker's most recent registration, retained even if `image` no longer contains it.
     let localBroker: BrokerImage?
     package let byId: SharedDictionary<Uuid, TopicView>
     /// Topics that may differ from the previous view.
-    package let changed: Set<Uuid>
-    /// What differs from the image of the previous view.
+    package let changedTopicIds: Set<Uuid>
+    /// The differences from the previous view's image.
     package let changes: ImageChanges
 
     init(
         image: ClusterImage, after previous: ClusterView? = nil, byId: SharedDictionary<Uuid, TopicView> = [:],
-        changed: Set<Uuid> = [], own: BrokerImage? = nil
+        changedTopicIds: Set<Uuid> = [], localBroker: BrokerImage? = nil
     ) {
         self.image = image
         changes = ImageChanges(from: previous?.image ?? image, to: image)
         endOffset = image.endOffset
-        self.localBroker = own
+        self.localBroker = localBroker
         self.byId = byId
-        self.changed = changed
+        self.changedTopicIds = changedTopicIds
     }
 
     package func topic(_ name: String) -> TopicView? { image.topicIds[name].flatMap { byId[$0] } }
@@ -62,7 +62,8 @@ package final class ClusterView: Sendable {
     /// All replicas on this node, unsorted.
     package var replicas: [Partition] { byId.values.flatMap(\.replicas.values) }
 
-    /// Returns the broker epoch of `broker` if it may be in sync: it is unfenced and does not shut down (KIP-841).
+    /// Returns the epoch of `broker` if it is eligible for the ISR, that is, neither fenced nor shutting down
+    /// (KIP-841).
     package func eligibleEpoch(of broker: NodeId) -> Int64? {
         guard let registered = image.brokers[broker], !registered.isFenced, !registered.isShuttingDown else {
             return nil
@@ -70,20 +71,20 @@ package final class ClusterView: Sendable {
         return registered.epoch
     }
 
-    /// Broker epochs of all brokers that may be in sync.
+    /// The epochs of all brokers that are eligible for the ISR.
     package var eligibleEpochs: [NodeId: Int64] {
         image.brokers.compactMapValues { $0.isFenced || $0.isShuttingDown ? nil : $0.epoch }
     }
 
-    /// The broker that responses name as the controller. Any broker forwards requests to the active controller, so this
-    /// is the one that responds.
-    package func contact(for broker: NodeId) -> NodeId {
+    /// Returns the controller ID to report to clients. Every broker forwards requests to the active controller, so the
+    /// responding `broker` reports itself if it is live.
+    package func advertisedController(for broker: NodeId) -> NodeId {
         let live = liveBrokers
         return live.contains { $0.id == broker } ? broker : live.first?.id ?? .none
     }
 
-    /// The brokers in metadata responses, by id: all unfenced ones and this one. librdkafka forgets each broker that a
-    /// response does not name, and with the last one it may stop for good.
+    /// The brokers to list in Metadata responses, sorted by ID: all unfenced brokers, plus this one. librdkafka drops
+    /// every broker that a response omits, and may stall permanently once it has dropped the last one.
     package var liveBrokers: [BrokerImage] {
         var live = image.brokers.values.filter { !$0.isFenced }
         if let localBroker, !live.contains(where: { $0.id == localBroker.id }) { live.append(localBroker) }

@@ -1,9 +1,9 @@
-// Runs compaction in the background: selects the dirtiest log, has the pool compact it in steps, and delays the steps
-// so that all compactions together stay within `log.cleaner.io.max.bytes.per.second`. Up to `log.cleaner.threads` logs
-// are compacted at the same time.
+// Schedules log compaction, like Kafka's log cleaner. The driver selects the dirtiest log, compacts it in steps on the
+// thread pool, and delays the steps so that the total I/O stays within `log.cleaner.io.max.bytes.per.second`. Up to
+// `log.cleaner.threads` logs are compacted concurrently.
 //
-// Owner: the controller's loop. Between two steps the node may stop, or the topic may be deleted or get another policy.
-// Then the compaction is aborted, and the log keeps the segments that are already replaced.
+// Owner: the controller loop. A compaction is aborted between steps if the node shuts down, the topic is deleted, or
+// its cleanup policy changes. Segments that were already replaced stay in the log.
 
 import Basics
 import Configuration
@@ -28,34 +28,34 @@ final class CompactionDriver {
     private var isStopping: Bool { service.node.isStopping }
     private var threads: Int { service.setting(BrokerKeys.logCleanerThreads) }
 
-    /// Begins to search for logs to compact.
-    func begin() {
+    /// Starts the periodic search for logs to compact.
+    func start() {
         guard service.node.configuration[BrokerKeys.logCleanerEnable] else { return }
         scheduleSearch()
     }
 
-    /// Searches again after `log.cleaner.backoff.ms`.
+    /// Schedules the next search after `log.cleaner.backoff.ms`.
     private func scheduleSearch() {
         let backoff = service.setting(BrokerKeys.logCleanerBackoffMs)
         _ = loop.schedule(at: loop.now + .milliseconds(max(backoff, 1))) {
-            self.searchLog()
+            self.findLogToCompact()
             if !self.isStopping { self.scheduleSearch() }
         }
     }
 
-    /// Has the pool select a log, if another one may be compacted.
-    private func searchLog() {
+    /// Selects a log on the thread pool, unless the maximum number of compactions is already running.
+    private func findLogToCompact() {
         let threads = threads
         guard !isStopping, !isSearching, replicas.compactions.count < threads else { return }
         isSearching = true
-        let table = CompactionRun.Table(
+        let table = CompactionRun.OffsetMapOptions(
             bytes: service.setting(BrokerKeys.logCleanerDedupeBufferSize) / threads,
             loadFactor: service.setting(BrokerKeys.logCleanerIoBufferLoadFactor),
             seed: (service.node.environment.random.next(), service.node.environment.random.next()))
-        let here = Confined(self, to: loop)
+        let confinedSelf = Confined(self, to: loop)
         service.node.environment.pool.run { [replicas, loop] in
             let run = replicas.beginCompaction(table)
-            loop.post { here.value.handleSearchResult(run) }
+            loop.post { confinedSelf.value.handleSearchResult(run) }
         }
     }
 
@@ -64,23 +64,23 @@ final class CompactionDriver {
         isSearching = false
         guard let run else { return }
         advance(run)
-        searchLog()
+        findLogToCompact()
     }
 
     private func advance(_ run: CompactionRun) {
-        let isWanted = !isStopping && run.log.configuration.isCompacted
-        let here = Confined(self, to: loop)
+        let shouldContinue = !isStopping && run.log.configuration.isCompacted
+        let confinedSelf = Confined(self, to: loop)
         service.node.environment.pool.run { [replicas, loop] in
-            guard isWanted else { return replicas.abortCompaction(run) }
+            guard shouldContinue else { return replicas.abortCompaction(run) }
             let step = replicas.continueCompaction(run)
-            loop.post { here.value.handleStep(run, progress: step) }
+            loop.post { confinedSelf.value.handleStep(run, progress: step) }
         }
     }
 
     private func handleStep(_ run: CompactionRun, progress: CompactionStepResult) {
-        guard case .moved(let bytes) = progress else {
-            // After a failure the next regular search tries again.
-            if case .done = progress { searchLog() }
+        guard case .inProgress(let bytes) = progress else {
+            // After a failure, wait for the next periodic search instead of retrying immediately.
+            if case .done = progress { findLogToCompact() }
             return
         }
         let rate = service.setting(BrokerKeys.logCleanerIoMaxBytesPerSecond)
@@ -93,36 +93,36 @@ final class CompactionDriver {
 
 /// Result of one step of a compaction.
 enum CompactionStepResult: Sendable {
-    /// The step has read and written this number of bytes, and more steps follow.
-    case moved(Int)
+    /// The step read and wrote this many bytes, and more steps remain.
+    case inProgress(Int)
     case done
     case failed
 }
 
 extension LocalReplicas {
-    /// Begins to compact the dirtiest log; returns nil if none is dirty enough. On the pool.
-    func beginCompaction(_ table: CompactionRun.Table) -> CompactionRun? {
+    /// Starts compacting the dirtiest log. Returns nil if no log is dirty enough. Runs on the thread pool.
+    func beginCompaction(_ table: CompactionRun.OffsetMapOptions) -> CompactionRun? {
         let busy = compactions.map(\.log.partition)
         let now = maintenance.time()
         var candidates: [(partition: Partition, range: CleanableRange)] = []
-        for entry in all() where !busy.contains(entry.id) {
+        for entry in allReplicas() where !busy.contains(entry.id) {
             let log = entry.partition.log
             let configuration = log.configuration
             let compaction = log.compaction
             guard configuration.isCompacted, !compaction.isUncleanable, !compaction.isPaused else { continue }
-            guarded(log) { () throws(StorageError) in
+            handlingCompactionErrors(log) { () throws(StorageError) in
                 let range = try log.cleanableRange(stable: entry.partition.lastStableOffset, now: now)
-                if range.isDue(configuration) { candidates.append((entry.partition, range)) }
+                if range.needsCompaction(configuration) { candidates.append((entry.partition, range)) }
             }
         }
         guard let index = CleanableRange.dirtiest(candidates.map(\.range)) else { return nil }
         let (partition, range) = candidates[index]
         var run: CompactionRun?
-        guarded(partition.log) { () throws(StorageError) in
-            // Compaction leaves gaps between offsets, which recovery accepts only below the recovery point. So the
-            // checkpoint is written first.
+        handlingCompactionErrors(partition.log) { () throws(StorageError) in
+            // Write the checkpoints first: compaction leaves offset gaps, which recovery accepts only below the
+            // recovery point.
             try self.writeCheckpoints()
-            run = try CompactionRun(partition.log, range: range, table: table, now: now)
+            run = try CompactionRun(partition.log, range: range, offsetMap: table, now: now)
         }
         if let run { state.withLock { $0.compactions.append(run) } }
         return run
@@ -131,25 +131,25 @@ extension LocalReplicas {
     /// The compactions in progress.
     var compactions: [CompactionRun] { state.withLock { $0.compactions } }
 
-    /// Aborts a compaction and removes the segments that it has not put into the log. On the pool.
+    /// Aborts a compaction and deletes any output segments not yet swapped into the log. Runs on the thread pool.
     func abortCompaction(_ run: CompactionRun) {
         run.abort()
         state.withLock { $0.compactions.removeAll { $0 === run } }
     }
 
-    /// Does the next step of `run`. On the pool.
+    /// Performs the next step of `run`. Runs on the thread pool.
     func continueCompaction(_ run: CompactionRun) -> CompactionStepResult {
         var progress = CompactionStepResult.failed
-        guarded(run.log) { () throws(StorageError) in
+        handlingCompactionErrors(run.log) { () throws(StorageError) in
             let files = run.log.fileSystem
             let step = try run.step()
             self.maintenance.remove(files: step.removed, through: files, after: run.log.configuration.fileDeleteDelay)
             guard let cleaned = step.cleaned else {
-                progress = .moved(step.bytes)
+                progress = .inProgress(step.bytes)
                 return
             }
             run.log.recordCompacted(below: cleaned, by: run)
-            try self.writeCleaned()
+            try self.writeCleanerCheckpoint()
             let totals = run.totals
             self.logger.info(
                 "log", message: "compacted",
@@ -159,17 +159,17 @@ extension LocalReplicas {
                 ])
             progress = .done
         }
-        if case .moved = progress {} else { abortCompaction(run) }
+        if case .inProgress = progress {} else { abortCompaction(run) }
         return progress
     }
 
-    /// Runs `body`. After damage the log is not compacted again until the node restarts. After an error of the file
-    /// system, such as a full disk, it is tried again later.
-    private func guarded(_ log: PartitionLog, body: () throws(StorageError) -> Void) {
+    /// Runs `body` and logs any error. Corruption marks the log as uncleanable until the node restarts. After a file
+    /// system error, such as a full disk, compaction is retried later.
+    private func handlingCompactionErrors(_ log: PartitionLog, body: () throws(StorageError) -> Void) {
         do {
             try body()
         } catch .closed {
-            // The log was deleted or closed, or retention came first.
+            // The log was deleted or closed, or retention removed the segments first.
         } catch {
             if case .file = error {} else { log.recordUncleanable() }
             logger.error(

@@ -1,14 +1,17 @@
-// Schedules folder moves: moves of replicas between the log directories of this node (KIP-113, KIP-858). Each move has
-// these phases:
+// Schedules replica moves between this node's log directories (KIP-113, KIP-858). A move copies the log to a future
+// replica in the target directory and then swaps the two. It has three phases:
 //
-//     copying      the future replica is behind and copies in pieces, all moves together at no more than
-//                  `replica.alter.log.dirs.io.max.bytes.per.second`
-//     assigning    it has caught up once, and the controller was sent the new log directory
-//     accepted     the controller has recorded it; the logs are swapped when the future replica has caught up again
+// - `copying`: The future replica catches up in chunks. All moves share the quota
+//   `replica.alter.log.dirs.io.max.bytes.per.second`.
+// - `assigning`: The future replica has caught up once, and the new directory has been reported to the controller.
+// - `accepted`: The controller has recorded the new directory. The logs are swapped as soon as the future replica
+//   catches up again.
 //
-// If a move ends without a swap after the controller was sent the new directory, the controller gets the present one
-// again. `FutureReplicas` does the work on directories and logs. Owner: the controller's loop. The pool copies the
-// pieces, as many at the same time as there are log directories.
+// If a move is abandoned after the new directory was reported, the current directory is reported again. `LocalReplicas`
+// performs the disk operations.
+//
+// Owner: the controller loop. Chunks are copied on the thread pool, by default as many at a time as there are log
+// directories.
 
 import Basics
 import Configuration
@@ -24,30 +27,31 @@ final class DirectoryMoves {
         case accepted
     }
 
-    /// A move, identified by its copy: a later request may begin another move of the same replica, to another log
-    /// directory.
+    /// A move in progress. It is identified by its future log, because a later request may start moving the same
+    /// replica to a different directory.
     private struct Move {
-        let copy: PartitionLog
+        let futureLog: PartitionLog
         var phase = Phase.copying
     }
 
-    /// Delay before a copy that has caught up is checked again.
+    /// Polling interval for a future replica that has caught up.
     private static let checkDelay: Duration = .milliseconds(50)
     /// Delay before a throttled copy continues.
     private static let throttleDelay: Duration = .milliseconds(100)
-    /// Delay after an error of the file system or the controller.
+    /// Backoff after a file system or controller error.
     private static let retryDelay: Duration = .seconds(1)
 
     private let service: ReplicaService
     private let loop: any EventLoop
-    private let maxSteps: Int
+    private let maxConcurrentSteps: Int
     private var moves: [TopicPartition: Move] = [:]
     /// Moves whose next step is due, in order.
     private var ready: [TopicPartition] = []
-    /// Steps and swaps on the pool. `0 <= stepsInFlight <= maxSteps`.
+    /// The number of copy steps and swaps running on the thread pool, from 0 to `maxConcurrentSteps`.
     private var stepsInFlight = 0 {
         didSet {
-            precondition((0...maxSteps).contains(stepsInFlight), "each step ends once, and at most `stepsMax` run")
+            precondition(
+                (0...maxConcurrentSteps).contains(stepsInFlight), "each step ends once, and at most `stepsMax` run")
         }
     }
 
@@ -55,27 +59,27 @@ final class DirectoryMoves {
         self.service = service
         self.loop = loop
         let configured = service.node.configuration[BrokerKeys.numReplicaAlterLogDirsThreads]
-        maxSteps = max(1, configured ?? service.local.directories.count)
+        maxConcurrentSteps = max(1, configured ?? service.local.directories.count)
     }
 
     private var replicas: LocalReplicas { service.local }
     private var isStopping: Bool { service.node.isStopping }
 
-    /// Begins all moves that are not in progress yet. Inside the loop.
+    /// Starts every requested move that is not yet in progress. Must be called on `loop`.
     func startPendingMoves() {
         loop.assertInside()
-        for id in replicas.futures.moving where moves[id] == nil {
+        for id in replicas.futures.movingPartitions where moves[id] == nil {
             guard let (future, _) = replicas.futures.future(of: id) else { continue }
-            moves[id] = Move(copy: future.log)
+            moves[id] = Move(futureLog: future.log)
             ready.append(id)
         }
-        proceed()
+        runReadySteps()
     }
 
     // MARK: Steps
 
-    private func proceed() {
-        while !isStopping, stepsInFlight < maxSteps, !ready.isEmpty { step(ready.removeFirst()) }
+    private func runReadySteps() {
+        while !isStopping, stepsInFlight < maxConcurrentSteps, !ready.isEmpty { step(ready.removeFirst()) }
     }
 
     private func step(_ id: TopicPartition) {
@@ -83,48 +87,50 @@ final class DirectoryMoves {
             return retry(id, after: DirectoryMoves.throttleDelay)
         }
         stepsInFlight += 1
-        let here = Confined(self, to: loop)
+        let confinedSelf = Confined(self, to: loop)
         service.node.environment.pool.run { [replicas, loop] in
-            let step = replicas.futures.copy(id)
-            loop.post { here.value.handleStep(id, step: step) }
+            let step = replicas.futures.copyNextChunk(id)
+            loop.post { confinedSelf.value.handleStep(id, step: step) }
         }
     }
 
     private func handleStep(_ id: TopicPartition, step: CopyStep) {
         stepsInFlight -= 1
         switch step {
-        case _ where future(of: id) == nil: finishMove(id)
+        case _ where future(of: id) == nil: abandonMove(id)
         case .copied(let bytes, let isWhole):
             if bytes > 0 { service.quotas.moves.record(bytes, at: loop.now) }
-            if isWhole { caughtUp(id) } else { ready.append(id) }
-        case .gone: finishMove(id)
+            if isWhole { handleCaughtUp(id) } else { ready.append(id) }
+        case .canceled: abandonMove(id)
         case .failed(let error) where error.isTransient: retry(id, after: DirectoryMoves.retryDelay)
         case .failed(let error): fail(id, error: error)
         }
-        proceed()
+        runReadySteps()
     }
 
-    /// Returns the future replica and its directory id; nil if the move has ended or another one has replaced it.
+    /// Returns the future replica and its directory ID, or nil if the move has ended or been superseded.
     private func future(of id: TopicPartition) -> (future: FutureReplica, directory: Uuid)? {
-        guard let found = replicas.futures.future(of: id), found.future.log === moves[id]?.copy else { return nil }
+        guard let found = replicas.futures.future(of: id), found.future.log === moves[id]?.futureLog else { return nil }
         return found
     }
 
     private func retry(_ id: TopicPartition, after delay: Duration) {
         _ = loop.schedule(at: loop.now + delay) {
             self.ready.append(id)
-            self.proceed()
+            self.runReadySteps()
         }
     }
 
-    /// Ends a move without a swap. If the controller was sent the new directory, it gets the present one again.
-    private func finishMove(_ id: TopicPartition) {
+    /// Ends a move without swapping the logs. If the new directory was already reported to the controller, reports the
+    /// current one again.
+    private func abandonMove(_ id: TopicPartition) {
         guard let move = moves.removeValue(forKey: id) else { return }
         if move.phase != .copying {
-            replicas.recordUnassigned(id)
+            replicas.enqueueAssignment(id)
             service.sendDirectoryAssignments()
         }
-        // A new move of the same replica may be waiting. The delay is for a log directory that is just going offline.
+        // Another move of the same replica may be pending. The delay avoids spinning while a log directory is going
+        // offline.
         _ = loop.schedule(at: loop.now + DirectoryMoves.checkDelay) { self.startPendingMoves() }
     }
 
@@ -132,16 +138,16 @@ final class DirectoryMoves {
         service.node.logger.error(
             "log", message: "a folder move failed; the replica stays in its log directory",
             fields: [("partition", "\(id)"), ("reason", "\(error)")])
-        let here = Confined(self, to: loop)
+        let confinedSelf = Confined(self, to: loop)
         service.node.environment.pool.run { [replicas, loop] in
             replicas.futures.dropFuture(of: id)
-            loop.post { here.value.finishMove(id) }
+            loop.post { confinedSelf.value.abandonMove(id) }
         }
     }
 
     // MARK: Swap
 
-    private func caughtUp(_ id: TopicPartition) {
+    private func handleCaughtUp(_ id: TopicPartition) {
         switch moves[id]?.phase {
         case .copying: requestAssignment(id)
         case .assigning: retry(id, after: DirectoryMoves.checkDelay)
@@ -150,15 +156,15 @@ final class DirectoryMoves {
         }
     }
 
-    /// Sends the new log directory to the controller. Meanwhile the copy continues.
+    /// Reports the new log directory to the controller. Copying continues in the meantime.
     private func requestAssignment(_ id: TopicPartition) {
-        guard let (future, directory) = future(of: id) else { return finishMove(id) }
+        guard let (future, directory) = future(of: id) else { return abandonMove(id) }
         moves[id]?.phase = .assigning
-        let assignment = LocalReplicas.ReplicaDirectory(
+        let assignment = LocalReplicas.DirectoryAssignment(
             topicId: future.replica.topicId, partition: id.partition, directory: directory)
         service.sendDirectoryAssignments([assignment]) { isAccepted in
             func enter(_ phase: Phase) {
-                guard self.moves[id]?.copy === future.log, self.moves[id]?.phase == .assigning else { return }
+                guard self.moves[id]?.futureLog === future.log, self.moves[id]?.phase == .assigning else { return }
                 self.moves[id]?.phase = phase
             }
             guard !isAccepted else { return enter(.accepted) }
@@ -168,18 +174,18 @@ final class DirectoryMoves {
     }
 
     private func swapLog(of id: TopicPartition) {
-        guard let (future, _) = future(of: id) else { return finishMove(id) }
+        guard let (future, _) = future(of: id) else { return abandonMove(id) }
         stepsInFlight += 1
-        let here = Confined(self, to: loop)
+        let confinedSelf = Confined(self, to: loop)
         let replicas = replicas
         let loop = loop
         let pool = service.node.environment.pool
         let finish: @Sendable (Result<Bool, StorageError>) -> Void = { result in
-            here.value.handleSwap(id, result: result)
+            confinedSelf.value.handleSwap(id, result: result)
         }
         pool.run {
             do throws(StorageError) {
-                try replicas.futures.prepareChange(of: id)
+                try replicas.futures.prepareSwap(of: id)
             } catch {
                 return loop.post { finish(.failure(error)) }
             }
@@ -193,16 +199,16 @@ final class DirectoryMoves {
     private func handleSwap(_ id: TopicPartition, result: Result<Bool, StorageError>) {
         stepsInFlight -= 1
         switch result {
-        // The controller has the right directory already. A client that saw the swap before this loop may have
-        // requested the next move.
+        // The controller already knows the new directory. A client that observed the swap before this loop did may have
+        // requested another move.
         case .success(true):
             moves[id] = nil
             startPendingMoves()
         case .success(false): retry(id, after: DirectoryMoves.checkDelay)
-        case .failure(.closed): finishMove(id)
+        case .failure(.closed): abandonMove(id)
         case .failure(let error) where error.isTransient: retry(id, after: DirectoryMoves.retryDelay)
         case .failure(let error): fail(id, error: error)
         }
-        proceed()
+        runReadySteps()
     }
 }

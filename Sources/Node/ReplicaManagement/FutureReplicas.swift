@@ -1,15 +1,15 @@
-// The work of folder moves on directories and logs (KIP-113), on the pool: creates future replicas, lets them grow, and
-// swaps each with its replica's log. `DirectoryMoves` decides when.
+// Disk operations for moving replicas between log directories (KIP-113): creating a future replica, copying records to
+// it, and swapping it with the current log. `DirectoryMoves` schedules this work on the thread pool.
 //
-// A future replica is in `<topic>-<partition>.<32 digits>-future`. The swap holds the append lane of the replica and
-// the maintenance lock of its log. Its order leaves one complete log at any time:
+// A future replica is stored in `<topic>-<partition>.<32 digits>-future`. The swap blocks the replica's appends and
+// holds the log's maintenance lock. Its steps are ordered so that a crash always leaves one complete log:
 //
-// 1. The copy is synced, its checkpoints are written, and it is marked as complete.
-// 2. The former directory gets the name of a deleted one.
-// 3. The copy's directory gets the name of the partition, and readers use it.
+// 1. Sync the copy, write its checkpoints, and mark it as complete.
+// 2. Rename the source directory for deletion.
+// 3. Rename the copy's directory to the partition's name and switch readers to it.
 //
-// A start that finds a complete copy and no log completes the swap, even if its metadata, which may be older, name
-// another directory.
+// If startup finds a complete copy but no source log, it finishes the swap, even if the possibly stale metadata
+// specifies another directory.
 
 package import Basics
 import ClusterImage
@@ -24,17 +24,17 @@ import Synchronization
 package struct FutureReplica: Sendable {
     package let log: PartitionLog
     package let logDirectory: LogDirectory
-    /// The replica that it is a copy of.
+    /// The source replica.
     package let replica: Partition
 }
 
 /// Result of one step of a copy.
 enum CopyStep: Sendable {
-    /// `isWhole` says that the copy has all records that the log had when the step began. A log with steady appends
-    /// always gets more.
+    /// `keepsAll` is true if the copy has reached the source's end offset as of the start of the step. Under steady
+    /// appends, the source has always grown further by then.
     case copied(bytes: Int, isWhole: Bool)
     /// The move was cancelled, or the replica was deleted.
-    case gone
+    case canceled
     case failed(StorageError)
 }
 
@@ -49,18 +49,18 @@ package struct FutureReplicas: Sendable {
 
     fileprivate let local: LocalReplicas
 
-    /// Bytes that a step copies; one batch may be larger.
+    /// Bytes copied per step. A single batch may exceed this.
     private static let stepBytes = 1 << 20
-    /// Steps that ignore the quota while the replica's appends wait for the swap.
-    private static let maxLastSteps = 16
-    /// Limits the directories that are recorded for replicas that this node does not have yet.
-    private static let maxPreferred = 10_000
+    /// Maximum number of unthrottled catch-up steps while appends are blocked for the swap.
+    private static let maxCatchUpSteps = 16
+    /// Maximum number of preferred directories remembered for replicas that this node does not host yet.
+    private static let maxPreferredDirectories = 10_000
 
     /// Begins the move of a replica to the log directory `path`; returns the error code for AlterReplicaLogDirs.
     package func beginMove(of id: TopicPartition, to path: String) -> ErrorCode {
         local.moveLock.withLock { _ in
             do throws(StorageError) {
-                return try begin(id, path: path)
+                return try beginMoveLocked(id, path: path)
             } catch {
                 local.logger.error(
                     "log", message: "cannot begin a folder move",
@@ -70,61 +70,64 @@ package struct FutureReplicas: Sendable {
         }
     }
 
-    private func begin(_ id: TopicPartition, path: String) throws(StorageError) -> ErrorCode {
+    private func beginMoveLocked(_ id: TopicPartition, path: String) throws(StorageError) -> ErrorCode {
         var random = RandomSourceGenerator(local.environment.random)
         guard let name = LogDirectory.futureName(of: id, id: Uuid.random(using: &random)) else {
             return .invalidTopicException
         }
         guard let logDirectory = local.directories.first(where: { $0.path == path }) else {
-            return local.unopened.contains(path) ? .kafkaStorageError : .logDirNotFound
+            return local.unopenedDirectories.contains(path) ? .kafkaStorageError : .logDirNotFound
         }
-        let (known, future, isFailed) = local.state.withLock {
-            ($0.replicas[id], $0.futures.byPartition[id], $0.failed[id] != nil)
+        let (existing, future, isFailed) = local.state.withLock {
+            ($0.replicas[id], $0.futures.byPartition[id], $0.quarantined[id] != nil)
         }
         guard !logDirectory.health.isOffline, !isFailed else { return .kafkaStorageError }
-        guard !local.isCordoned(logDirectory) || known?.folder === logDirectory else {
+        guard !local.isCordoned(logDirectory) || existing?.directory === logDirectory else {
             return .invalidReplicaAssignment
         }
         if let future {
             if future.logDirectory === logDirectory { return .none }
             dropFuture(of: id)
         }
-        guard let known else {
-            // If this node gets the replica later, it uses this directory.
+        guard let existing else {
+            // Remember the directory in case the replica is assigned to this node later.
             local.state.withLock { state in
-                guard state.preferred[id] != nil || state.preferred.count < FutureReplicas.maxPreferred else { return }
-                state.preferred[id] = logDirectory
+                guard
+                    state.preferredDirectories[id] != nil
+                        || state.preferredDirectories.count < FutureReplicas.maxPreferredDirectories
+                else { return }
+                state.preferredDirectories[id] = logDirectory
             }
             return .replicaNotAvailable
         }
-        guard known.folder !== logDirectory else { return .none }
-        let log = known.partition.log
+        guard existing.directory !== logDirectory else { return .none }
+        let log = existing.partition.log
         let directory = logDirectory.path + "/" + name
         let copy: PartitionLog
         do throws(StorageError) {
-            try logDirectory.createFuture(directory, topicId: known.partition.topicId)
+            try logDirectory.createFuture(directory, topicId: existing.partition.topicId)
             copy = try openFuture(
                 id, in: directory, logDirectory: logDirectory, configuration: log.configuration,
                 checkpoints: LogDirectory.Checkpoints(), at: log.startOffset)
         } catch {
-            // Removes an incomplete copy, such as one on a full disk.
+            // Clean up the partially created copy, for example after the disk filled up.
             if (try? logDirectory.fileSystem.attributes(directory)) != nil {
-                remove(directory, of: id, logDirectory: logDirectory)
+                discardDirectory(directory, of: id, logDirectory: logDirectory)
             }
             throw error
         }
         log.pauseCompaction(true)
         let isCurrent = local.state.withLock { state in
-            guard state.replicas[id]?.partition === known.partition else { return false }
+            guard state.replicas[id]?.partition === existing.partition else { return false }
             precondition(state.futures.byPartition[id] == nil, "a replica has one future replica")
             state.futures.byPartition[id] = FutureReplica(
-                log: copy, logDirectory: logDirectory, replica: known.partition)
+                log: copy, logDirectory: logDirectory, replica: existing.partition)
             return true
         }
         guard isCurrent else {
             // The replica was deleted meanwhile.
             copy.retire()
-            remove(directory, of: id, logDirectory: logDirectory)
+            discardDirectory(directory, of: id, logDirectory: logDirectory)
             return .replicaNotAvailable
         }
         try local.writeCheckpoints(of: logDirectory)
@@ -137,13 +140,12 @@ package struct FutureReplicas: Sendable {
     ) throws(StorageError) -> PartitionLog {
         var loader = LogLoader(
             partition: id, directory: directory, fileSystem: logDirectory.fileSystem, configuration: configuration,
-            isClean: false,
-            recoveryPoint: checkpoints.recoveryPoints[id] ?? .zero, handles: local.handles)
+            isClean: false, recoveryPoint: checkpoints.recoveryPoints[id] ?? .zero, handles: local.handles)
         return try loader.load(startOffset: checkpoints.startOffsets[id] ?? start)
     }
 
     /// Partitions with a move in progress, sorted.
-    package var moving: [TopicPartition] { local.state.withLock { $0.futures.byPartition.keys.sorted() } }
+    package var movingPartitions: [TopicPartition] { local.state.withLock { $0.futures.byPartition.keys.sorted() } }
 
     /// Returns the future replica of `id` and its directory id.
     package func future(of id: TopicPartition) -> (future: FutureReplica, directory: Uuid)? {
@@ -153,22 +155,24 @@ package struct FutureReplicas: Sendable {
         return (future, local.directoryIds[index])
     }
 
-    /// Ends a move without a swap and removes the copy. The copy stays if the original is in an offline directory.
+    /// Cancels a move and deletes the copy. The copy is kept if the source's log directory is offline.
     func dropFuture(of id: TopicPartition) {
         guard let future = local.state.withLock({ $0.futures.byPartition.removeValue(forKey: id) }) else { return }
         future.log.retire()
         future.replica.log.pauseCompaction(false)
         if !future.replica.directory.isOffline {
-            remove(future.log.directory, of: id, logDirectory: future.logDirectory)
+            discardDirectory(future.log.directory, of: id, logDirectory: future.logDirectory)
         }
     }
 
-    func remove(_ directory: String, of id: TopicPartition, logDirectory: LogDirectory) {
+    /// Renames a partition directory for immediate deletion. Failures are only logged.
+    func discardDirectory(_ directory: String, of id: TopicPartition, logDirectory: LogDirectory) {
         guard !logDirectory.health.isOffline else { return }
         do throws(StorageError) {
             var random = RandomSourceGenerator(local.environment.random)
             local.maintenance.remove(
-                directory: try logDirectory.retire(directory, of: id, id: Uuid.random(using: &random)), after: .zero)
+                directory: try logDirectory.renameForDeletion(directory, of: id, id: Uuid.random(using: &random)),
+                after: .zero)
         } catch {
             local.logger.error(
                 "log", message: "cannot remove the copy of an ended folder move",
@@ -179,49 +183,50 @@ package struct FutureReplicas: Sendable {
     // MARK: Copying
 
     /// Copies the next batches.
-    func copy(_ id: TopicPartition) -> CopyStep {
-        guard let future = current(id) else { return .gone }
+    func copyNextChunk(_ id: TopicPartition) -> CopyStep {
+        guard let future = activeFuture(id) else { return .canceled }
         do throws(StorageError) {
-            let step = try copy(future)
-            return current(id)?.log === future.log ? step : .gone
+            let step = try copyNextChunk(future)
+            return activeFuture(id)?.log === future.log ? step : .canceled
         } catch {
-            // A move that was ended meanwhile has renamed the directory.
-            return current(id)?.log === future.log ? .failed(error) : .gone
+            // If the move was canceled concurrently, its directory was renamed and the error is expected.
+            return activeFuture(id)?.log === future.log ? .failed(error) : .canceled
         }
     }
 
     /// Returns the future replica if its replica is in service and both log directories are online.
-    private func current(_ id: TopicPartition) -> FutureReplica? {
+    private func activeFuture(_ id: TopicPartition) -> FutureReplica? {
         local.state.withLock { state in
-            guard !state.isClosed, let future = state.futures.byPartition[id], let known = state.replicas[id],
-                known.partition === future.replica, !known.folder.health.isOffline,
+            guard !state.isClosed, let future = state.futures.byPartition[id], let existing = state.replicas[id],
+                existing.partition === future.replica, !existing.directory.health.isOffline,
                 !future.logDirectory.health.isOffline
             else { return nil }
             precondition(
-                known.folder !== future.logDirectory, "a future replica is in another log directory than its replica")
+                existing.directory !== future.logDirectory,
+                "a future replica is in another log directory than its replica")
             return future
         }
     }
 
-    private func copy(_ future: FutureReplica) throws(StorageError) -> CopyStep {
+    private func copyNextChunk(_ future: FutureReplica) throws(StorageError) -> CopyStep {
         let source = future.replica.log
         let target = future.log
         target.configuration = source.configuration
-        if try future.replica.align(target) { try local.writeCheckpoints(of: future.logDirectory) }
+        if try future.replica.reconcileFutureReplica(target) { try local.writeCheckpoints(of: future.logDirectory) }
         let end = source.endOffset
         let batches: [RecordBatch]
         do throws(StorageError) {
-            batches = try source.batches(from: target.endOffset, maxCount: FutureReplicas.stepBytes)
-        } catch .inBucket {
-            // The next step begins the copy anew.
+            batches = try source.batches(from: target.endOffset, maxBytes: FutureReplicas.stepBytes)
+        } catch .notDownloaded {
+            // The records now exist only in tiered storage. The next step restarts the copy.
             return .copied(bytes: 0, isWhole: false)
         }
         guard let first = batches.first else {
             target.advanceStart(to: source.startOffset)
             return .copied(bytes: 0, isWhole: true)
         }
-        // The log may have been truncated after the read, so the copy is truncated to it before the append.
-        if try future.replica.align(target) {
+        // The source may have been truncated since the read, so realign the copy before appending.
+        if try future.replica.reconcileFutureReplica(target) {
             try local.writeCheckpoints(of: future.logDirectory)
             return .copied(bytes: 0, isWhole: false)
         }
@@ -248,32 +253,34 @@ package struct FutureReplicas: Sendable {
             throw error
         }
         log.publish(plan)
-        // A start after a crash need not check sealed segments that are synced.
+        // Sync sealed segments now, so that crash recovery does not have to scan them.
         if plan.rolls { try log.syncSealed() }
     }
 
     // MARK: Swap
 
-    /// Syncs the copy before the swap, so that the replica's appends wait only shortly.
-    func prepareChange(of id: TopicPartition) throws(StorageError) { try current(id)?.log.sync() }
+    /// Syncs the copy ahead of the swap, to shorten the time for which appends are blocked.
+    func prepareSwap(of id: TopicPartition) throws(StorageError) { try activeFuture(id)?.log.sync() }
 
-    /// Replaces the replica's log by `copy`. Returns the health of the new log directory, or nil if the copy is too far
-    /// behind. Runs in the append lane of the replica.
+    /// Replaces the replica's log with `copy`. Returns the health of the new log directory, or nil if the copy is too
+    /// far behind. The caller must hold the replica's append lane, which blocks other appends.
     func swapLog(of id: TopicPartition, with copy: PartitionLog) throws(StorageError) -> DirectoryHealth? {
         try local.moveLock.withLock { _ throws(StorageError) in try swapLogLocked(id, copy: copy) }
     }
 
     private func swapLogLocked(_ id: TopicPartition, copy: PartitionLog) throws(StorageError) -> DirectoryHealth? {
-        guard let future = current(id), future.log === copy,
-            let previous = local.state.withLock({ $0.replicas[id]?.folder })
+        guard let future = activeFuture(id), future.log === copy,
+            let previous = local.state.withLock({ $0.replicas[id]?.directory })
         else {
             return nil
         }
         let log = future.replica.log
         // The log may have grown since the copy caught up.
-        for _ in 0..<FutureReplicas.maxLastSteps where copy.endOffset != log.endOffset { _ = try self.copy(future) }
+        for _ in 0..<FutureReplicas.maxCatchUpSteps where copy.endOffset != log.endOffset {
+            _ = try self.copyNextChunk(future)
+        }
         guard copy.endOffset == log.endOffset, !log.needsBucketCheck else { return nil }
-        if try future.replica.align(copy) {
+        if try future.replica.reconcileFutureReplica(copy) {
             try local.writeCheckpoints(of: future.logDirectory)
             return nil
         }
@@ -283,45 +290,47 @@ package struct FutureReplicas: Sendable {
         try future.logDirectory.markComplete(copy.directory)
         var retired = ""
         do throws(StorageError) {
-            try exchange(id, from: previous, to: future, retired: &retired)
+            try swapDirectories(id, from: previous, to: future, retired: &retired)
         } catch {
-            // If the former log directory has failed, the next start completes the swap.
-            if !previous.health.isOffline { try future.logDirectory.unmark(copy.directory) }
+            // If the source log directory has failed, keep the completion marker so that the next startup finishes the
+            // swap.
+            if !previous.health.isOffline { try future.logDirectory.clearCompleteMarker(copy.directory) }
             throw error
         }
         local.maintenance.remove(directory: retired, after: log.configuration.fileDeleteDelay)
-        local.forgetCheckpoints()
+        local.pruneCheckpoints()
         local.logger.info(
             "log", message: "moved a replica to another log directory",
             fields: [("partition", "\(id)"), ("from", previous.path), ("to", future.logDirectory.path)])
         return future.logDirectory.health
     }
 
-    /// Swaps the directories. `retired` gets the new name of the former one.
-    private func exchange(
+    /// Swaps the directories, and sets `retired` to the path that the source directory was renamed to.
+    private func swapDirectories(
         _ id: TopicPartition, from previous: LogDirectory, to future: FutureReplica, retired: inout String
     ) throws(StorageError) {
         try future.replica.log.move { () throws(StorageError) in
             retired = try self.rename(id, from: previous, to: future)
-            let moved = try self.reopened(id, future: future, previous: previous, retired: retired)
+            let moved = try self.reopenMovedLog(id, future: future, previous: previous, retired: retired)
             // The reopened log replaces this one.
             future.log.retire()
-            // The log's maintenance lock is still held, so that `closeLogs` finds each log in one directory.
+            // Update the state while still holding the log's maintenance lock, so that `closeLogs` finds each log in
+            // exactly one directory.
             local.state.withLock { state in
                 state.futures.byPartition[id] = nil
-                state.replicas[id]?.folder = future.logDirectory
+                state.replicas[id]?.directory = future.logDirectory
             }
             return moved
         }
     }
 
-    /// Gives the former directory the name of a deleted one, which it returns, and the copy's directory the name of the
-    /// partition.
+    /// Renames the source directory for deletion, then gives the copy's directory the partition's name. Returns the
+    /// source directory's new path.
     private func rename(
         _ id: TopicPartition, from previous: LogDirectory, to future: FutureReplica
     ) throws(StorageError) -> String {
         var random = RandomSourceGenerator(local.environment.random)
-        let retired = try previous.retire(id, id: Uuid.random(using: &random))
+        let retired = try previous.renameForDeletion(id, id: Uuid.random(using: &random))
         do throws(StorageError) {
             try future.logDirectory.rename(future.log.directory, to: future.logDirectory.directory(of: id))
         } catch {
@@ -331,7 +340,7 @@ package struct FutureReplicas: Sendable {
         return retired
     }
 
-    private func reopened(
+    private func reopenMovedLog(
         _ id: TopicPartition, future: FutureReplica, previous: LogDirectory, retired: String
     ) throws(StorageError) -> PartitionLog {
         let directory = future.logDirectory.directory(of: id)
@@ -340,7 +349,7 @@ package struct FutureReplicas: Sendable {
             configuration: future.log.configuration,
             isClean: true, recoveryPoint: future.log.endOffset, handles: local.handles)
         do throws(StorageError) {
-            try future.logDirectory.unmark(directory)
+            try future.logDirectory.clearCompleteMarker(directory)
             let copy = try loader.load(startOffset: future.log.startOffset)
             guard copy.endOffset == future.log.endOffset else {
                 throw StorageError.corrupt(
@@ -349,7 +358,7 @@ package struct FutureReplicas: Sendable {
             }
             return copy
         } catch {
-            // The next start must not find two logs of the partition.
+            // Undo the copy's rename first, so that the next startup cannot find two logs for the partition.
             try takingOfflineOnError(previous) { () throws(StorageError) in
                 try future.logDirectory.rename(directory, to: future.log.directory)
             }
@@ -358,15 +367,15 @@ package struct FutureReplicas: Sendable {
         }
     }
 
-    /// Gives the former directory its name again.
+    /// Renames the source directory back to the partition's name.
     private func restoreDirectory(_ id: TopicPartition, previous: LogDirectory, retired: String) throws(StorageError) {
         try takingOfflineOnError(previous) { () throws(StorageError) in
             try previous.rename(retired, to: previous.directory(of: id))
         }
     }
 
-    /// Runs `body`, and takes the former log directory offline if it fails: the partition's name belongs to the copy
-    /// then, so nothing may be appended to the former log.
+    /// Runs a rollback step, and takes the source log directory offline if it fails. The partition's name then belongs
+    /// to the copy, so nothing more may be appended to the source log.
     private func takingOfflineOnError(_ previous: LogDirectory, body: () throws(StorageError) -> Void)
         throws(StorageError)
     {
@@ -378,31 +387,31 @@ package struct FutureReplicas: Sendable {
         }
     }
 
-    // MARK: Start
+    // MARK: Startup
 
-    /// Continues the moves that were in progress at the last stop, and completes swaps that had begun. Removes unusable
+    /// Resumes the moves that were in progress at the last shutdown, finishes interrupted swaps, and deletes unusable
     /// copies.
     func resumeMoves(_ image: ClusterImage) throws(StorageError) {
         for logDirectory in local.directories {
-            try local.takingOfflineAtStart(logDirectory) { () throws(StorageError) in
+            try local.takingOfflineOnStartupError(logDirectory) { () throws(StorageError) in
                 let found = try logDirectory.listing().futures
                 guard !found.isEmpty else { return }
                 let checkpoints = try logDirectory.readCheckpoints { image.topic(named: $0)?.id }
                 for (id, directory) in found {
-                    try self.resume(
+                    try self.resumeMove(
                         id, directory: directory, logDirectory: logDirectory, image: image, checkpoints: checkpoints)
                 }
             }
         }
     }
 
-    private func resume(
+    private func resumeMove(
         _ id: TopicPartition, directory: String, logDirectory: LogDirectory, image: ClusterImage,
         checkpoints: LogDirectory.Checkpoints
     ) throws(StorageError) {
-        // A crash has interrupted its creation.
+        // A missing topic ID means that a crash interrupted the copy's creation.
         guard let topicId = try logDirectory.topicId(in: directory) else {
-            return remove(directory, of: id, logDirectory: logDirectory)
+            return discardDirectory(directory, of: id, logDirectory: logDirectory)
         }
         guard let topic = image.topic(named: id.topic), topic.id == topicId,
             topic.partitions[id.partition]?.replicas.contains(local.localId) ?? false
@@ -414,12 +423,12 @@ package struct FutureReplicas: Sendable {
                 fields: [("folder", directory)])
         }
         let configuration = local.configuration(of: topic, image: image)
-        if let known = local.state.withLock({ $0.replicas[id] }) {
-            return try resume(
-                id, directory: directory, logDirectory: logDirectory, known: known,
+        if let existing = local.state.withLock({ $0.replicas[id] }) {
+            return try resumeMove(
+                id, directory: directory, logDirectory: logDirectory, existing: existing,
                 configuration: LogConfiguration(configuration, of: id, topicId: topic.id), checkpoints: checkpoints)
         }
-        guard try logDirectory.isComplete(directory), local.state.withLock({ $0.failed[id] == nil }) else {
+        guard try logDirectory.isComplete(directory), local.state.withLock({ $0.quarantined[id] == nil }) else {
             return local.logger.warning(
                 "log",
                 message:
@@ -427,30 +436,30 @@ package struct FutureReplicas: Sendable {
                 fields: [("folder", directory)])
         }
         try logDirectory.rename(directory, to: logDirectory.directory(of: id))
-        try logDirectory.unmark(logDirectory.directory(of: id))
+        try logDirectory.clearCompleteMarker(logDirectory.directory(of: id))
         local.load(id, image: image, directory: logDirectory, checkpoints: checkpoints, configuration: configuration)
         local.logger.warning(
             "log", message: "completed a folder move that the last stop had interrupted",
             fields: [("partition", "\(id)"), ("to", logDirectory.path)])
     }
 
-    /// Continues a copy whose original log is on this node.
-    private func resume(
+    /// Resumes a move whose source log is still present.
+    private func resumeMove(
         _ id: TopicPartition, directory: String, logDirectory: LogDirectory,
-        known: (partition: Partition, folder: LogDirectory),
+        existing: (partition: Partition, directory: LogDirectory),
         configuration: LogConfiguration, checkpoints: LogDirectory.Checkpoints
     ) throws(StorageError) {
-        guard known.folder !== logDirectory, local.state.withLock({ $0.futures.byPartition[id] == nil }) else {
-            return remove(directory, of: id, logDirectory: logDirectory)
+        guard existing.directory !== logDirectory, local.state.withLock({ $0.futures.byPartition[id] == nil }) else {
+            return discardDirectory(directory, of: id, logDirectory: logDirectory)
         }
         do throws(StorageError) {
-            try logDirectory.unmark(directory)
+            try logDirectory.clearCompleteMarker(directory)
             let copy = try openFuture(
                 id, in: directory, logDirectory: logDirectory, configuration: configuration, checkpoints: checkpoints)
-            known.partition.log.pauseCompaction(true)
+            existing.partition.log.pauseCompaction(true)
             local.state.withLock {
                 $0.futures.byPartition[id] = FutureReplica(
-                    log: copy, logDirectory: logDirectory, replica: known.partition)
+                    log: copy, logDirectory: logDirectory, replica: existing.partition)
             }
         } catch {
             if case .file = error { throw error }
@@ -458,7 +467,7 @@ package struct FutureReplicas: Sendable {
             local.logger.error(
                 "log", message: "removed a damaged copy and cancelled its folder move",
                 fields: [("partition", "\(id)"), ("reason", "\(error)")])
-            remove(directory, of: id, logDirectory: logDirectory)
+            discardDirectory(directory, of: id, logDirectory: logDirectory)
         }
     }
 }

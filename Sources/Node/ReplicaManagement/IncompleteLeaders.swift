@@ -1,7 +1,7 @@
-// Handles replicas of this node that were elected leader although their logs lack records (`MissingRecordRecovery`). It
-// sends ListOffsets with replica id -2 to the other replicas, also to followers, to learn their log end offsets. A
-// replica that has the records joins the in-sync set and then becomes leader. If none has them, this node leads without
-// them.
+// Handles local replicas that were elected leader although their logs have lost records. Before such a replica leads,
+// this node queries the log end offsets of the other replicas, using ListOffsets with replica ID -2 so that followers
+// respond too. If another replica has the records, it is added to the ISR and takes over leadership. Otherwise the
+// local replica leads without them.
 
 import Basics
 import ClusterImage
@@ -17,13 +17,14 @@ final class IncompleteLeaders {
     private static let waitTimeout: Duration = .seconds(300)
     private static let requestTimeout: Duration = .seconds(5)
 
-    private typealias Waiting = (partition: Partition, missing: MissingRecords)
+    private typealias PendingLeader = (partition: Partition, missing: MissingRecords)
 
     private let service: ReplicaService
     private let loop: any EventLoop
     private let controllerClient: ControllerClient
     private let peers: BrokerPeers
-    private var since: [TopicPartition: Instant] = [:]
+    /// When each partition was first seen waiting to lead.
+    private var waitingSince: [TopicPartition: Instant] = [:]
     private var isChecking = false
 
     init(service: ReplicaService, loop: any EventLoop, controllerClient: ControllerClient, peers: BrokerPeers) {
@@ -33,73 +34,74 @@ final class IncompleteLeaders {
         self.peers = peers
     }
 
-    /// Requests the log end offsets of the other replicas for all replicas that wait to lead. Called periodically.
-    func checkWaiting() {
+    /// Queries the other replicas' log end offsets for every local replica that is waiting to lead. Called
+    /// periodically.
+    func checkPendingLeaders() {
         loop.assertInside()
         let waiting = service.local.recovery.waitingToLead
-        since = since.filter { id, _ in waiting.contains { $0.partition.id == id } }
+        waitingSince = waitingSince.filter { id, _ in waiting.contains { $0.partition.id == id } }
         guard !isChecking, !waiting.isEmpty else { return }
         isChecking = true
         let image = service.image
-        var requests: [NodeId: [Waiting]] = [:]
+        var requests: [NodeId: [PendingLeader]] = [:]
         for entry in waiting {
-            if since[entry.partition.id] == nil {
-                since[entry.partition.id] = loop.now
+            if waitingSince[entry.partition.id] == nil {
+                waitingSince[entry.partition.id] = loop.now
                 service.node.logger.warning(
                     "log",
                     message: "this replica is to lead but lacks records: checking whether other replicas have them",
                     fields: [("partition", "\(entry.partition.id)")])
             }
-            for id in others(of: entry.partition, image: image) where image.brokers[id]?.isFenced == false {
+            for id in otherReplicas(of: entry.partition, image: image) where image.brokers[id]?.isFenced == false {
                 requests[id, default: []].append(entry)
             }
         }
         gather(requests.sorted { $0.key < $1.key }) { request, done in
             requestEndOffsets(request.key, entries: request.value) { done((request.key, $0)) }
-        } completion: { (responses: [(NodeId, [TopicPartition: LogReach])]) in
-            self.finishCheck(waiting, reached: Dictionary(uniqueKeysWithValues: responses))
+        } completion: { (responses: [(NodeId, [TopicPartition: ReplicaLogEnd])]) in
+            self.finishCheck(waiting, logEnds: Dictionary(uniqueKeysWithValues: responses))
         }
     }
 
-    private func others(of partition: Partition, image: ClusterImage) -> [NodeId] {
+    private func otherReplicas(of partition: Partition, image: ClusterImage) -> [NodeId] {
         let state = image.topics[partition.topicId]?.partitions[partition.id.partition]
         return (state?.replicas ?? []).filter { $0 != service.node.nodeId }
     }
 
     private func requestEndOffsets(
-        _ id: NodeId, entries: [Waiting], completion: @escaping ([TopicPartition: LogReach]) -> Void
+        _ id: NodeId, entries: [PendingLeader], completion: @escaping ([TopicPartition: ReplicaLogEnd]) -> Void
     ) {
-        peers.find(
+        peers.listOffsets(
             .end, of: entries.map(\.partition.id), at: id, ofAnyReplica: true, timeout: IncompleteLeaders.requestTimeout
         ) {
-            completion($0.compactMapValues { found in found.offset.map { LogReach(epoch: found.epoch, end: $0) } })
+            completion($0.compactMapValues { found in found.offset.map { ReplicaLogEnd(epoch: found.epoch, end: $0) } })
         }
     }
 
-    private func finishCheck(_ waiting: [Waiting], reached: [NodeId: [TopicPartition: LogReach]]) {
+    private func finishCheck(_ waiting: [PendingLeader], logEnds: [NodeId: [TopicPartition: ReplicaLogEnd]]) {
         precondition(isChecking, "one check of the other replicas runs at a time")
         isChecking = false
         let image = service.image
         for (partition, missing) in waiting {
             let id = partition.id
-            guard let began = since[id], let state = image.topics[partition.topicId]?.partitions[id.partition],
+            guard let began = waitingSince[id], let state = image.topics[partition.topicId]?.partitions[id.partition],
                 state.leader == service.node.nodeId
             else { continue }
             let decision = IncompleteLeader.decide(
-                own: partition.reach,
+                local: partition.logEnd,
                 missing: missing.start..<missing.end,
-                others: others(of: partition, image: image).map { ($0, reached[$0]?[id]) },
-                isLate: loop.now - began >= IncompleteLeaders.waitTimeout)
+                others: otherReplicas(of: partition, image: image).map { ($0, logEnds[$0]?[id]) },
+                hasTimedOut: loop.now - began >= IncompleteLeaders.waitTimeout)
             switch decision {
             case .wait: break
-            case .lead: service.local.recovery.leadWithout(partition)
+            case .lead: service.local.recovery.allowIncompleteLeader(partition)
             case .transferLeadership(let other): transferLeadership(partition, state: state, to: other, image: image)
             }
         }
         if service.local.hasTopicsToRetry { service.reapplyImage() }
     }
 
-    /// Makes `other` the leader: adds it to the in-sync set, then reports this replica's log as lost.
+    /// Transfers leadership by adding `other` to the ISR and then reporting the local log as lost.
     private func transferLeadership(
         _ partition: Partition, state: PartitionImage, to other: NodeId, image: ClusterImage
     ) {
@@ -134,7 +136,7 @@ final class IncompleteLeaders {
             self.service.node.logger.warning(
                 "log", message: "another replica has the missing records and becomes leader",
                 fields: [("partition", "\(partition.id)"), ("leader", "\(other)")])
-            let lost = LocalReplicas.ReplicaDirectory(
+            let lost = LocalReplicas.DirectoryAssignment(
                 topicId: partition.topicId, partition: partition.id.partition, directory: BrokerImage.lostDirectory)
             self.service.sendDirectoryAssignments([lost]) { _ in }
         }
@@ -143,8 +145,8 @@ final class IncompleteLeaders {
 
 extension Partition {
     /// Log end offset and the epoch of the last record.
-    var reach: LogReach {
+    var logEnd: ReplicaLogEnd {
         let end = log.endOffset
-        return LogReach(epoch: log.epochs.epoch(at: end + -1) ?? .none, end: end)
+        return ReplicaLogEnd(epoch: log.epochs.epoch(at: end + -1) ?? .none, end: end)
     }
 }

@@ -1,4 +1,4 @@
-// Writes the checkpoints of the log directories: recovery points, high watermarks, log start offsets and compacted
+// Writes each log directory's checkpoint files: recovery points, high watermarks, log start offsets and cleaner
 // offsets.
 
 import Basics
@@ -11,9 +11,9 @@ extension LocalReplicas {
     /// Writes the checkpoints of all log directories that are online.
     package func writeCheckpoints() throws(StorageError) {
         guard state.withLock({ !$0.isClosed }) else { return }
-        let believedTime = maintenance.timeIfDoubted()
-        try eachOnline { directory throws(StorageError) in
-            try directory.write(believing: believedTime) { self.checkpoints(of: directory) }
+        let trustedTime = maintenance.timeIfJumpSuspected()
+        try forEachOnlineDirectory { directory throws(StorageError) in
+            try directory.write(trustedTime: trustedTime) { self.checkpoints(of: directory) }
         }
     }
 
@@ -22,20 +22,20 @@ extension LocalReplicas {
         for directory in directories where holdsMetadata(directory) { try writeCheckpoints(of: directory) }
     }
 
-    /// Writes the checkpoints within a second, once for many calls. Called after sealed segments are synced: damage
-    /// below a recorded recovery point is not taken for the torn end of a log.
-    func checkpointSoon() {
-        guard !isCheckpointDue.exchange(true, ordering: .relaxed) else { return }
+    /// Schedules a checkpoint write within one second, coalescing repeated calls. Called after sealed segments are
+    /// synced, so that recovery does not mistake corruption in them for a torn write at the end of the log.
+    func scheduleCheckpoint() {
+        guard !isCheckpointScheduled.exchange(true, ordering: .relaxed) else { return }
         let loop = environment.loops[0]
         let pool = environment.pool
         loop.post { [weak self] in
             _ = loop.schedule(at: loop.now + .seconds(1)) { [weak self] in
-                pool.run { [weak self] in self?.writeDueCheckpoints() }
+                pool.run { [weak self] in self?.writeScheduledCheckpoints() }
             }
         }
     }
 
-    /// Syncs the sealed segments of `logs` on the pool, which raises their recovery points.
+    /// Syncs the sealed segments of `logs` on the thread pool, which advances their recovery points.
     func syncSealed(_ logs: [PartitionLog]) {
         environment.pool.run { [logger, weak self] in
             for log in logs {
@@ -47,12 +47,12 @@ extension LocalReplicas {
                         fields: [("partition", "\(log.partition)"), ("reason", "\(error)")])
                 }
             }
-            self?.checkpointSoon()
+            self?.scheduleCheckpoint()
         }
     }
 
-    private func writeDueCheckpoints() {
-        isCheckpointDue.store(false, ordering: .relaxed)
+    private func writeScheduledCheckpoints() {
+        isCheckpointScheduled.store(false, ordering: .relaxed)
         tryWritingCheckpoints()
     }
 
@@ -73,24 +73,24 @@ extension LocalReplicas {
     /// Writes the checkpoints of one log directory.
     func writeCheckpoints(of directory: LogDirectory) throws(StorageError) {
         guard state.withLock({ !$0.isClosed }) else { return }
-        try directory.write(believing: maintenance.timeIfDoubted()) { checkpoints(of: directory) }
+        try directory.write(trustedTime: maintenance.timeIfJumpSuspected()) { checkpoints(of: directory) }
     }
 
-    /// Writes the offsets below which the logs of each directory are compacted.
-    func writeCleaned() throws(StorageError) {
-        try eachOnline { directory throws(StorageError) in try self.writeCleaned(of: directory) }
+    /// Writes each directory's cleaner checkpoint: the offset up to which each log has been compacted.
+    func writeCleanerCheckpoint() throws(StorageError) {
+        try forEachOnlineDirectory { directory throws(StorageError) in try self.writeCleanerCheckpoint(of: directory) }
     }
 
-    func writeCleaned(of directory: LogDirectory) throws(StorageError) {
-        try directory.writeCleaned {
-            let (replicas, failed) = state.withLock { ($0.replicas, $0.failed) }
+    func writeCleanerCheckpoint(of directory: LogDirectory) throws(StorageError) {
+        try directory.writeCleanerCheckpoint {
+            let (replicas, quarantined) = state.withLock { ($0.replicas, $0.quarantined) }
             var offsets: [TopicPartition: Offset] = [:]
             var topicIds: [String: Uuid] = [:]
-            for (id, entry) in replicas where entry.folder === directory {
-                offsets[id] = entry.partition.log.compaction.cleaned
+            for (id, entry) in replicas where entry.directory === directory {
+                offsets[id] = entry.partition.log.compaction.cleanedOffset
                 topicIds[id.topic] = entry.partition.topicId
             }
-            for (id, entry) in failed where entry.logDirectory === directory {
+            for (id, entry) in quarantined where entry.logDirectory === directory {
                 offsets[id] = entry.checkpoints.cleanedOffsets[id]
                 topicIds[id.topic] = entry.topicId
             }
@@ -98,14 +98,14 @@ extension LocalReplicas {
         }
     }
 
-    /// Writes the checkpoints after the log of `id` was truncated or filled, before anything else is appended to it.
+    /// Writes the checkpoints after the log of `id` was truncated or padded over a gap. Must precede the next append.
     func writeCheckpoints(ofLog id: TopicPartition) throws(StorageError) {
-        guard let directory = state.withLock({ $0.replicas[id]?.folder }) else { return }
+        guard let directory = state.withLock({ $0.replicas[id]?.directory }) else { return }
         try writeCheckpoints(of: directory)
-        try writeCleaned()
+        try writeCleanerCheckpoint()
     }
 
-    /// Returns the directory id of `replica`; zero if it is not known.
+    /// Returns the ID of the replica's log directory, or zero if unknown.
     func directoryId(of replica: Partition?) -> Uuid {
         guard let replica, let index = directories.firstIndex(where: { $0.health === replica.directory }) else {
             return .zero
@@ -114,24 +114,24 @@ extension LocalReplicas {
     }
 
     private func checkpoints(of directory: LogDirectory) -> LogDirectory.Checkpoints {
-        let (replicas, failed, futures) = state.withLock { ($0.replicas, $0.failed, $0.futures.byPartition) }
+        let (replicas, quarantined, futures) = state.withLock { ($0.replicas, $0.quarantined, $0.futures.byPartition) }
         var checkpoints = LogDirectory.Checkpoints()
-        if metadata.directory == directory.directory(of: metadata.partition) {
-            checkpoints.recoveryPoints[metadata.partition] = metadata.recoveryPoint
+        if metadataLog.directory == directory.directory(of: metadataLog.partition) {
+            checkpoints.recoveryPoints[metadataLog.partition] = metadataLog.recoveryPoint
         }
-        for (id, entry) in replicas where entry.folder === directory {
+        for (id, entry) in replicas where entry.directory === directory {
             let log = entry.partition.log
-            // The log start offset is read first: read after the high watermark it could be above, which counts as
-            // damage.
+            // Read the log start offset before the high watermark. In the opposite order it could exceed the high
+            // watermark, which recovery treats as corruption.
             let view = log.view
             checkpoints.topicIds[id.topic] = entry.partition.topicId
             checkpoints.recoveryPoints[id] = log.recoveryPoint
             checkpoints.highWatermarks[id] = entry.partition.highWatermark
-            if view.startOffset > view.segments[0].base || log.configuration.remoteId != nil || view.reachesBucket {
+            if view.startOffset > view.segments[0].base || log.configuration.remoteId != nil || view.hasRemoteRecords {
                 checkpoints.startOffsets[id] = view.startOffset
             }
         }
-        // Future replicas are in another directory than their replicas.
+        // A future replica never shares a directory with its source replica, so these entries cannot collide.
         for (id, future) in futures where future.logDirectory === directory {
             let view = future.log.view
             checkpoints.topicIds[id.topic] = future.replica.topicId
@@ -139,9 +139,9 @@ extension LocalReplicas {
             checkpoints.highWatermarks[id] = min(future.replica.highWatermark, view.end)
             checkpoints.startOffsets[id] = view.startOffset
         }
-        for (id, entry) in failed where entry.logDirectory === directory {
+        for (id, entry) in quarantined where entry.logDirectory === directory {
             checkpoints.topicIds[id.topic] = entry.topicId
-            checkpoints.recoveryPoints[id] = entry.checkpoints.formerEnds[id]
+            checkpoints.recoveryPoints[id] = entry.checkpoints.previousEnds[id]
             checkpoints.highWatermarks[id] = entry.checkpoints.highWatermarks[id]
             checkpoints.startOffsets[id] = entry.checkpoints.startOffsets[id]
         }

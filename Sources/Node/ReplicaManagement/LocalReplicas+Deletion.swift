@@ -9,22 +9,22 @@ import Synchronization
 
 extension LocalReplicas {
     /// Deletes replicas that have moved to other brokers.
-    func retireReassigned(_ topic: TopicImage, before: TopicView?) {
+    func deleteReassignedReplicas(_ topic: TopicImage, before: TopicView?) {
         guard let before else { return }
         let removed = before.replicas.filter { !(topic.partitions[$0.key]?.replicas.contains(localId) ?? false) }
         guard !removed.isEmpty else { return }
-        retire([TopicView(image: before.image, configuration: before.configuration, replicas: removed)])
+        deleteLogs([TopicView(image: before.image, configuration: before.configuration, replicas: removed)])
     }
 
-    /// Deletes the logs of `topics`. Their entries in the checkpoints go first: after a crash in between, a start would
-    /// treat the logs as lost.
-    func retire(_ topics: [TopicView]) {
+    /// Deletes the logs of `topics`. Their checkpoint entries are removed first; otherwise, after a crash between the
+    /// two steps, startup would report the logs as lost.
+    func deleteLogs(_ topics: [TopicView]) {
         guard !topics.isEmpty else { return }
         let removed = topics.flatMap(detach)
-        forgetCheckpoints()
+        pruneCheckpoints()
         for (log, directory) in removed {
             do {
-                // A folder move may have swapped the log meanwhile.
+                // The log may have moved to another log directory in the meantime.
                 let directory = directories.first { $0.directory(of: log.partition) == log.directory } ?? directory
                 try scheduleDeletion(log.partition, directory: directory, delay: log.configuration.fileDeleteDelay)
             } catch {
@@ -36,7 +36,7 @@ extension LocalReplicas {
     }
 
     /// Takes the replicas of a topic out of service.
-    private func detach(_ topic: TopicView) -> [(log: PartitionLog, folder: LogDirectory)] {
+    private func detach(_ topic: TopicView) -> [(log: PartitionLog, directory: LogDirectory)] {
         topic.replicas.sorted { $0.key < $1.key }.compactMap { index, replica in
             let id = TopicPartition(topic.name, index)
             replica.resign()
@@ -47,31 +47,31 @@ extension LocalReplicas {
             guard let removed else { return nil }
             futures.dropFuture(of: id)
             removed.partition.log.retire()
-            return (removed.partition.log, removed.folder)
+            return (removed.partition.log, removed.directory)
         }
     }
 
-    /// Deletes the quarantined logs of topics that `image` does not have, and forgets which records of theirs were
-    /// missing: a new topic can have the name. Only metadata with the registration of this process tell that a topic
-    /// was deleted.
-    func retireQuarantined(_ image: ClusterImage) {
-        let deleted = state.withLock { state -> [(id: TopicPartition, failed: Failed)] in
+    /// Deletes the quarantined logs of topics that are not in `image`, and clears their missing-record state because a
+    /// new topic may reuse the name. Does nothing until the metadata contains this process's registration, since an
+    /// older image cannot prove that a topic was deleted.
+    func deleteQuarantined(_ image: ClusterImage) {
+        let deleted = state.withLock { state -> [(id: TopicPartition, failed: QuarantinedLog)] in
             guard state.isRegistered else { return [] }
             state.recovery.forgetTopics(deletedIn: image)
-            let deleted = state.failed.filter { image.topics[$0.value.topicId] == nil }
+            let deleted = state.quarantined.filter { image.topics[$0.value.topicId] == nil }
             for id in deleted.keys {
-                state.failed[id] = nil
+                state.quarantined[id] = nil
                 state.misplaced.remove(id)
                 state.replaced.remove(id)
             }
             return deleted.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
         }
         guard !deleted.isEmpty else { return }
-        forgetCheckpoints()
-        for (id, failed) in deleted where !failed.logDirectory.health.isOffline {
-            failed.log?.retire()
+        pruneCheckpoints()
+        for (id, quarantined) in deleted where !quarantined.logDirectory.health.isOffline {
+            quarantined.log?.retire()
             do throws(StorageError) {
-                try retireQuarantined(id, failed: failed)
+                try deleteQuarantined(id, quarantined: quarantined)
             } catch {
                 logger.error(
                     "log", message: "cannot delete a quarantined log",
@@ -80,31 +80,32 @@ extension LocalReplicas {
         }
     }
 
-    private func retireQuarantined(_ id: TopicPartition, failed: Failed) throws(StorageError) {
-        let directory = failed.logDirectory
+    private func deleteQuarantined(_ id: TopicPartition, quarantined: QuarantinedLog) throws(StorageError) {
+        let directory = quarantined.logDirectory
         guard try directory.fileSystem.storage.attributes(directory.directory(of: id)) != nil else { return }
-        guard failed.isMisplaced else { return try scheduleDeletion(id, directory: directory, delay: .zero) }
+        guard quarantined.isMisplaced else { return try scheduleDeletion(id, directory: directory, delay: .zero) }
         var random = RandomSourceGenerator(environment.random)
-        let kept = try directory.renameStray(directory.directory(of: id), of: id, id: Uuid.random(using: &random))
+        let backupPath = try directory.renameStray(directory.directory(of: id), of: id, id: Uuid.random(using: &random))
         logger.warning(
             "log",
             message:
                 "renamed a directory that had the log of another partition, since its own partition was deleted; check the kept copy and"
                 + " delete it yourself",
-            fields: [("partition", "\(id)"), ("kept", kept)])
+            fields: [("partition", "\(id)"), ("kept", backupPath)])
     }
 
-    /// Renames the directory of a partition. It is deleted after `delay`, since fetches may still read it.
+    /// Renames a partition's directory and deletes it after `delay`, because fetches may still be reading from it.
     func scheduleDeletion(_ id: TopicPartition, directory: LogDirectory, delay: Duration) throws(StorageError) {
         var random = RandomSourceGenerator(environment.random)
-        maintenance.remove(directory: try directory.retire(id, id: Uuid.random(using: &random)), after: delay)
+        maintenance.remove(
+            directory: try directory.renameForDeletion(id, id: Uuid.random(using: &random)), after: delay)
     }
 
-    /// Writes the checkpoints without deleted partitions.
-    func forgetCheckpoints() {
+    /// Rewrites all checkpoints to drop the entries of removed logs. Failures are only logged.
+    func pruneCheckpoints() {
         do {
             try writeCheckpoints()
-            try writeCleaned()
+            try writeCleanerCheckpoint()
         } catch {
             logger.error(
                 "log", message: "cannot write the checkpoints of the log directories", fields: [("reason", "\(error)")])

@@ -1,5 +1,5 @@
-// Compares the log directory of each replica with the metadata: takes replicas in offline directories out of service,
-// reports directories that the controller does not know, and selects directories for new replicas.
+// Reconciles replicas' log directories with the metadata: takes replicas in offline directories out of service, queues
+// directory assignments for reporting to the controller, and chooses directories for new replicas.
 
 package import Basics
 import ClusterImage
@@ -9,11 +9,11 @@ import Partitions
 import Synchronization
 
 extension LocalReplicas {
-    /// Sets the directories that get no new replicas while others are online.
+    /// Sets the cordoned directories, which receive no new replicas as long as another directory is online.
     package func setCordoned(_ directories: [Uuid]) { state.withLock { $0.cordoned = Set(directories) } }
 
-    /// The log directory that has a replica.
-    struct ReplicaDirectory: Hashable, Sendable {
+    /// The assignment of a replica to a log directory, as reported in AssignReplicasToDirs.
+    struct DirectoryAssignment: Hashable, Sendable {
         var topicId: Uuid
         var partition: Int32
         var directory: Uuid
@@ -21,35 +21,36 @@ extension LocalReplicas {
 
     /// Whether `directory` has the metadata log, without which the node cannot run.
     package func holdsMetadata(_ directory: LogDirectory) -> Bool {
-        metadata.directory == directory.directory(of: metadata.partition)
+        metadataLog.directory == directory.directory(of: metadataLog.partition)
     }
 
-    /// Takes the replicas in offline directories out of service, and returns their topics.
+    /// Takes the replicas in offline directories out of service and returns their topic IDs.
     func detachOfflineReplicas() -> Set<Uuid> {
         guard directories.contains(where: \.health.isOffline) else { return [] }
         let offline = state.withLock { state in
-            let offline = state.replicas.filter { $0.value.folder.health.isOffline }.sorted { $0.key < $1.key }
+            let offline = state.replicas.filter { $0.value.directory.health.isOffline }.sorted { $0.key < $1.key }
             for (id, entry) in offline {
                 state.replicas[id] = nil
-                state.failed[id] = Failed(
-                    reason: .file(FileError(.offline, operation: "open", path: entry.folder.path)),
-                    topicId: entry.partition.topicId, logDirectory: entry.folder,
+                state.quarantined[id] = QuarantinedLog(
+                    reason: .file(FileError(.offline, operation: "open", path: entry.directory.path)),
+                    topicId: entry.partition.topicId, logDirectory: entry.directory,
                     checkpoints: LogDirectory.Checkpoints())
             }
             return offline.map(\.value.partition)
         }
         for partition in offline { partition.resign() }
-        for id in futures.moving where futures.future(of: id).map({ isLost($0.future) }) ?? false {
+        for id in futures.movingPartitions where futures.future(of: id).map({ hasOfflineDirectory($0.future) }) ?? false
+        {
             futures.dropFuture(of: id)
         }
         return Set(offline.map(\.topicId))
     }
 
-    private func isLost(_ future: FutureReplica) -> Bool {
+    private func hasOfflineDirectory(_ future: FutureReplica) -> Bool {
         future.logDirectory.health.isOffline || future.replica.directory.isOffline
     }
 
-    /// Returns the ids of the directories with the paths `names`; `*` stands for all.
+    /// Returns the IDs of the log directories with the given paths. `*` matches all directories.
     package func directoryIds(named names: [String]) -> [Uuid] {
         zip(directories, directoryIds).filter { directory, _ in names == ["*"] || names.contains(directory.path) }.map(
             \.1)
@@ -61,109 +62,115 @@ extension LocalReplicas {
         return state.withLock { $0.cordoned.contains(directoryIds[index]) }
     }
 
-    /// Whether opening a replica must be tried again.
+    /// Whether the metadata image must be reapplied for some topic, for example to retry opening a replica.
     var hasTopicsToRetry: Bool { state.withLock { !$0.topicsToRetry.isEmpty } }
 
-    func recordDirectory(of id: TopicPartition, topicId: Uuid, partition: PartitionImage) {
+    /// Queues a report to the controller if the replica's actual directory differs from the one in the metadata.
+    func reconcileDirectory(of id: TopicPartition, topicId: Uuid, partition: PartitionImage) {
         state.withLock { state in
-            guard let directory = state.replicas[id]?.folder,
+            guard let directory = state.replicas[id]?.directory,
                 let index = directories.firstIndex(where: { $0 === directory })
             else { return }
             let named = partition.directory(of: localId)
             guard named != directoryIds[index] else { return }
-            // During a folder move the controller knows the new directory before the replica is there.
+            // During a directory move, the controller learns the target directory before the replica arrives there.
             if let future = state.futures.byPartition[id]?.logDirectory,
                 let target = directories.firstIndex(where: { $0 === future }),
                 named == directoryIds[target]
             {
                 return
             }
-            let replica = ReplicaDirectory(topicId: topicId, partition: id.partition, directory: directoryIds[index])
-            if !state.reported.contains(replica) { state.unassigned.append(replica) }
+            let replica = DirectoryAssignment(topicId: topicId, partition: id.partition, directory: directoryIds[index])
+            if !state.inFlightAssignments.contains(replica) { state.pendingAssignments.append(replica) }
         }
     }
 
-    /// Records that the controller must learn the directory of `id`.
-    func recordUnassigned(_ id: TopicPartition) {
+    /// Queues a report of the replica's current directory. A quarantined replica is reported as lost.
+    func enqueueAssignment(_ id: TopicPartition) {
         state.withLock { state in
-            let known = state.replicas[id]
-            let failed = state.failed[id]
-            guard let topicId = known?.partition.topicId ?? failed?.topicId,
-                let index = directories.firstIndex(where: { $0 === known?.folder ?? failed?.logDirectory })
+            let existing = state.replicas[id]
+            let quarantined = state.quarantined[id]
+            guard let topicId = existing?.partition.topicId ?? quarantined?.topicId,
+                let index = directories.firstIndex(where: { $0 === existing?.directory ?? quarantined?.logDirectory })
             else { return }
-            let directory = known == nil ? BrokerImage.lostDirectory : directoryIds[index]
-            state.unassigned.append(ReplicaDirectory(topicId: topicId, partition: id.partition, directory: directory))
+            let directory = existing == nil ? BrokerImage.lostDirectory : directoryIds[index]
+            state.pendingAssignments.append(
+                DirectoryAssignment(topicId: topicId, partition: id.partition, directory: directory))
         }
     }
 
-    /// Returns the replicas whose directory the controller must learn. The caller must call `finishReporting` for them.
-    func takeUnassigned() -> [ReplicaDirectory] {
+    /// Dequeues the assignments to report to the controller, skipping any already in flight. The caller must pass them
+    /// to `finishReporting` afterward.
+    func takePendingAssignments() -> [DirectoryAssignment] {
         state.withLock { state in
-            defer { state.unassigned = [] }
-            return state.unassigned.filter { state.reported.insert($0).inserted }
+            defer { state.pendingAssignments = [] }
+            return state.pendingAssignments.filter { state.inFlightAssignments.insert($0).inserted }
         }
     }
 
-    func finishReporting(of replicas: [ReplicaDirectory]) { state.withLock { $0.reported.subtract(replicas) } }
+    func finishReporting(of replicas: [DirectoryAssignment]) {
+        state.withLock { $0.inFlightAssignments.subtract(replicas) }
+    }
 
-    /// Records again the directories that the controller has not accepted, if they are still right.
-    func recordUnassigned(_ replicas: [ReplicaDirectory], image: ClusterImage) {
+    /// Requeues assignments that the controller did not accept, if they are still accurate.
+    func requeueAssignments(_ replicas: [DirectoryAssignment], image: ClusterImage) {
         state.withLock { state in
             for replica in replicas {
                 guard let topic = image.topics[replica.topicId] else { continue }
                 let id = TopicPartition(topic.name, replica.partition)
                 let isLost = replica.directory == BrokerImage.lostDirectory
                 let directory = directoryIds.firstIndex(of: replica.directory).map { directories[$0] }
-                let isStillRight =
-                    isLost ? state.failed[id] != nil : directory != nil && state.replicas[id]?.folder === directory
-                if isStillRight { state.unassigned.append(replica) }
+                let isStillAccurate =
+                    isLost
+                    ? state.quarantined[id] != nil : directory != nil && state.replicas[id]?.directory === directory
+                if isStillAccurate { state.pendingAssignments.append(replica) }
             }
         }
     }
 
     // MARK: New replicas
 
-    /// Returns the replicas of `topic` that are new on this node, with the index of the log directory for each. Where
-    /// the metadata name no directory, it selects one for each and keeps it as preferred until the replica is opened.
-    func newReplicas(_ topic: TopicImage, before: TopicView?) -> [(id: TopicPartition, folder: Int)] {
+    /// Returns the replicas of `topic` that are new on this node, each with the index of its log directory. If the
+    /// metadata specifies no directory, chooses one and remembers it as preferred until the replica is opened.
+    func newReplicas(_ topic: TopicImage, before: TopicView?) -> [(id: TopicPartition, directory: Int)] {
         let candidates = topic.sortedPartitions.filter {
             $0.image.replicas.contains(localId) && before?.replicas[$0.index] == nil
         }
         guard !candidates.isEmpty else { return [] }
-        // A replica without a log may have one in an offline directory.
-        let hasAll = unopened.isEmpty && directories.allSatisfy { !$0.health.isOffline }
+        // A replica that looks new may already have a log in an offline directory.
+        let areAllDirectoriesOnline = unopenedDirectories.isEmpty && directories.allSatisfy { !$0.health.isOffline }
         return state.withLock { state in
-            var choice: DirectoryChoice?
+            var selector: DirectorySelector?
             return candidates.compactMap { index, partition in
                 let id = TopicPartition(topic.name, index)
-                guard state.replicas[id] == nil, state.failed[id] == nil else { return nil }
+                guard state.replicas[id] == nil, state.quarantined[id] == nil else { return nil }
                 if let directory = assignedDirectory(partition) { return (id, directory) }
-                if let preferred = state.preferred[id] {
+                if let preferred = state.preferredDirectories[id] {
                     return directories.firstIndex { $0 === preferred }.map { (id, $0) }
                 }
-                guard hasAll else { return nil }
-                var next = choice ?? DirectoryChoice(directories, directoryIds: directoryIds, state: state)
+                guard areAllDirectoriesOnline else { return nil }
+                var next = selector ?? DirectorySelector(directories, directoryIds: directoryIds, state: state)
                 let directory = next.next()
-                choice = next
-                state.preferred[id] = directories[directory]
+                selector = next
+                state.preferredDirectories[id] = directories[directory]
                 return (id, directory)
             }
         }
     }
 }
 
-/// Spreads new replicas over the log directories: the next one gets the directory with the fewest replicas. Cordoned
-/// directories get none while others are online.
-struct DirectoryChoice {
-    /// Indexes of the directories that get replicas, with the number of replicas in each.
-    private var counts: [(folder: Int, count: Int)]
+/// Places each new replica in the log directory with the fewest replicas. Cordoned directories are used only if no
+/// other directory is online.
+struct DirectorySelector {
+    /// The index and replica count of each candidate directory.
+    private var counts: [(directory: Int, count: Int)]
 
     init(_ directories: [LogDirectory], directoryIds: [Uuid], state: LocalReplicas.State) {
         let online = directories.indices.filter { !directories[$0].health.isOffline }
-        let open = online.filter { !state.cordoned.contains(directoryIds[$0]) }
+        let uncordoned = online.filter { !state.cordoned.contains(directoryIds[$0]) }
         var found: [ObjectIdentifier: Int] = [:]
-        for entry in state.replicas.values { found[ObjectIdentifier(entry.folder), default: 0] += 1 }
-        counts = (open.isEmpty ? online : open).map { ($0, found[ObjectIdentifier(directories[$0])] ?? 0) }
+        for entry in state.replicas.values { found[ObjectIdentifier(entry.directory), default: 0] += 1 }
+        counts = (uncordoned.isEmpty ? online : uncordoned).map { ($0, found[ObjectIdentifier(directories[$0])] ?? 0) }
     }
 
     /// Returns the index of the directory for the next replica. At least one directory must be online.
@@ -171,6 +178,6 @@ struct DirectoryChoice {
         var least = 0
         for index in counts.indices where counts[index].count < counts[least].count { least = index }
         counts[least].count += 1
-        return counts[least].folder
+        return counts[least].directory
     }
 }

@@ -1,4 +1,5 @@
-// Handles log directories that fail or run out of space while others serve.
+// Handles log directories that fail or run out of space while the others stay in service, and enforces the open-file
+// limit.
 
 package import Basics
 import Environment
@@ -7,8 +8,8 @@ import MetadataService
 import Synchronization
 
 extension LocalReplicas {
-    /// Runs `body` for each log directory that is online, then throws the first failure.
-    func eachOnline(_ body: (LogDirectory) throws(StorageError) -> Void) throws(StorageError) {
+    /// Runs `body` for every online log directory, continuing after errors, and then throws the first error.
+    func forEachOnlineDirectory(_ body: (LogDirectory) throws(StorageError) -> Void) throws(StorageError) {
         var failure: StorageError?
         for directory in directories where !directory.health.isOffline {
             do throws(StorageError) {
@@ -20,9 +21,11 @@ extension LocalReplicas {
         if let failure { throw failure }
     }
 
-    /// Runs `body` during the start. A failure of the file system takes the log directory offline, if the node can run
-    /// without it.
-    func takingOfflineAtStart(_ directory: LogDirectory, body: () throws(StorageError) -> Void) throws(StorageError) {
+    /// Runs a startup step. A file system error takes the log directory offline if the node can run without it, and is
+    /// thrown otherwise.
+    func takingOfflineOnStartupError(_ directory: LogDirectory, body: () throws(StorageError) -> Void)
+        throws(StorageError)
+    {
         guard !directory.health.isOffline else { return }
         do throws(StorageError) {
             try body()
@@ -34,20 +37,20 @@ extension LocalReplicas {
         }
     }
 
-    /// Ids of the log directories that are online.
+    /// IDs of the online log directories.
     package var onlineDirectoryIds: [Uuid] {
         zip(directories, directoryIds).filter { !$0.0.health.isOffline }.map(\.1)
     }
 
-    /// Measures the free space of the log directories. On the pool.
+    /// Measures the free space in each log directory. Runs on the thread pool.
     func measureSpace(reserve: Int?, throttle: Int?) {
         for directory in directories where !directory.health.isOffline {
             do throws(FileError) {
                 let space = try directory.fileSystem.space(directory.path)
                 let limits = SpaceLimits(total: space.total, reserve: reserve, throttle: throttle)
-                report(
+                logSpaceTransition(
                     directory, free: space.free, limits: limits,
-                    verdicts: directory.health.measured(free: space.free, limits: limits))
+                    transition: directory.health.recordMeasurement(free: space.free, limits: limits))
             } catch {
                 logger.error(
                     "log", message: "cannot measure the free space of a log directory",
@@ -56,12 +59,12 @@ extension LocalReplicas {
         }
     }
 
-    private func report(
+    private func logSpaceTransition(
         _ directory: LogDirectory, free: Int, limits: SpaceLimits,
-        verdicts: (before: SpaceLimits.Verdict, now: SpaceLimits.Verdict)
+        transition: (before: SpaceLimits.SpaceStatus, now: SpaceLimits.SpaceStatus)
     ) {
         let fields = [("folder", directory.path), ("free", "\(free)"), ("reserve", "\(limits.reserve)")]
-        switch verdicts {
+        switch transition {
         case (.refused, .refused), (.throttled, .throttled), (.open, .open): break
         case (_, .refused):
             logger.error(
@@ -75,14 +78,14 @@ extension LocalReplicas {
 }
 
 extension LocalReplicas {
-    /// How many replicas this node has files for; nil if that is not known.
-    package var limit: Int? {
+    /// The number of replicas that the file descriptor limit allows on this node, or nil if unknown.
+    package var replicaLimit: Int? {
         environment.fileSystem.openFiles?.replicaLimit(open: state.withLock { $0.replicas.count })
     }
 
-    /// Throws if another open log would leave no files for clients. The node then serves the logs that it can open. The
-    /// others can be deleted, or opened after a start with a higher limit.
-    func requireFiles(for directory: String) throws(StorageError) {
+    /// Throws if opening another log would leave no file descriptors for client connections. The node keeps serving the
+    /// logs already open. The rest can be deleted, or opened after a restart with a higher limit.
+    func requireFileDescriptors(for directory: String) throws(StorageError) {
         guard let files = environment.fileSystem.openFiles, !files.hasCapacityForReplicas else { return }
         if handles.count > 0 {
             handles.closeAll()

@@ -1,5 +1,6 @@
-// Deletes what queues have done, each second. The leader raises the log start offset to what no group needs, followers
-// learn it with their fetches, and each replica removes the segments below it.
+// Deletes consumed records from queue topics once per second. The leader advances the log start offset past the records
+// that no group still needs, followers learn the new offset from fetch responses, and every replica deletes the
+// segments below it.
 
 import Basics
 import Configuration
@@ -9,45 +10,46 @@ import Partitions
 import Synchronization
 
 extension LocalReplicas {
-    /// An active segment with deleted records and more bytes than this is rolled after `staleTime`: else each quiet
-    /// queue would keep a whole segment of done records. A disk that lacks space does not wait.
+    /// An active segment that exceeds this size and contains deleted records is rolled after `staleTime`, or
+    /// immediately if the disk is low on space. Otherwise every idle queue would retain a whole segment of consumed
+    /// records.
     private static let maxStaleBytes = 64 << 10
     private static let staleTime = Duration.seconds(60)
-    private static let maxRolls = 100
+    private static let maxRollsPerPass = 100
 
-    /// On the pool; `loop` writes the appends that wait while a segment rolls. Does nothing while logs are checked
-    /// already.
+    /// Runs one deletion pass on the thread pool, unless a retention pass is already running. Appends that queue up
+    /// during a segment roll resume on `loop`.
     func deleteCompletedRecords(in view: ClusterView, appendingOn loop: any EventLoop) {
         _ = maintenance.passLock.withLockIfAvailable { _ in
             let queues = view.byId.values.compactMap { $0.configuration.queue.isQueue ? $0.replicas[0] : nil }
-            let stale = findStale(queues)
+            let stale = findQueuesToRoll(queues)
             let due = queues.filter {
                 stale.contains($0.topicId) || $0.hasCompletedRecords || $0.log.hasSegmentsBelowStart
             }
-            let shortened = due.sorted { $0.id < $1.id }.filter { queue in
+            let trimmed = due.sorted { $0.id < $1.id }.filter { queue in
                 logFailure("cannot delete the done records of a queue", id: queue.id) { () throws(StorageError) in
-                    try shorten(queue, rolls: stale.contains(queue.topicId), loop: loop)
+                    try trimQueue(queue, shouldRoll: stale.contains(queue.topicId), loop: loop)
                 } == true
             }
             for directory in directories {
-                let here = shortened.filter { $0.directory === directory.health }
-                if !here.isEmpty { removeSegments(of: here, in: directory, areDone: true) }
+                let inDirectory = trimmed.filter { $0.directory === directory.health }
+                if !inDirectory.isEmpty { removeSegments(of: inDirectory, in: directory, areConsumed: true) }
             }
         }
     }
 
-    /// Returns whether segments can go.
-    private func shorten(_ queue: Partition, rolls: Bool, loop: any EventLoop) throws(StorageError) -> Bool {
-        if rolls { _ = try queue.rollIfIdle(appendingOn: loop) }
+    /// Advances the log start offset past consumed records. Returns whether any segment can now be deleted.
+    private func trimQueue(_ queue: Partition, shouldRoll: Bool, loop: any EventLoop) throws(StorageError) -> Bool {
+        if shouldRoll { _ = try queue.rollIfIdle(appendingOn: loop) }
         let end = queue.log.endOffset
-        // The log is synced first, so that its durable end cannot lie below the new start.
+        // Sync first, so that the durable end of the log is never below the new start offset.
         try queue.log.sync()
-        if let done = queue.deletableEnd { queue.log.advanceStart(to: min(done, end)) }
+        if let consumedEnd = queue.deletableEnd { queue.log.advanceStart(to: min(consumedEnd, end)) }
         return queue.log.hasSegmentsBelowStart
     }
 
-    /// Returns the queues whose active segments are rolled now.
-    private func findStale(_ queues: [Partition]) -> Set<Uuid> {
+    /// Returns the topic IDs of the queues whose active segments should be rolled now.
+    private func findQueuesToRoll(_ queues: [Partition]) -> Set<Uuid> {
         let now = environment.clock.now
         return staleSegments.withLock { known in
             var found: [Uuid: (base: Offset, since: Instant)] = [:]
@@ -59,13 +61,14 @@ extension LocalReplicas {
                 }
                 let before = known[queue.topicId].flatMap { $0.base == view.active.base ? $0 : nil }
                 found[queue.topicId] = before ?? (view.active.base, now)
-                if queue.directory.lacksSpace { urgent.insert(queue.topicId) }
+                if queue.directory.isLowOnSpace { urgent.insert(queue.topicId) }
             }
             known = found
             let due = found.filter { urgent.contains($0.key) || now - $0.value.since >= LocalReplicas.staleTime }
             return Set(
-                due.sorted { ($0.value.since, $0.key) < ($1.value.since, $1.key) }.prefix(LocalReplicas.maxRolls).map(
-                    \.key))
+                due.sorted { ($0.value.since, $0.key) < ($1.value.since, $1.key) }.prefix(LocalReplicas.maxRollsPerPass)
+                    .map(
+                        \.key))
         }
     }
 }
@@ -82,7 +85,7 @@ extension PartitionLog {
 }
 
 extension BacklogRules {
-    /// Nil if no group must do the records of the topic.
+    /// Returns nil if no group is required to consume the topic's records.
     init?(_ queue: QueueConfiguration, ofTopic name: String) {
         let groups = queue.groups(ofTopic: name)
         guard !groups.isEmpty else { return nil }

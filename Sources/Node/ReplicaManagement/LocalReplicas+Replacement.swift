@@ -1,5 +1,6 @@
-// Replaces a damaged log if another replica leads the partition: the log is renamed and kept, and a new one is filled
-// from the leader. Without such a leader the log stays closed until somebody repairs it (`martlet log repair`).
+// Replaces a corrupt log when another replica leads the partition: the corrupt log is renamed and kept, and a new log
+// is replicated from the leader. Without such a leader, the log stays closed until an operator runs `martlet log
+// repair`.
 
 package import Basics
 import ClusterImage
@@ -8,47 +9,48 @@ import Log
 import Synchronization
 
 extension LocalReplicas {
-    /// Renames the damaged log of `id` so that a new one can replace it; returns false if it must stay. Does so once
-    /// per partition and process, so that a disk that damages all its data is not filled with copies.
-    func replaceDamaged(_ id: TopicPartition, failed: Failed, partition: PartitionImage) throws(StorageError) -> Bool {
-        switch failed.reason {
+    /// Moves the corrupt log of `id` aside so that a new log can replace it. Returns false if it must stay in place.
+    /// This happens at most once per partition per process, so that a faulty disk does not fill up with corrupt copies.
+    func replaceCorruptLog(_ id: TopicPartition, quarantined: QuarantinedLog, partition: PartitionImage)
+        throws(StorageError) -> Bool
+    {
+        switch quarantined.reason {
         case .corrupt, .malformed: break
-        case .file, .closed, .inBucket: return false
+        case .file, .closed, .notDownloaded: return false
         }
-        // An empty log must not replace the damaged one while an election may rely on this replica. The controller
-        // removes it from both sets when it learns that the log is lost.
-        guard partition.leader != .none, partition.leader != localId, !failed.logDirectory.health.isOffline,
-            !failed.isMisplaced,
-            !partition.inSync.contains(localId), !partition.eligibleLeaders.contains(localId),
+        // Don't substitute an empty log while this replica could still be elected. The controller removes it from the
+        // ISR and the eligible leader replicas once it learns that the log is lost.
+        guard partition.leader != .none, partition.leader != localId, !quarantined.logDirectory.health.isOffline,
+            !quarantined.isMisplaced, !partition.inSync.contains(localId), !partition.eligibleLeaders.contains(localId),
             state.withLock({ $0.isRegistered && $0.replaced.insert(id).inserted })
         else { return false }
-        // Work that the old log has begun must not touch the files of the new one.
-        failed.log?.retire()
+        // Keep in-flight work on the old log from touching the new log's files.
+        quarantined.log?.retire()
         var random = RandomSourceGenerator(environment.random)
-        let kept = try failed.logDirectory.renameStray(
-            failed.logDirectory.directory(of: id), of: id, id: Uuid.random(using: &random))
-        let checkpoints = failed.checkpoints
-        let end = [checkpoints.shapes?[id]?.end, checkpoints.highWatermarks[id], checkpoints.formerEnd(of: id)]
+        let backupPath = try quarantined.logDirectory.renameStray(
+            quarantined.logDirectory.directory(of: id), of: id, id: Uuid.random(using: &random))
+        let checkpoints = quarantined.checkpoints
+        let end = [checkpoints.fingerprints?[id]?.end, checkpoints.highWatermarks[id], checkpoints.previousEnd(of: id)]
             .compactMap(\.self)
             .reduce(Offset(1), max)
         state.withLock { state in
-            state.failed[id] = nil
-            state.preferred[id] = failed.logDirectory
-            state.recovery.recordReplacement(of: id, topicId: failed.topicId, end: end)
+            state.quarantined[id] = nil
+            state.preferredDirectories[id] = quarantined.logDirectory
+            state.recovery.recordReplacement(of: id, topicId: quarantined.topicId, end: end)
         }
         logger.warning(
             "log", message: "a damaged log is filled anew from its leader; check the kept copy and delete it yourself",
             fields: [
-                ("partition", "\(id)"), ("leader", "\(partition.leader)"), ("kept", kept),
-                ("reason", "\(failed.reason)"),
+                ("partition", "\(id)"), ("leader", "\(partition.leader)"), ("kept", backupPath),
+                ("reason", "\(quarantined.reason)"),
             ],
             bypassRateLimit: true)
         return true
     }
 
-    /// Whether the log of `id` was damaged and replaced, and still lacks records. The offsets of such a replica say
-    /// nothing about the partition.
-    package func isRefilled(_ id: TopicPartition) -> Bool {
+    /// Whether the log of `id` replaced a corrupt log and has not caught up yet. Such a replica's offsets do not
+    /// reflect the state of the partition.
+    package func isRefillingReplacedLog(_ id: TopicPartition) -> Bool {
         state.withLock { $0.replaced.contains(id) && $0.recovery.isIncomplete(id) }
     }
 }

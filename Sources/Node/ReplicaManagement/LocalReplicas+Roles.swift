@@ -1,5 +1,5 @@
-// Makes replicas leaders and followers as the metadata say. None may lead or follow before the controller knows this
-// process, or after another process has registered as this node.
+// Makes local replicas leaders or followers according to the metadata. No replica takes either role until this process
+// has registered with the controller, or after another process has registered with the same node ID.
 
 import Basics
 import ClusterImage
@@ -10,12 +10,13 @@ import Partitions
 import Synchronization
 
 extension LocalReplicas {
-    /// Compares the registration in `image` with this process (KIP-631). Returns whether this image is the first that
-    /// has it. The former process may have been elected for a log that was longer, so no replica leads or follows
-    /// before that.
+    /// Checks whether the broker registration in `image` belongs to this process (KIP-631), and returns true for the
+    /// first image in which it does. Roles in earlier images are ignored, because the previous process may have been
+    /// elected with a longer log than the one now on disk.
     func updateRegistration(_ image: ClusterImage) -> Bool {
-        guard let known = image.brokers[localId]?.incarnation, known == incarnation else {
-            // Another process has replaced this one, and leads the same partitions in the same epochs.
+        guard let registeredIncarnation = image.brokers[localId]?.incarnation, registeredIncarnation == incarnation
+        else {
+            // If another process has replaced this one, resign: both would lead the same partitions in the same epochs.
             let isReplaced = state.withLock { state in
                 defer { if image.brokers[localId] != nil { state.isRegistered = false } }
                 return state.isRegistered && image.brokers[localId] != nil
@@ -35,31 +36,32 @@ extension LocalReplicas {
             message:
                 "another process has registered with this node.id: this one leads no partition any more; stop one of them",
             fields: [("node", "\(localId)")])
-        for replica in all() { replica.partition.resign() }
+        for replica in allReplicas() { replica.partition.resign() }
     }
 
-    /// The loop that continues the appends of `replica` after a change of its role.
+    /// Returns the event loop on which the replica's queued appends resume after a role change.
     func loop(of replica: Partition) -> any EventLoop {
         environment.loops[Int(replica.id.partition) % environment.loops.count]
     }
 
-    /// Makes `replica` the leader or a follower, as the metadata say.
+    /// Applies the topic's settings to `replica` and makes it leader or follower according to `partition`.
     func applyRole(
         _ partition: PartitionImage, replica: Partition, configuration: TopicConfiguration
     ) {
         precondition(partition.replicas.contains(localId), "only an assigned replica gets a role")
         replica.log.configuration = LogConfiguration(configuration, of: replica.id, topicId: replica.topicId)
         let window = configuration.dedupMilliseconds
-        replica.setIdRules(
+        replica.setDeduplicationRules(
             window > 0 ? DeduplicationRules(window: window, environment: environment, time: maintenance.time) : nil)
         replica.setSyncPolicy(SyncPolicy(configuration))
         replica.setBacklogRules(BacklogRules(configuration.queue, ofTopic: replica.id.topic))
         if configuration.queue.isQueue { hasQueues.store(true, ordering: .relaxed) }
         guard state.withLock({ $0.isRegistered }) else { return }
-        leaveBucketIfDisabled(replica, configuration: configuration)
+        dropTieredRecordsIfDisabled(replica, configuration: configuration)
         do throws(StorageError) {
             guard
-                try recovery.prepare(replica, partition: partition, allowsUnclean: configuration.allowsUncleanElection)
+                try recovery.prepareForRole(
+                    replica, partition: partition, allowsUnclean: configuration.allowsUncleanElection)
             else {
                 return replica.resign()
             }
@@ -72,15 +74,15 @@ extension LocalReplicas {
         let loop = loop(of: replica)
         if partition.leader == localId {
             // `min.insync.replicas` can be higher than the number of replicas.
-            replica.lead(
+            replica.becomeLeader(
                 as: localId, epoch: partition.leaderEpoch,
                 image: LeaderState(
                     partitionEpoch: partition.partitionEpoch, replicas: partition.replicas, inSync: partition.inSync,
                     isRecovering: partition.isRecovering),
                 minimumInSync: min(configuration.minimumInSync, partition.replicas.count), at: environment.clock.now,
-                on: loop, late: { self.onDelayedLeadership.withLock { $0 }?() })
+                on: loop, onDeferred: { self.onDelayedLeadership.withLock { $0 }?() })
         } else if partition.leader != .none {
-            replica.follow(partition.leader, epoch: partition.leaderEpoch, on: loop)
+            replica.becomeFollower(partition.leader, epoch: partition.leaderEpoch, on: loop)
         } else {
             replica.resign()
         }

@@ -1,9 +1,9 @@
-// Strays: partition directories that the metadata do not name, since the topic was deleted or the replica moved to
-// another broker while this node was down. They are renamed and kept, as in Kafka, since no request has asked this node
-// to delete them.
+// Handles stray replicas: partition directories that the metadata does not assign to this node, because the topic was
+// deleted or the replica was reassigned while the node was down. As in Kafka, they are renamed and kept, since this
+// node was never told to delete them.
 //
-// Only metadata with the registration of this process tell what is a stray. Older metadata may lack partitions that
-// were created later.
+// Strays can be identified only from metadata that contains this process's registration. Older metadata may lack
+// recently created partitions.
 
 import Basics
 import ClusterImage
@@ -14,20 +14,20 @@ import Partitions
 import Synchronization
 
 extension LocalReplicas {
-    /// Renames the directories of partitions that `image` does not have on this node.
+    /// Renames the directories of partitions that `image` does not assign to this node.
     func renameStrayReplicas(_ image: ClusterImage) {
         var hasStrays = false
         for logDirectory in directories where !logDirectory.health.isOffline {
             do throws(StorageError) {
                 let listing = try logDirectory.listing()
                 for id in listing.partitions
-                where id != MetadataStore.partition && !isOpen(id, in: logDirectory, of: image) {
+                where id != MetadataStore.partition && !isOpenAndAssigned(id, in: logDirectory, of: image) {
                     hasStrays =
                         renameStray(
                             id, directory: logDirectory.directory(of: id), logDirectory: logDirectory, unlessIn: image)
                         || hasStrays
                 }
-                // The copy of a stray was dropped with it.
+                // List again, because closing a stray also drops its future replica.
                 let futures = listing.futures.isEmpty ? [] : try logDirectory.listing().futures
                 for (id, copy) in futures where self.futures.future(of: id)?.future.log.directory != copy {
                     _ = renameStray(id, directory: copy, logDirectory: logDirectory, unlessIn: image)
@@ -38,13 +38,14 @@ extension LocalReplicas {
                     fields: [("folder", logDirectory.path), ("reason", "\(error)")])
             }
         }
-        if hasStrays { forgetCheckpoints() }
+        if hasStrays { pruneCheckpoints() }
     }
 
-    /// Whether the log in `logDirectory` is open, and is a replica that `image` has on this node. Its topic id is known
-    /// without a read then.
-    private func isOpen(_ id: TopicPartition, in logDirectory: LogDirectory, of image: ClusterImage) -> Bool {
-        guard let open = state.withLock({ $0.replicas[id] }), open.folder === logDirectory else { return false }
+    /// Whether the log in `logDirectory` is open and `image` assigns it to this node. This check avoids reading the
+    /// topic ID from disk.
+    private func isOpenAndAssigned(_ id: TopicPartition, in logDirectory: LogDirectory, of image: ClusterImage) -> Bool
+    {
+        guard let open = state.withLock({ $0.replicas[id] }), open.directory === logDirectory else { return false }
         return image.topics[open.partition.topicId]?.partitions[id.partition]?.replicas.contains(localId) == true
     }
 
@@ -52,7 +53,7 @@ extension LocalReplicas {
         _ id: TopicPartition, directory: String, logDirectory: LogDirectory, unlessIn image: ClusterImage
     ) -> Bool {
         do throws(StorageError) {
-            // A directory without a topic id has no records either, so its name is enough.
+            // A directory without a topic ID has no records either, so matching by name is safe.
             let topic = try logDirectory.topicId(in: directory).map { image.topics[$0] } ?? image.topic(named: id.topic)
             guard topic?.partitions[id.partition]?.replicas.contains(localId) != true else { return false }
             if directory == logDirectory.directory(of: id) { close(id, logDirectory: logDirectory) }
@@ -73,10 +74,11 @@ extension LocalReplicas {
 
     /// Closes the log in `logDirectory` and takes its replica out of service.
     private func close(_ id: TopicPartition, logDirectory: LogDirectory) {
-        if state.withLock({ $0.replicas[id]?.folder === logDirectory }) { futures.dropFuture(of: id) }
+        if state.withLock({ $0.replicas[id]?.directory === logDirectory }) { futures.dropFuture(of: id) }
         let closed = state.withLock { state in
-            if state.failed[id]?.logDirectory === logDirectory { state.failed[id] = nil }
-            return state.replicas[id]?.folder === logDirectory ? state.replicas.removeValue(forKey: id)?.partition : nil
+            if state.quarantined[id]?.logDirectory === logDirectory { state.quarantined[id] = nil }
+            return state.replicas[id]?.directory === logDirectory
+                ? state.replicas.removeValue(forKey: id)?.partition : nil
         }
         closed?.resign()
         closed?.log.retire()

@@ -1,8 +1,30 @@
-// The replicas of this node in its log directories. Creates, opens and deletes them as the metadata change, writes
-// their checkpoints and closes them at the end.
+// Owns the partition replicas stored in this node's log directories, much like Kafka's LogManager. It creates, opens
+// and deletes logs as the metadata changes, makes replicas leaders or followers, and writes checkpoints.
+// `ReplicaService` feeds it metadata images and schedules its background work.
 //
-// One caller at a time: the starting thread, then the pool job that applies the metadata. Checkpoints only read the
-// state.
+// Lifecycle: `loadAll` opens the logs at startup. `apply` then reconciles them with each committed metadata image. No
+// replica leads or follows until an image contains this process's broker registration, because earlier images may be
+// stale. At shutdown, `closeLogs` is followed by `writeCleanShutdownMarkers`.
+//
+// States of a log:
+// - In service: open, and leading, following or waiting for a role. While it moves to another log directory, it also
+//   has a future replica.
+// - Quarantined: out of service because it is corrupt, could not be opened, or is in an offline directory.
+// - Ignored: on disk but unknown to the startup metadata. It is opened if its partition appears in a later image, and
+//   otherwise renamed as a stray once this process has registered.
+//
+// Threading: loading and applying metadata have one caller at a time, first the startup thread and then one thread pool
+// job per image. Checkpointing, retention, compaction and directory moves run concurrently on the thread pool. A mutex
+// guards the shared `State`, which checkpointing only reads.
+//
+// Failure handling:
+// - After a transient error, such as a full disk, opening the log is retried with the next `apply`.
+// - A corrupt log is reported to the controller as lost. If another replica leads, the log is moved aside and
+//   replicated again; otherwise it needs `martlet log repair`.
+// - A log that has lost records refetches them from the leader. If it is elected itself, `IncompleteLeaders` first
+//   looks for a replica that has them.
+// - A failed log directory takes only its own replicas out of service, unless it holds the metadata log, which the node
+//   cannot run without.
 
 package import Basics
 import ClusterImage
@@ -16,37 +38,37 @@ package import Synchronization
 
 /// All replicas of a node.
 package final class LocalReplicas: Sendable {
-    /// A log is in at most one of `replicas`, `failed` and `ignored`. A partition can be in several: with logs in two
-    /// log directories, or with those of two topics that have the same name. The other collections exclude none of
-    /// these.
+    /// Invariant: a log is in at most one of `replicas`, `quarantined` and `ignored`. A partition can be in several if
+    /// it has logs in two log directories, or logs from two topics with the same name. The other collections may
+    /// overlap with all three.
     struct State {
         /// Replicas in service.
-        var replicas: [TopicPartition: (partition: Partition, folder: LogDirectory)] = [:]
-        /// Quarantined logs.
-        var failed: [TopicPartition: Failed] = [:]
-        /// Logs that the metadata of the start did not name, by their topics' ids, until the metadata have this
-        /// process.
-        var ignored: [Uuid: [(id: TopicPartition, folder: LogDirectory)]] = [:]
-        /// Topics with a replica that could not be opened for now, such as for lack of space.
+        var replicas: [TopicPartition: (partition: Partition, directory: LogDirectory)] = [:]
+        /// Logs that are out of service because of a storage error.
+        var quarantined: [TopicPartition: QuarantinedLog] = [:]
+        /// Logs unknown to the startup metadata, by topic ID. Cleared once the metadata contains this process's
+        /// registration.
+        var ignored: [Uuid: [(id: TopicPartition, directory: LogDirectory)]] = [:]
+        /// Topics to process again in the next `apply`, for example because a full disk kept a replica from opening.
         var topicsToRetry: Set<Uuid> = []
-        /// Empty replicas that are to lead, and look into the bucket first.
-        var unseenLeaders: Set<TopicPartition> = []
-        /// The unclean election after which each replica was last compared with the bucket.
-        var comparedElections: [TopicIdPartition: LeaderEpoch] = [:]
+        /// Elected replicas that must check tiered storage for existing records before they lead.
+        var leadersAwaitingBucketCheck: Set<TopicPartition> = []
+        /// For each replica, the leader epoch of the last unclean election that triggered a bucket check.
+        var bucketCheckEpochs: [TopicIdPartition: LeaderEpoch] = [:]
         /// Log directories with an unreadable checkpoint that has not been written again.
-        var lacksCheckpoints: Set<ObjectIdentifier> = []
-        /// Partitions whose directories have the log of another partition.
+        var directoriesMissingCheckpoints: Set<ObjectIdentifier> = []
+        /// Partitions whose directories contain another partition's log.
         var misplaced: Set<TopicPartition> = []
-        /// Partitions whose damaged log was replaced by this process.
+        /// Partitions whose corrupt log this process has already replaced.
         var replaced: Set<TopicPartition> = []
-        /// Replicas that are in another log directory than the metadata say.
-        var unassigned: [ReplicaDirectory] = []
-        /// What has left `unassigned` and is being sent to the controller. If it is there again meanwhile, it is not
-        /// sent twice.
-        var reported: Set<ReplicaDirectory> = []
-        /// Log directories for replicas that this node does not have yet.
-        var preferred: [TopicPartition: LogDirectory] = [:]
-        /// Log directories that get no new replicas while others are online (KIP-1066).
+        /// Directory assignments that differ from the metadata and must be reported to the controller.
+        var pendingAssignments: [DirectoryAssignment] = []
+        /// Assignments being sent to the controller. Prevents a duplicate report if one is queued again in the
+        /// meantime.
+        var inFlightAssignments: Set<DirectoryAssignment> = []
+        /// Log directories chosen for replicas that this node does not host yet.
+        var preferredDirectories: [TopicPartition: LogDirectory] = [:]
+        /// Log directories that receive no new replicas as long as another directory is online (KIP-1066).
         var cordoned: Set<Uuid> = []
         /// Compactions in progress, at most one for each partition.
         var compactions: [CompactionRun] = [] {
@@ -59,72 +81,72 @@ package final class LocalReplicas: Sendable {
         var futures = FutureReplicas.State()
         var recovery = MissingRecordRecovery.State()
         var isClosed = false
-        /// The metadata have the registration of this process.
+        /// Whether the applied metadata contains this process's broker registration.
         var isRegistered = false
     }
 
-    /// A quarantined log: why, and its entries in the checkpoints.
-    struct Failed {
+    /// A log that is out of service, with the cause and the checkpoint entries to preserve for it.
+    struct QuarantinedLog {
         var reason: StorageError
         var topicId: Uuid
         var logDirectory: LogDirectory
         var checkpoints: LogDirectory.Checkpoints
         /// The log, if its replica was in service.
         var log: PartitionLog?
-        /// The directory has the log of another partition.
+        /// Whether the directory contains another partition's log.
         var isMisplaced = false
     }
 
     package let directories: [LogDirectory]
     package let directoryIds: [Uuid]
-    /// Log directories that could not be opened at the start.
-    package let unopened: [String]
-    /// Broker epoch of the last clean shutdown, if all log directories are online and have recorded it; else -1.
+    /// Paths of the log directories that could not be opened at startup.
+    package let unopenedDirectories: [String]
+    /// The broker epoch of the last clean shutdown, or -1 unless all log directories are online and have recorded it.
     package var previousBrokerEpoch: Int64 {
-        unopened.isEmpty ? LogDirectory.cleanShutdownEpoch(of: directories) ?? -1 : -1
+        unopenedDirectories.isEmpty ? LogDirectory.cleanShutdownEpoch(of: directories) ?? -1 : -1
     }
-    /// The metadata log. The checkpoints of its log directory have its recovery point.
-    let metadata: PartitionLog
+    /// The metadata log. Its recovery point is checkpointed along with the replicas in the same log directory.
+    let metadataLog: PartitionLog
     let node: NodeConfiguration
     let environment: Environment
-    /// Random id of this process, for the registration.
+    /// The random incarnation ID that identifies this process in its broker registration.
     package let incarnation: Uuid
     let state = Mutex(State())
-    /// Held while a folder move begins and while logs are swapped.
+    /// Held while starting a directory move and while swapping its logs.
     let moveLock = Mutex(())
     let logger: Logger
     package let handles: SegmentHandles
     let progress: RecoveryProgress
     package let traffic = TrafficTable()
     package let maintenance: LogMaintenance
-    /// Called on any thread when a replica becomes leader only after the metadata were applied.
+    /// Called on any thread when a replica's transition to leader completes only after the metadata has been applied.
     package let onDelayedLeadership = Mutex<(@Sendable () -> Void)?>(nil)
-    /// One for each folder.
+    /// One sync queue per log directory, in the same order as `directories`.
     package let syncs: [SyncQueue]
-    /// A write of the checkpoints is scheduled.
-    let isCheckpointDue = Atomic(false)
-    /// Whether a replica of a queue was opened.
+    let isCheckpointScheduled = Atomic(false)
+    /// Whether a replica of any queue topic has been opened.
     let hasQueues = Atomic(false)
-    /// For each queue its active segment, and since when that has had deleted records.
+    /// For each queue, the base offset of its active segment and when that segment was first seen to contain deleted
+    /// records.
     let staleSegments = Mutex<[Uuid: (base: Offset, since: Instant)]>([:])
-    let recentConfigurations = Mutex(RecentConfigurations())
+    let recentConfigurations = Mutex(TopicConfigurationCache())
 
     package init(
-        directories: [LogDirectory], directoryIds: [Uuid], unopened: [String], metadata: PartitionLog,
+        directories: [LogDirectory], directoryIds: [Uuid], unopenedDirectories: [String], metadataLog: PartitionLog,
         node: NodeConfiguration, environment: Environment, logger: Logger,
         progress: RecoveryProgress = RecoveryProgress()
     ) {
         self.progress = progress
         self.directories = directories
         self.directoryIds = directoryIds
-        self.unopened = unopened
-        self.metadata = metadata
+        self.unopenedDirectories = unopenedDirectories
+        self.metadataLog = metadataLog
         self.node = node
         self.environment = environment
         self.logger = logger
         var random = RandomSourceGenerator(environment.random)
         incarnation = Uuid.random(using: &random)
-        handles = SegmentHandles(limit: node[BrokerKeys.openSegmentsMax])
+        handles = SegmentHandles(limit: node[BrokerKeys.maxOpenSegments])
         maintenance = LogMaintenance(
             environment: environment, logger: logger, directories: directories.map(\.health),
             lastAlive: directories.compactMap(\.lastAlive).max())
@@ -141,42 +163,44 @@ package final class LocalReplicas: Sendable {
 
     // MARK: Metadata
 
-    /// Returns the view of `image`. Creates, opens and deletes logs; topics that have not changed are taken from
-    /// `before`.
-    func apply(_ image: ClusterImage, touched: MetadataDriver.ChangedTopics, before: ClusterView) -> ClusterView {
+    /// Creates, opens and deletes logs and updates roles to match `image`, and returns the resulting view. Unchanged
+    /// topics are reused from `before`.
+    func apply(_ image: ClusterImage, changedTopics: MetadataDriver.ChangedTopics, before: ClusterView) -> ClusterView {
         var byId = before.byId
         let isFirstWithRegistration = updateRegistration(image)
         var ids =
-            touched.everything || isFirstWithRegistration
-            ? Set(image.topics.keys).union(before.byId.keys) : touched.topics
+            changedTopics.includesAllTopics || isFirstWithRegistration
+            ? Set(image.topics.keys).union(before.byId.keys) : changedTopics.topics
         ids.formUnion(detachOfflineReplicas())
         ids.formUnion(
             state.withLock { state in
                 defer { state.topicsToRetry = [] }
                 return state.topicsToRetry
             })
-        // The first queue changes the default durability of these topics.
+        // Creating the first queue changes the default durability of the internal topics that store queue state.
         let unsynced = TopicName.queueState.compactMap(before.topic).filter { !$0.configuration.syncsByDefault }
         if !unsynced.isEmpty, ids.contains(where: { image.topics[$0].map { image.isQueue(topic: $0.name) } ?? false }) {
             ids.formUnion(unsynced.map(\.id))
         }
-        // Deleted topics come first, since a new topic may have the name of a deleted one.
-        retire(ids.sorted().filter { image.topics[$0] == nil }.compactMap { byId.removeValue(forKey: $0) })
+        // Process deletions first, because a new topic may reuse a deleted topic's name.
+        deleteLogs(ids.sorted().filter { image.topics[$0] == nil }.compactMap { byId.removeValue(forKey: $0) })
         if isFirstWithRegistration { renameStrayReplicas(image) }
-        retireQuarantined(image)
-        // A broker that comes or goes changes many partitions, and no settings.
-        let keepsSettings =
+        deleteQuarantined(image)
+        // A broker joining or leaving changes many partitions but no settings, so avoid recomputing their
+        // configurations.
+        let canReuseConfigurations =
             ids.count > 100 && image.configurations.changedKeys(since: before.image.configurations).isEmpty
         for id in ids.sorted() {
             guard let topic = image.topics[id] else { continue }
             let previous = before.byId[id]
             let configuration =
-                (keepsSettings ? previous?.configuration : nil) ?? configuration(of: topic, image: image)
+                (canReuseConfigurations ? previous?.configuration : nil) ?? configuration(of: topic, image: image)
             byId[id] = updateTopic(topic, configuration: configuration, before: previous, image: image)
         }
         if isFirstWithRegistration { state.withLock { $0.ignored = [:] } }
         return ClusterView(
-            image: image, after: before, byId: byId, changed: ids, own: image.brokers[localId] ?? before.localBroker)
+            image: image, after: before, byId: byId, changedTopicIds: ids,
+            localBroker: image.brokers[localId] ?? before.localBroker)
     }
 
     private func updateTopic(
@@ -185,19 +209,19 @@ package final class LocalReplicas: Sendable {
         -> TopicView
     {
         loadIgnored(of: topic, image: image, configuration: configuration)
-        retireReassigned(topic, before: before)
-        create(topic, before: before)
+        deleteReassignedReplicas(topic, before: before)
+        createPartitionDirectories(topic, before: before)
         var replicas: [Int32: Partition] = [:]
         for (index, partition) in topic.sortedPartitions where partition.replicas.contains(localId) {
             let id = TopicPartition(topic.name, index)
             do throws(StorageError) {
-                let known = before?.replicas[index].flatMap { $0.directory.isOffline || hasFailed(id) ? nil : $0 }
+                let known = before?.replicas[index].flatMap { $0.directory.isOffline || isQuarantined(id) ? nil : $0 }
                 let replica =
                     if let known { known } else {
-                        try open(id, topicId: topic.id, partition: partition, configuration: configuration)
+                        try openReplica(id, topicId: topic.id, partition: partition, configuration: configuration)
                     }
                 precondition(replica.topicId == topic.id, "a topic never gets the log of another one with its name")
-                recordDirectory(of: id, topicId: topic.id, partition: partition)
+                reconcileDirectory(of: id, topicId: topic.id, partition: partition)
                 applyRole(partition, replica: replica, configuration: configuration)
                 replicas[index] = replica
             } catch {
@@ -210,10 +234,10 @@ package final class LocalReplicas: Sendable {
         return TopicView(image: topic, configuration: configuration, replicas: replicas)
     }
 
-    private func hasFailed(_ id: TopicPartition) -> Bool { state.withLock { $0.failed[id] != nil } }
+    private func isQuarantined(_ id: TopicPartition) -> Bool { state.withLock { $0.quarantined[id] != nil } }
 
-    /// Creates the directories of new partitions, all of a log directory together.
-    private func create(_ topic: TopicImage, before: TopicView?) {
+    /// Creates the directories for a topic's new partitions, in one batch per log directory.
+    private func createPartitionDirectories(_ topic: TopicImage, before: TopicView?) {
         var missing: [[TopicPartition]] = directories.map { _ in [] }
         for (id, logDirectory) in newReplicas(topic, before: before) where !directories[logDirectory].health.isOffline {
             guard directories[logDirectory].fileSystem.isMissing(directories[logDirectory].directory(of: id)) else {
@@ -225,7 +249,7 @@ package final class LocalReplicas: Sendable {
             do {
                 try directories[index].createPartitions(partitions, topicId: topic.id)
                 for other in directories where other !== directories[index] {
-                    for id in partitions { removeBeginning(of: id, in: other) }
+                    for id in partitions { removePartiallyCreatedLog(of: id, in: other) }
                 }
             } catch {
                 logger.error(
@@ -235,20 +259,24 @@ package final class LocalReplicas: Sendable {
         }
     }
 
-    private func open(
+    /// Returns the replica if it is already open. Otherwise reopens or replaces its quarantined log, or creates a new
+    /// log.
+    private func openReplica(
         _ id: TopicPartition, topicId: Uuid, partition: PartitionImage, configuration: TopicConfiguration
     ) throws(StorageError) -> Partition {
-        let (found, failed) = state.withLock { ($0.replicas[id]?.partition, $0.failed[id]) }
+        let (found, quarantined) = state.withLock { ($0.replicas[id]?.partition, $0.quarantined[id]) }
         if let found, found.topicId == topicId { return found }
-        if let failed, failed.topicId == topicId, try !replaceDamaged(id, failed: failed, partition: partition) {
-            guard failed.reason.isTransient else { throw failed.reason }
+        if let quarantined, quarantined.topicId == topicId,
+            try !replaceCorruptLog(id, quarantined: quarantined, partition: partition)
+        {
+            guard quarantined.reason.isTransient else { throw quarantined.reason }
             let replica = try load(
-                id, topicId: topicId, logDirectory: failed.logDirectory,
+                id, topicId: topicId, logDirectory: quarantined.logDirectory,
                 configuration: LogConfiguration(configuration, of: id, topicId: topicId),
-                isClean: failed.logDirectory.isClean, checkpoints: failed.checkpoints)
+                isClean: quarantined.logDirectory.isClean, checkpoints: quarantined.checkpoints)
             state.withLock { state in
-                state.failed[id] = nil
-                state.replicas[id] = (replica, failed.logDirectory)
+                state.quarantined[id] = nil
+                state.replicas[id] = (replica, quarantined.logDirectory)
             }
             return replica
         }
@@ -262,9 +290,10 @@ package final class LocalReplicas: Sendable {
         let isNew = try logDirectory.fileSystem.storage.attributes(directory) == nil
         if isNew {
             try logDirectory.createPartitions([id], topicId: topicId)
-            for other in directories where other !== logDirectory { removeBeginning(of: id, in: other) }
+            for other in directories where other !== logDirectory { removePartiallyCreatedLog(of: id, in: other) }
         }
-        // An image without this process may be old: since then the topic may have got objects.
+        // An image that predates this process's registration may be stale, and the topic may have uploaded segments to
+        // tiered storage since then.
         let isCurrent = state.withLock { $0.isRegistered }
         let isTiered = configuration.tiering != nil
         let replica = try load(
@@ -276,27 +305,28 @@ package final class LocalReplicas: Sendable {
         return replica
     }
 
-    /// Returns the log directory that the metadata name, else the one that a client has requested, else the one with
-    /// the fewest replicas.
+    /// Chooses a replica's log directory: the one in the metadata, otherwise the one a client requested, otherwise the
+    /// one with the fewest replicas.
     private func logDirectory(for partition: PartitionImage, id: TopicPartition) throws(StorageError) -> LogDirectory {
         if let index = assignedDirectory(partition) { return directories[index] }
-        let preferred = state.withLock { $0.preferred.removeValue(forKey: id) }
+        let preferred = state.withLock { $0.preferredDirectories.removeValue(forKey: id) }
         if let preferred, !preferred.health.isOffline { return preferred }
         let usable = directories.filter { !$0.health.isOffline }
         // An existing replica may be in a log directory that is offline.
         let isNew = partition.partitionEpoch == 0
-        guard isNew || (usable.count == directories.count && unopened.isEmpty), !usable.isEmpty else {
-            let path = unopened.first ?? directories.first { $0.health.isOffline }?.path ?? ""
+        guard isNew || (usable.count == directories.count && unopenedDirectories.isEmpty), !usable.isEmpty else {
+            let path = unopenedDirectories.first ?? directories.first { $0.health.isOffline }?.path ?? ""
             throw .file(FileError(.offline, operation: "open", path: path))
         }
         return state.withLock { state in
-            var choice = DirectoryChoice(directories, directoryIds: directoryIds, state: state)
-            return directories[choice.next()]
+            var selector = DirectorySelector(directories, directoryIds: directoryIds, state: state)
+            return directories[selector.next()]
         }
     }
 
+    /// Returns the index of the log directory that the metadata assigns to the local replica, if any.
     func assignedDirectory(_ partition: PartitionImage) -> Int? {
-        if directories.count == 1, unopened.isEmpty { return 0 }
+        if directories.count == 1, unopenedDirectories.isEmpty { return 0 }
         guard let position = partition.replicas.firstIndex(of: localId), position < partition.directories.count else {
             return nil
         }
@@ -307,7 +337,7 @@ package final class LocalReplicas: Sendable {
         _ id: TopicPartition, topicId: Uuid, logDirectory: LogDirectory, configuration: LogConfiguration, isClean: Bool,
         checkpoints: LogDirectory.Checkpoints, mayBeInBucket: Bool? = nil
     ) throws(StorageError) -> Partition {
-        try requireFiles(for: logDirectory.directory(of: id))
+        try requireFileDescriptors(for: logDirectory.directory(of: id))
         var loader = LogLoader(
             partition: id, directory: logDirectory.directory(of: id), fileSystem: logDirectory.fileSystem,
             configuration: configuration, isClean: isClean, recoveryPoint: checkpoints.recoveryPoints[id] ?? .zero,
@@ -330,9 +360,9 @@ package final class LocalReplicas: Sendable {
             })
     }
 
-    /// Logs what the loader had to change.
+    /// Logs any repairs that recovery made while loading the log.
     private func logRecovery(_ recovery: LogRecovery, of log: PartitionLog) {
-        if let start = recovery.impossibleStart {
+        if let start = recovery.invalidStartOffset {
             logger.error(
                 "log",
                 message:
@@ -340,12 +370,12 @@ package final class LocalReplicas: Sendable {
                 fields: [("partition", "\(log.partition)"), ("start", "\(start)"), ("end", "\(log.endOffset)")],
                 bypassRateLimit: true)
         }
-        guard recovery.cause != nil || !recovery.kept.isEmpty else { return }
+        guard recovery.cause != nil || !recovery.backupPaths.isEmpty else { return }
         var fields = [
             ("partition", "\(log.partition)"), ("end", "\(log.endOffset)"), ("bytes", "\(recovery.truncatedBytes)"),
         ]
         if let cause = recovery.cause { fields.append(("cause", "\(cause)")) }
-        fields.append(("kept", recovery.kept.sorted().joined(separator: ",")))
+        fields.append(("kept", recovery.backupPaths.sorted().joined(separator: ",")))
         logger.warning(
             "log",
             message: recovery.cause == nil
@@ -354,9 +384,9 @@ package final class LocalReplicas: Sendable {
     }
 
     /// All replicas with their log directories, sorted.
-    package func all() -> [(id: TopicPartition, partition: Partition, folder: LogDirectory)] {
+    package func allReplicas() -> [(id: TopicPartition, partition: Partition, directory: LogDirectory)] {
         state.withLock { state in
-            state.replicas.sorted { $0.key < $1.key }.map { ($0.key, $0.value.partition, $0.value.folder) }
+            state.replicas.sorted { $0.key < $1.key }.map { ($0.key, $0.value.partition, $0.value.directory) }
         }
     }
 }

@@ -1,6 +1,6 @@
-// Deletes old data in the background: checks all logs every `log.retention.check.interval.ms`, and deletes files and
-// directories some time after they were marked as deleted. While a log directory lacks space, its deleted files go
-// within seconds. The pool does all blocking work, one check at a time.
+// Log retention and delayed file deletion. All logs are checked every `log.retention.check.interval.ms`. Deleted files
+// and directories are renamed first and removed after a delay, or within seconds if their log directory is low on
+// space. All blocking work runs on the thread pool, one retention pass at a time.
 
 package import Basics
 import Configuration
@@ -10,21 +10,21 @@ import MetadataService
 import Partitions
 import Synchronization
 
-/// A renamed file or directory, and the time of its deletion.
-private struct Removal {
+/// A renamed file or directory that is scheduled for deletion.
+private struct PendingFileRemoval {
     var path: String
     var isDirectory: Bool
     var due: Instant
-    /// The file system of the log. It rejects the deletion if the path belongs to another log by now.
+    /// The owning log's file system, which rejects the deletion if the path now belongs to another log.
     var files: any FileSystem
 }
 
-/// The clock for retention, and the files that wait for their deletion.
+/// Holds the retention clock and the list of files awaiting deletion.
 package final class LogMaintenance: Sendable {
     private struct State {
         var clock = RetentionClock()
-        var wasDoubted = false
-        var removals: [Removal] = []
+        var wasJumpSuspected = false
+        var removals: [PendingFileRemoval] = []
     }
 
     private let environment: Environment
@@ -34,7 +34,7 @@ package final class LogMaintenance: Sendable {
     /// Held during a retention check.
     let passLock = Mutex(())
 
-    /// `lastAlive` is the last time at which the node is known to have run; nil at its first start.
+    /// `lastAlive` is the last time the node is known to have been running, or nil on its first startup.
     init(environment: Environment, logger: Logger, directories: [DirectoryHealth], lastAlive: Timestamp?) {
         self.environment = environment
         self.logger = logger
@@ -44,14 +44,14 @@ package final class LogMaintenance: Sendable {
         state = Mutex(first)
     }
 
-    /// Returns the time for retention, which ignores a sudden jump of the wall clock.
+    /// Returns the current time for retention purposes, ignoring sudden forward jumps of the wall clock.
     package func time() -> Timestamp {
-        let (time, isNewlyDoubted) = state.withLock { state in
+        let (time, isNewJump) = state.withLock { state in
             let time = state.clock.read(wall: environment.clock.wallClock, monotonic: environment.clock.now)
-            defer { state.wasDoubted = state.clock.isJumpSuspected }
-            return (time, state.clock.isJumpSuspected && !state.wasDoubted)
+            defer { state.wasJumpSuspected = state.clock.isJumpSuspected }
+            return (time, state.clock.isJumpSuspected && !state.wasJumpSuspected)
         }
-        if isNewlyDoubted {
+        if isNewJump {
             logger.warning(
                 "log",
                 message:
@@ -61,8 +61,8 @@ package final class LogMaintenance: Sendable {
         return time
     }
 
-    /// Returns `time()` while the wall clock is doubted, else nil.
-    func timeIfDoubted() -> Timestamp? {
+    /// Returns `time()` while a wall clock jump is being ignored, and nil otherwise.
+    func timeIfJumpSuspected() -> Timestamp? {
         let time = time()
         return state.withLock { $0.clock.isJumpSuspected } ? time : nil
     }
@@ -73,34 +73,36 @@ package final class LogMaintenance: Sendable {
     func remove(files: [String], through fileSystem: any FileSystem, after delay: Duration) {
         let due = environment.clock.now + delay
         state.withLock { state in
-            state.removals += files.map { Removal(path: $0, isDirectory: false, due: due, files: fileSystem) }
+            state.removals += files.map {
+                PendingFileRemoval(path: $0, isDirectory: false, due: due, files: fileSystem)
+            }
         }
     }
 
     /// Deletes a renamed directory with its contents after `delay`.
     func remove(directory: String, after delay: Duration) {
         let due = environment.clock.now + delay
-        let removal = Removal(path: directory, isDirectory: true, due: due, files: environment.fileSystem)
+        let removal = PendingFileRemoval(path: directory, isDirectory: true, due: due, files: environment.fileSystem)
         state.withLock { $0.removals.append(removal) }
     }
 
-    /// Returns a function that says whether a removal is due: its time has come, or its log directory lacks space.
-    /// Readers of a renamed file have it open.
-    private func expiryTest() -> (Removal) -> Bool {
+    /// Returns a predicate that is true if a removal's delay has elapsed or its log directory is low on space. Deleting
+    /// early is safe, because any reader of a renamed file already has it open.
+    private func makeExpiryPredicate() -> (PendingFileRemoval) -> Bool {
         let now = environment.clock.now
-        let short = directories.filter(\.lacksSpace).map { $0.path + "/" }
-        return { removal in removal.due <= now || short.contains { removal.path.hasPrefix($0) } }
+        let lowSpacePaths = directories.filter(\.isLowOnSpace).map { $0.path + "/" }
+        return { removal in removal.due <= now || lowSpacePaths.contains { removal.path.hasPrefix($0) } }
     }
 
     /// Whether a removal is due.
     var hasExpiredRemovals: Bool {
-        let isDue = expiryTest()
+        let isDue = makeExpiryPredicate()
         return state.withLock { $0.removals.contains(where: isDue) }
     }
 
-    /// Deletes the files and directories that are due. On the pool.
+    /// Deletes the files and directories that are due. Runs on the thread pool.
     func removeExpired() {
-        let isDue = expiryTest()
+        let isDue = makeExpiryPredicate()
         let due = state.withLock { state in
             let due = state.removals.filter(isDue)
             state.removals.removeAll(where: isDue)
@@ -119,7 +121,7 @@ package final class LogMaintenance: Sendable {
         }
     }
 
-    private func remove(_ removal: Removal) throws(FileError) {
+    private func remove(_ removal: PendingFileRemoval) throws(FileError) {
         if removal.isDirectory {
             for entry in try removal.files.entries(removal.path) {
                 try removal.files.remove(removal.path + "/" + entry.name)
@@ -130,18 +132,18 @@ package final class LogMaintenance: Sendable {
 }
 
 extension LocalReplicas {
-    /// Deletes the segments of all logs that retention allows. On the pool; `loop` writes the appends that wait while a
-    /// segment rolls.
+    /// Deletes expired segments from all logs. Runs on the thread pool. Appends that queue up during a segment roll
+    /// resume on `loop`.
     func applyRetention(appendingOn loop: any EventLoop) {
-        maintenance.passLock.withLock { _ in applyRetention(to: all(), loop: loop) }
+        maintenance.passLock.withLock { _ in applyRetention(to: allReplicas(), loop: loop) }
     }
 
     /// Deletes the segments below the log start offset in log directories that lack space, unless a retention check is
     /// running.
     func freeDeletedSpace(appendingOn loop: any EventLoop) {
         _ = maintenance.passLock.withLockIfAvailable { _ in
-            let deleted = all().filter { entry in
-                guard entry.folder.health.lacksSpace else { return false }
+            let deleted = allReplicas().filter { entry in
+                guard entry.directory.health.isLowOnSpace else { return false }
                 let view = entry.partition.log.view
                 return view.startOffset > view.segments[0].base
             }
@@ -150,35 +152,35 @@ extension LocalReplicas {
     }
 
     private func applyRetention(
-        to entries: [(id: TopicPartition, partition: Partition, folder: LogDirectory)], loop: any EventLoop
+        to entries: [(id: TopicPartition, partition: Partition, directory: LogDirectory)], loop: any EventLoop
     ) {
         let now = maintenance.time()
-        var shortened: [(partition: Partition, folder: LogDirectory)] = []
+        var trimmed: [(partition: Partition, directory: LogDirectory)] = []
         for entry in entries
         where logFailure(
             "cannot check a log for old segments", id: entry.id,
             body: { () throws(StorageError) in
-                try self.moveStart(of: entry.partition, now: now, loop: loop)
+                try self.advanceStartForRetention(of: entry.partition, now: now, loop: loop)
             }) == true
         {
-            shortened.append((entry.partition, entry.folder))
+            trimmed.append((entry.partition, entry.directory))
         }
         for directory in directories {
-            let here = shortened.filter { $0.folder === directory }.map(\.partition)
-            if !here.isEmpty { removeSegments(of: here, in: directory) }
+            let inDirectory = trimmed.filter { $0.directory === directory }.map(\.partition)
+            if !inDirectory.isEmpty { removeSegments(of: inDirectory, in: directory) }
         }
     }
 
-    /// Syncs the sealed segments that a crash left unsynced. Until then they keep their files open, and each start
-    /// checks them.
+    /// Syncs the sealed segments that a crash left unsynced. Until they are synced, their files stay open and every
+    /// startup has to scan them.
     func syncSealedSegments() {
-        let logs = all().map(\.partition.log).filter(\.hasUnsyncedSealed)
+        let logs = allReplicas().map(\.partition.log).filter(\.hasUnsyncedSealed)
         if !logs.isEmpty { syncSealed(logs) }
     }
 
-    /// Deletes the segments below the log start offsets, after the checkpoints have these offsets. The files of records
-    /// that `areDone` go at once, and without a word.
-    func removeSegments(of shortened: [Partition], in directory: LogDirectory, areDone: Bool = false) {
+    /// Checkpoints the log start offsets, then deletes the segments below them. `areConsumed` indicates consumed queue
+    /// records, whose files are deleted without delay and without logging.
+    func removeSegments(of trimmed: [Partition], in directory: LogDirectory, areConsumed: Bool = false) {
         do {
             try writeCheckpoints(of: directory)
         } catch {
@@ -186,14 +188,14 @@ extension LocalReplicas {
                 "log", message: "cannot write the checkpoints of a log directory; keeping its old segments",
                 fields: [("folder", directory.path), ("reason", "\(error)")])
         }
-        for partition in shortened {
+        for partition in trimmed {
             _ = logFailure("cannot delete old segments", id: partition.id) { () throws(StorageError) in
                 let log = partition.log
                 let files = log.fileSystem
                 let paths = try log.removeBelowStart()
                 self.maintenance.remove(
-                    files: paths, through: files, after: areDone ? .zero : log.configuration.fileDeleteDelay)
-                guard !areDone else { return }
+                    files: paths, through: files, after: areConsumed ? .zero : log.configuration.fileDeleteDelay)
+                guard !areConsumed else { return }
                 let start = log.startOffset
                 self.logger.info(
                     "log", message: "deleted old segments",
@@ -202,49 +204,50 @@ extension LocalReplicas {
         }
     }
 
-    /// Raises the log start offset as retention asks; returns false if no segment can go.
-    private func moveStart(
+    /// Advances the log start offset according to the retention policy. Returns whether any segment can be deleted.
+    private func advanceStartForRetention(
         of partition: Partition, now: Timestamp, loop: any EventLoop
     ) throws(StorageError) -> Bool {
         let log = partition.log
         guard var expiry = try log.expiry(now: now, highWatermark: partition.highWatermark) else { return false }
         if expiry.includesActive, try !partition.rollIfIdle(appendingOn: loop) {
-            // The active segment gets new records, so only the segments before it may go.
+            // The active segment is being appended to, so only earlier segments can be deleted.
             expiry.startOffset = min(expiry.startOffset, log.view.active.base)
         }
-        // The log is synced first, so that its durable end cannot lie below the new start.
+        // Sync first, so that the durable end of the log is never below the new start offset.
         try log.sync()
         return try log.advanceStart(for: expiry)
     }
 
+    /// Returns the result of `body`, or nil if it throws. The error is logged unless the log was simply closed.
     func logFailure<Result>(
-        _ what: String, id: TopicPartition, body: () throws(StorageError) -> Result
+        _ message: String, id: TopicPartition, body: () throws(StorageError) -> Result
     ) -> Result? {
         do {
             return try body()
         } catch .closed {
             return nil
         } catch {
-            logger.error("log", message: what, fields: [("partition", "\(id)"), ("reason", "\(error)")])
+            logger.error("log", message: message, fields: [("partition", "\(id)"), ("reason", "\(error)")])
             return nil
         }
     }
 }
 
 extension ReplicaService {
-    /// Begins the background work on the logs. Inside the controller's loop, once the node serves.
+    /// Starts compaction, retention and file cleanup. Called on the controller loop once the node is serving.
     func startMaintenance() {
         let configuration = node.configuration
-        CompactionDriver(service: self, loop: node.controllerLoop).begin()
+        CompactionDriver(service: self, loop: node.controllerLoop).start()
         let interval = Duration.milliseconds(configuration[BrokerKeys.logRetentionCheckIntervalMs])
-        // The first check comes early, for nodes that restart more often than the interval.
+        // Run the first check early, in case the node restarts more often than the interval.
         scheduleRetention(
             after: min(interval, .milliseconds(configuration[BrokerKeys.logInitialTaskDelayMs])), every: interval)
         node.every(.seconds(1)) {
             let replicas = self.local
             let loop = self.node.controllerLoop
             let pool = self.node.environment.pool
-            if replicas.directories.contains(where: \.health.lacksSpace) {
+            if replicas.directories.contains(where: \.health.isLowOnSpace) {
                 pool.run { replicas.freeDeletedSpace(appendingOn: loop) }
             }
             if replicas.hasQueues.load(ordering: .relaxed) {
@@ -259,7 +262,7 @@ extension ReplicaService {
         }
     }
 
-    /// Checks again after the last check has ended.
+    /// Schedules a retention pass. The interval is measured from the end of each pass, so passes never overlap.
     private func scheduleRetention(after delay: Duration, every interval: Duration) {
         let loop = node.controllerLoop
         _ = loop.schedule(at: loop.now + delay) {

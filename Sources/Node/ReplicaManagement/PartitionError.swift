@@ -1,5 +1,4 @@
-// Why a node does not do what is asked of one partition, and the codes by which Kafka's protocol says so to clients and
-// to other nodes.
+// Errors for operations on a single partition, and their mapping to Kafka error codes.
 
 import Environment
 package import KafkaProtocol
@@ -9,33 +8,33 @@ package import Partitions
 package enum PartitionError: Error, Hashable, Sendable {
     case unknownTopic
     case unknownPartition
-    /// Only brokers change the topic.
+    /// Only brokers may modify an internal topic.
     case internalTopic
-    /// Records of a compacted topic are not deleted by offset.
+    /// Records in a compacted topic cannot be deleted by offset.
     case compactedTopic
     case notAllowed
     case notLeader
-    /// The client knows the leader in an epoch that is over.
+    /// The client's leader epoch is older than this node's.
     case formerLeaderEpoch
-    /// The client knows an epoch that this node does not know yet.
+    /// The client's leader epoch is newer than this node's.
     case futureLeaderEpoch
     /// A new leader does not know yet which records of earlier epochs are committed.
     case highWatermarkUnknown
     case offsetOutOfRange
     case damage
-    /// A follower asks for records that are only in the bucket.
+    /// A follower requested records that exist only in tiered storage.
     case movedToBucket
-    /// A search needs records from the bucket, which have not come in time.
+    /// A lookup needed records from tiered storage, and they did not arrive in time.
     case bucketIsLate
     /// The log has failed, or cannot be read now.
     case storage
 
     package init(_ error: StorageError) {
         switch error {
-        // The topic was deleted, or the replica has moved: the client must ask for the leader.
+        // The topic was deleted or the replica has moved, so the client must refresh its metadata.
         case .closed: self = .notLeader
         case .corrupt: self = .damage
-        case .inBucket: self = .bucketIsLate
+        case .notDownloaded: self = .bucketIsLate
         default: self = .storage
         }
     }
@@ -59,8 +58,8 @@ package enum PartitionError: Error, Hashable, Sendable {
         case .futureLeaderEpoch: .unknownLeaderEpoch
         case .highWatermarkUnknown: .offsetNotAvailable
         case .offsetOutOfRange: .offsetOutOfRange
-        // Clients report CORRUPT_MESSAGE to their user and keep their position. They would retry KAFKA_STORAGE_ERROR
-        // without end and without a message, and take an empty response for the end of the log.
+        // Clients surface CORRUPT_MESSAGE to the application and keep their position. They would silently retry
+        // KAFKA_STORAGE_ERROR forever, and would mistake an empty response for the end of the log.
         case .damage: .corruptMessage
         case .storage: .kafkaStorageError
         case .movedToBucket: .offsetMovedToTieredStorage
@@ -68,7 +67,7 @@ package enum PartitionError: Error, Hashable, Sendable {
         }
     }
 
-    /// The code for a client that may have named the topic by its id.
+    /// Returns the error code for a request version that may identify topics by ID.
     package func code(usesTopicIds: Bool) -> ErrorCode {
         self == .unknownTopic && usesTopicIds ? .unknownTopicId : code
     }
@@ -78,7 +77,8 @@ extension AppendError {
     package var code: ErrorCode {
         switch self {
         case .notLeader: .notLeaderOrFollower
-        // Clients try again after this error. They drop a record at POLICY_VIOLATION and THROTTLING_QUOTA_EXCEEDED.
+        // Clients retry NOT_ENOUGH_REPLICAS, whereas they drop the record on POLICY_VIOLATION or
+        // THROTTLING_QUOTA_EXCEEDED.
         case .notEnoughReplicas, .queueIsFull, .idIsInTransaction, .earlierBatchFailed: .notEnoughReplicas
         case .notEnoughReplicasAfterAppend: .notEnoughReplicasAfterAppend
         case .outOfOrderSequence: .outOfOrderSequenceNumber

@@ -12,7 +12,7 @@ import Partitions
 import Synchronization
 
 extension ReplicaService {
-    /// Measures the free space every second, and opens replicas again that failed for lack of space.
+    /// Measures free space every second, and retries replicas that could not be opened because the disk was full.
     func startDiskSpaceChecks() {
         let reserve = byteLimit(BrokerKeys.diskReserveBytes)
         let throttle = byteLimit(BrokerKeys.diskThrottleBytes)
@@ -23,65 +23,69 @@ extension ReplicaService {
         }
     }
 
-    /// Returns a number of bytes; nil for -1, which stands for the default.
+    /// Returns a byte-count setting, or nil if it is -1, which selects the default.
     private func byteLimit(_ key: Setting<Int>) -> Int? {
         let value = node.configuration[key]
         return value < 0 ? nil : value
     }
 
-    /// Quarantines a replica whose log is unusable, and has the controller informed. Any thread may call.
+    /// Quarantines a replica whose log is unusable and reports it to the controller. May be called from any thread.
     func quarantine(_ partition: Partition, reason: StorageError) {
         if local.quarantine(partition, reason: reason) { reapplyImage() }
     }
 
-    /// Limits the replicas in one request, since the controller's loop handles it at once.
-    private static let maxAssignments = 2000
+    /// Maximum replicas per request, because the controller processes a whole request without yielding its event loop.
+    private static let maxAssignmentsPerRequest = 2000
     /// Delay before a rejected assignment is sent again.
     private static let assignmentRetryDelay: Duration = .seconds(5)
 
-    /// Sends the controller the log directories of replicas that the metadata do not have.
+    /// Reports all pending directory assignments to the controller.
     func sendDirectoryAssignments() {
         guard node.brokerEpoch >= 0 else { return }
-        // Older levels of metadata.version have no directories.
-        let found = local.takeUnassigned()
+        // Older metadata.version levels do not record directories, so the assignments are discarded there.
+        let assignments = local.takePendingAssignments()
         guard image.recordVersions.partition >= 1 else {
-            return local.finishReporting(of: found)
+            return local.finishReporting(of: assignments)
         }
-        sendNextDirectoryAssignments(found[...])
+        sendNextDirectoryAssignments(assignments[...])
     }
 
-    private func sendNextDirectoryAssignments(_ remaining: ArraySlice<LocalReplicas.ReplicaDirectory>) {
+    private func sendNextDirectoryAssignments(_ remaining: ArraySlice<LocalReplicas.DirectoryAssignment>) {
         guard !remaining.isEmpty else { return }
-        let replicas = Array(remaining.prefix(ReplicaService.maxAssignments))
+        let replicas = Array(remaining.prefix(ReplicaService.maxAssignmentsPerRequest))
         sendDirectoryAssignments(replicas) { isAccepted in
             self.local.finishReporting(of: replicas)
             if !isAccepted { self.retryDirectoryAssignments(replicas) }
-            self.sendNextDirectoryAssignments(remaining.dropFirst(ReplicaService.maxAssignments))
+            self.sendNextDirectoryAssignments(remaining.dropFirst(ReplicaService.maxAssignmentsPerRequest))
         }
     }
 
-    private func retryDirectoryAssignments(_ replicas: [LocalReplicas.ReplicaDirectory]) {
+    private func retryDirectoryAssignments(_ replicas: [LocalReplicas.DirectoryAssignment]) {
         _ = node.controllerLoop.schedule(at: node.controllerLoop.now + ReplicaService.assignmentRetryDelay) {
             guard !self.node.isStopping else { return }
-            self.local.recordUnassigned(replicas, image: self.image)
+            self.local.requeueAssignments(replicas, image: self.image)
             self.sendDirectoryAssignments()
         }
     }
 
-    /// Sends the log directories of `found`. `completion` runs inside the controller's loop, with whether the
-    /// controller has accepted all.
-    func sendDirectoryAssignments(_ found: [LocalReplicas.ReplicaDirectory], completion: @escaping (Bool) -> Void) {
+    /// Sends one AssignReplicasToDirs request. `completion` runs on the controller loop and receives true if every
+    /// assignment was accepted.
+    func sendDirectoryAssignments(
+        _ assignments: [LocalReplicas.DirectoryAssignment], completion: @escaping (Bool) -> Void
+    ) {
         guard let controllerClient = node.controllerClient?.value else { return completion(false) }
         let id = node.nodeId
         let epoch = node.brokerEpoch
         let request = AssignReplicasToDirsRequest {
             $0.brokerId = id.rawValue
             $0.brokerEpoch = epoch
-            for (directory, here) in Dictionary(grouping: found, by: \.directory).sorted(by: { $0.key < $1.key }) {
+            for (directory, inDirectory) in Dictionary(grouping: assignments, by: \.directory).sorted(by: {
+                $0.key < $1.key
+            }) {
                 $0.directories.append(
                     AssignReplicasToDirsRequest.DirectoryData {
                         $0.id = directory
-                        for (topic, replicas) in Dictionary(grouping: here, by: \.topicId).sorted(by: {
+                        for (topic, replicas) in Dictionary(grouping: inDirectory, by: \.topicId).sorted(by: {
                             $0.key < $1.key
                         }) {
                             $0.topics.append(
@@ -108,7 +112,8 @@ extension ReplicaService {
         }
     }
 
-    /// Begins the folder moves that were requested, or that were in progress at the last stop. Any thread may call.
+    /// Starts the directory moves that were newly requested or were interrupted by the last shutdown. May be called
+    /// from any thread.
     package func startPendingDirectoryMoves() {
         guard let moves = state.withLock({ $0.moves }) else { return }
         moves.confinement.post { moves.value.startPendingMoves() }

@@ -1,8 +1,7 @@
-// The replicas of a running node: applies each committed image to them, and runs their background work. `LocalReplicas`
-// has the logs and their directories.
+// Applies committed metadata images to this node's replicas and schedules their background work. `LocalReplicas` owns
+// the logs and log directories.
 //
-// A committed image is applied to the replicas on the pool, then every loop gets the view with them. One image is
-// applied at a time.
+// Images are applied one at a time on the thread pool. The resulting `ClusterView` is then posted to every event loop.
 
 package import Basics
 package import ClusterImage
@@ -14,25 +13,25 @@ import Partitions
 package import Peers
 import Synchronization
 
-/// Any thread may call, unless said otherwise.
+/// Methods may be called from any thread unless noted otherwise.
 package final class ReplicaService: Sendable {
     package let node: NodeContext
     package let local: LocalReplicas
     package let quotas: ReplicationQuotas
-    /// Time that a follower may lag and stay in sync.
+    /// How long a follower may lag before it is removed from the ISR.
     package let maxReplicaLag: Duration
-    package let inSyncChanges = InSyncChanges()
+    package let inSyncChanges = IsrChangeCounters()
     let state: Mutex<State>
 
     struct State: Sendable {
-        /// The newest view. All loops have it or get it soon.
+        /// The latest view. It may not have reached every event loop yet.
         var view: ClusterView
-        /// Each gets every view, in order.
-        var viewers: [Confined<(ClusterView) -> Void>] = []
+        /// Each observer receives every view, in order.
+        var observers: [Confined<(ClusterView) -> Void>] = []
         var isApplying = false
-        /// Images that arrived while another one was applied. They are applied together. Nil unless `isApplying`.
+        /// Updates that arrived while another image was being applied, coalesced into one. Nil unless `isApplying`.
         var pendingView: PendingView?
-        /// Sends changes of in-sync sets to the controller.
+        /// Sends ISR changes to the controller.
         var alterPartitionSender: Confined<AlterPartitionSender>?
         /// Checks whether other replicas have records that logs of this node lack.
         var incompleteLeaders: Confined<IncompleteLeaders>?
@@ -41,9 +40,9 @@ package final class ReplicaService: Sendable {
         var peers: Confined<BrokerPeers>?
     }
 
-    /// An image that waits until the earlier one is applied.
+    /// A metadata update that is waiting for the previous one to be applied.
     struct PendingView: Sendable {
-        /// Nil stands for the present image.
+        /// Nil means that the current image is reapplied.
         var image: ClusterImage?
         var changedTopics = MetadataDriver.ChangedTopics()
         var completions: [Confined<() -> Void>] = []
@@ -58,13 +57,15 @@ package final class ReplicaService: Sendable {
     }
 
     package var view: ClusterView { state.withLock { $0.view } }
-    /// The newest committed image. All loops have it or get it soon.
+    /// The latest applied image. It may not have reached every event loop yet.
     package var image: ClusterImage { view.image }
 
-    /// Calls `viewer` with each view from the next one on.
-    package func addViewer(_ viewer: Confined<(ClusterView) -> Void>) { state.withLock { $0.viewers.append(viewer) } }
+    /// Registers a callback for all subsequent views.
+    package func addViewObserver(_ observer: Confined<(ClusterView) -> Void>) {
+        state.withLock { $0.observers.append(observer) }
+    }
 
-    /// Starts the parts that send requests to the controller. Inside its loop.
+    /// Creates the components that send requests to the controller. Must be called on the controller loop.
     package func connect(_ controller: ControllerClient) {
         let loop = node.controllerLoop
         let alterPartitionSender = Confined(
@@ -82,7 +83,7 @@ package final class ReplicaService: Sendable {
         }
     }
 
-    /// Starts the background work. Inside the controller's loop, once the node serves.
+    /// Starts the periodic background work. Called on the controller loop once the node is serving.
     package func start() {
         sendDirectoryAssignments()
         let configuration = node.configuration
@@ -93,7 +94,7 @@ package final class ReplicaService: Sendable {
             self.expireProducers()
         }
         node.every(maxReplicaLag / 2) { self.proposeInSyncChanges() }
-        node.every(.seconds(1)) { self.state.withLock { $0.incompleteLeaders }?.value.checkWaiting() }
+        node.every(.seconds(1)) { self.state.withLock { $0.incompleteLeaders }?.value.checkPendingLeaders() }
         startDiskSpaceChecks()
         startMaintenance()
         startPendingDirectoryMoves()
@@ -102,13 +103,13 @@ package final class ReplicaService: Sendable {
     private func expireProducers() {
         let limit = Duration.milliseconds(setting(BrokerKeys.producerIdExpirationMs))
         let now = local.maintenance.time()
-        for replica in local.all() { replica.partition.log.expireProducers(at: now, after: limit) }
+        for replica in local.allReplicas() { replica.partition.log.expireProducers(at: now, after: limit) }
     }
 
-    /// Connections to the other brokers for background work, in the controller's loop; nil before `connect`.
+    /// Connections to other brokers for background work, confined to the controller loop. Nil before `connect`.
     package var peers: Confined<BrokerPeers>? { state.withLock { $0.peers } }
 
-    /// Sends no further requests to other nodes. Inside the controller's loop.
+    /// Stops sending requests to other nodes. Must be called on the controller loop.
     package func close() {
         state.withLock { $0.alterPartitionSender }?.value.close()
         peers?.value.close()
@@ -123,16 +124,18 @@ package final class ReplicaService: Sendable {
 
     // MARK: Metadata
 
-    /// Applies a committed image. `completion` runs inside the controller's loop when all loops have its view. A newer
-    /// image replaces one that still waits.
-    package func publish(_ image: ClusterImage, touched: MetadataDriver.ChangedTopics, completion: @escaping () -> Void)
-    {
+    /// Applies a committed image. `completion` runs on the controller loop once every event loop has the new view. A
+    /// newer image supersedes one that is still pending.
+    package func publish(
+        _ image: ClusterImage, changedTopics: MetadataDriver.ChangedTopics, completion: @escaping () -> Void
+    ) {
         enqueueImage(
             PendingView(
-                image: image, changedTopics: touched, completions: [Confined(completion, to: node.controllerLoop)]))
+                image: image, changedTopics: changedTopics, completions: [Confined(completion, to: node.controllerLoop)]
+            ))
     }
 
-    /// Applies the present image again, such as after a failure.
+    /// Applies the current image again, for example to retry after a failure.
     package func reapplyImage() { enqueueImage(PendingView()) }
 
     private func enqueueImage(_ next: PendingView) {
@@ -154,28 +157,28 @@ package final class ReplicaService: Sendable {
     private func applyOnPool(_ next: PendingView) {
         node.environment.pool.run {
             let before = self.view
-            let view = self.local.apply(next.image ?? before.image, touched: next.changedTopics, before: before)
-            let viewers = self.state.withLock { state in
+            let view = self.local.apply(next.image ?? before.image, changedTopics: next.changedTopics, before: before)
+            let observers = self.state.withLock { state in
                 precondition(state.isApplying && state.view === before, "one image is applied at a time")
                 state.view = view
-                return state.viewers
+                return state.observers
             }
-            // A change of brokers can change the in-sync sets of all partitions.
-            let affected = before.image.brokers == view.image.brokers ? view.changed : nil
-            let shared = SharedCounter(viewers.count)
+            // A change to any broker registration can affect the ISR of every partition.
+            let affected = before.image.brokers == view.image.brokers ? view.changedTopicIds : nil
+            let remainingObservers = SharedCounter(observers.count)
             let loop = self.node.controllerLoop
-            for viewer in viewers {
-                viewer.confinement.post {
-                    viewer.value(view)
-                    guard shared.decrement() == 0 else { return }
-                    loop.post { self.applied(affected, completions: next.completions) }
+            for observer in observers {
+                observer.confinement.post {
+                    observer.value(view)
+                    guard remainingObservers.decrement() == 0 else { return }
+                    loop.post { self.finishApplying(affected, completions: next.completions) }
                 }
             }
-            if viewers.isEmpty { loop.post { self.applied(affected, completions: next.completions) } }
+            if observers.isEmpty { loop.post { self.finishApplying(affected, completions: next.completions) } }
         }
     }
 
-    private func applied(_ affected: Set<Uuid>?, completions: [Confined<() -> Void>]) {
+    private func finishApplying(_ affected: Set<Uuid>?, completions: [Confined<() -> Void>]) {
         let next = state.withLock { state in
             precondition(state.isApplying, "the application of an image ends once")
             defer { state.pendingView = nil }

@@ -12,20 +12,20 @@ package struct ReplicaStatus: Sendable {
     package var startOffset: Offset
     package var endOffset: Offset
     package var highWatermark: Offset
-    /// Records below are durable.
+    /// Records below this offset are durable.
     package var recoveryPoint: Offset
 }
 
 extension ReplicaService {
     /// All replicas, sorted, for tools and tests.
-    package var partitions: [Partition] { local.all().map(\.partition) }
+    package var partitions: [Partition] { local.allReplicas().map(\.partition) }
 
     /// The metadata log, for tools and tests.
-    package var metadataLog: PartitionLog { local.metadata }
+    package var metadataLog: PartitionLog { local.metadataLog }
 
     /// The offsets of all replicas, sorted.
     package var replicaStatus: [ReplicaStatus] {
-        local.all().map { entry in
+        local.allReplicas().map { entry in
             let log = entry.partition.log
             return ReplicaStatus(
                 id: entry.id, startOffset: log.startOffset, endOffset: log.endOffset,
@@ -51,8 +51,8 @@ extension LogConfiguration {
         compactionLagMilliseconds = topic.compactionLagMilliseconds
         compactionLagMaxMilliseconds = topic.compactionLagMaxMilliseconds
         segmentBytes = topic.segmentBytes
-        // Compaction skips the active segment, so the segment must end before its records reach the maximum lag
-        // (KIP-354).
+        // Compaction skips the active segment, so the segment must roll before its records reach the maximum compaction
+        // lag (KIP-354).
         let maxAge = topic.isCompacted ? topic.compactionLagMaxMilliseconds : .max
         segmentAge = .milliseconds(min(topic.segmentMilliseconds, maxAge))
         segmentJitter = .milliseconds(topic.segmentJitterMilliseconds)
@@ -60,7 +60,7 @@ extension LogConfiguration {
         indexIntervalBytes = topic.indexIntervalBytes
         guard let tiering = topic.tiering else { return }
         remoteId = tiering.id(topicId)
-        // Only whole segments leave the disk.
+        // Local retention deletes only whole segments, so limit their size and age for tiered topics.
         segmentBytes = min(segmentBytes, PartitionLog.maxObjectBytes)
         segmentAge = min(segmentAge, .milliseconds(tiering.rollMilliseconds))
     }

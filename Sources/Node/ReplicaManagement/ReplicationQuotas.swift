@@ -1,30 +1,30 @@
-// Quotas for replication (KIP-73): the bytes that a leader sends to throttled followers, that a follower fetches for
-// throttled replicas, and that folder moves copy.
+// Replication quotas (KIP-73) for bytes sent by leaders, bytes fetched by followers, and bytes copied between log
+// directories.
 //
-// A quota delays only replicas that are not in sync, so that it never removes one from the in-sync set, but it counts
-// the bytes of all throttled replicas. It is checked before a piece is sent and counts the piece afterwards: a piece
-// larger than the quota passes, and the next one waits. Any thread may call.
+// A quota counts the bytes of all throttled replicas but delays only those that are out of sync, so it never pushes a
+// replica out of the ISR. It is checked before a chunk is sent and charged afterward, so an oversized chunk still gets
+// through and delays the next one. Thread-safe.
 
 package import Basics
 import Configuration
 import Partitions
 import Synchronization
 
-/// One quota with the present rate.
+/// One replication quota and its measured byte rate.
 package final class ReplicationQuota: Sendable {
-    private let key: Setting<Int>
+    private let settingName: Setting<Int>
     private let rate: Mutex<ByteRate>
 
-    init(_ key: Setting<Int>, windowCount: Int, windowSeconds: Int) {
-        self.key = key
+    init(_ settingName: Setting<Int>, windowCount: Int, windowSeconds: Int) {
+        self.settingName = settingName
         rate = Mutex(
             ByteRate(
-                count: windowCount,
-                length: .seconds(windowSeconds)))
+                sampleCount: windowCount,
+                sampleDuration: .seconds(windowSeconds)))
     }
 
     package func isExceeded(_ service: ReplicaService, at now: Instant) -> Bool {
-        let quota = service.setting(key)
+        let quota = service.setting(settingName)
         guard quota < .max else { return false }
         return rate.withLock { $0.rate(at: now) } > Double(quota)
     }
@@ -39,7 +39,7 @@ package struct ReplicationQuotas: Sendable {
     package let leader: ReplicationQuota
     let follower: ReplicationQuota
     let moves: ReplicationQuota
-    package let balance = CopyThrottle()
+    package let balancer = CopyThrottle()
 
     init(_ node: NodeConfiguration) {
         leader = ReplicationQuota(
@@ -56,12 +56,12 @@ package struct ReplicationQuotas: Sendable {
 }
 
 extension TopicView {
-    /// Whether `broker`'s replica is throttled where it leads.
+    /// Whether the leader-side throttle applies to this partition on `broker`.
     package func isThrottledLeader(_ partition: Int32, on broker: NodeId) -> Bool {
         configuration.throttledLeaders.contains(partition: partition, broker: broker.rawValue)
     }
 
-    /// Whether `broker`'s replica is throttled where it follows.
+    /// Whether the follower-side throttle applies to this partition on `broker`.
     func isThrottledFollower(_ partition: Int32, on broker: NodeId) -> Bool {
         configuration.throttledFollowers.contains(partition: partition, broker: broker.rawValue)
     }

@@ -161,8 +161,7 @@ final class BucketClient {
         ]
         context.logger.warning(
             "bucket", message: "a request to the bucket has failed, and is tried again: \(error.cause)",
-            fields: fields.filter { !$0.1.isEmpty },
-            atMostEvery: .seconds(30))
+            fields: fields.filter { !$0.1.isEmpty }, atMostEvery: .seconds(30))
     }
 
     /// Recent failures by cause. The age spans the first to the last failure, so it is zero for a single one.
@@ -183,7 +182,8 @@ extension BucketRequest {
         case .get(let name): .get(directory + name)
         case .download(let name, let range, let file): .download(directory + name, range, to: file)
         case .list(let prefix, let after, let byDirectories):
-            .list(prefix: directory + prefix, after: after.isEmpty ? "" : directory + after, byFolders: byDirectories)
+            .list(
+                prefix: directory + prefix, after: after.isEmpty ? "" : directory + after, byDirectories: byDirectories)
         case .delete(let name): .delete(directory + name)
         }
     }

@@ -72,7 +72,7 @@ package final class BucketService {
     /// Applies new cluster metadata.
     package func updateView() {
         let view = context.view
-        for id in hasView ? view.changed.sorted() : view.byId.keys.sorted() {
+        for id in hasView ? view.changedTopicIds.sorted() : view.byId.keys.sorted() {
             let topic = view.topic(id).flatMap { $0.configuration.tiering == nil ? nil : $0 }
             guard topic != nil || tieredTopics.contains(id) else { continue }
             if topic == nil { tieredTopics.remove(id) } else { tieredTopics.insert(id) }
@@ -113,7 +113,7 @@ package final class BucketService {
         topics[key.topicId, default: [:]][key.partition] = created
         replica.log.remote = remote
         // Wake parked fetches, so that they request their chunks from the new `RemoteLog`.
-        if replica.log.view.reachesBucket { replica.wakeReaders() }
+        if replica.log.view.hasRemoteRecords { replica.wakeReaders() }
         return created
     }
 

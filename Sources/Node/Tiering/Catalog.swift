@@ -43,7 +43,8 @@ final class Catalog {
 
     func updateView() {
         let view = service.context.view
-        guard !view.changed.isEmpty || !view.changes.groups.isEmpty || view.changes.hasClusterSettings else { return }
+        guard !view.changedTopicIds.isEmpty || !view.changes.groups.isEmpty || view.changes.clusterSettingsChanged
+        else { return }
         describing.next = min(describing.next, lastRound + min(interval, .seconds(5)))
     }
 

@@ -36,7 +36,7 @@ final class ChunkCache {
 
     init(_ service: BucketService) {
         self.service = service
-        maxCount = max(4, service.context.node.configuration[BrokerKeys.openSegmentsMax] / 4)
+        maxCount = max(4, service.context.node.configuration[BrokerKeys.maxOpenSegments] / 4)
     }
 
     /// The log directory with the most free space.
@@ -59,7 +59,7 @@ final class ChunkCache {
             remove(spare)
         }
         guard
-            directory.health.limits.verdict(free: directory.health.freeBytes.load(ordering: .relaxed) - size)
+            directory.health.limits.status(free: directory.health.freeBytes.load(ordering: .relaxed) - size)
                 != .refused
         else {
             service.bucket.record(
@@ -116,7 +116,7 @@ final class ChunkCache {
     func removeUnused() {
         guard !chunks.isEmpty else { return }
         let limit =
-            service.local.directories.contains(where: \.health.lacksSpace) ? Duration.seconds(1) : ChunkCache.lifetime
+            service.local.directories.contains(where: \.health.isLowOnSpace) ? Duration.seconds(1) : ChunkCache.lifetime
         for index in chunks.indices.reversed() where age(index) >= limit { remove(index) }
     }
 

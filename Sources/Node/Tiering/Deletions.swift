@@ -62,7 +62,7 @@ final class Deletions {
     }
 
     private func needsMark(_ start: Offset, entry: TieredReplica) -> Bool {
-        let mark = entry.startMarks.last ?? StartMark(.zero, epoch: .none)
+        let mark = entry.startMarks.last ?? StartOffsetMarker(.zero, epoch: .none)
         // Also replace a mark from an abandoned log history.
         guard start >= mark.offset else { return mark.offset(in: entry.log.epochs) < mark.offset }
         return start > mark.offset
@@ -70,8 +70,7 @@ final class Deletions {
 
     func begin() {
         while runningCount < Deletions.maxRunning, bucket.isReady(.delete), due.count > 0,
-            service.ownership.isFreshlyOwn(),
-            let entry = due.popFirst()
+            service.ownership.isFreshlyOwn(), let entry = due.popFirst()
         {
             guard entry.isCurrent, let list = entry.remote.list, let leader = entry.replica.leader else { continue }
             let start = leader.confirmedStart(localStart: entry.log.startOffset)
@@ -86,10 +85,9 @@ final class Deletions {
     /// Deletion continues if the mark cannot be written, because the store may be full.
     private func mark(_ start: Offset, entry: TieredReplica, completion: @escaping () -> Void) {
         guard needsMark(start, entry: entry), bucket.isReady(.write), service.writers.isReady(for: entry),
-            let epoch = entry.role.epoch,
-            epoch >= entry.startMarks.last?.epoch ?? epoch
+            let epoch = entry.role.epoch, epoch >= entry.startMarks.last?.epoch ?? epoch
         else { return completion() }
-        var mark = StartMark(start, epoch: epoch)
+        var mark = StartOffsetMarker(start, epoch: epoch)
         mark.writer = service.writers.id
         entry.nextStartMark = service.now + service.interval(part: 60, atMost: .seconds(60))
         bucket.send(.put(entry.remote.directory.start(mark), .empty), for: entry.topic) { isWritten in

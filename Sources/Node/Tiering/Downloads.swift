@@ -132,7 +132,7 @@ final class Downloads {
         let isWanted = request.isReadAhead || requestedAt.map { service.now - $0 < Downloads.requestLifetime } ?? false
         let view = entry.log.view
         guard isWanted, entry.isCurrent, entry.nextRead <= service.now,
-            view.isInBucket(request.item.kind == .metadata ? max(offset, view.startOffset) : offset)
+            view.isRemoteOnly(request.item.kind == .metadata ? max(offset, view.startOffset) : offset)
         else {
             finish(request)
             return true
@@ -250,8 +250,7 @@ final class Downloads {
     /// still in the CPU cache.
     private func download(
         _ index: Int, of object: ObjectList.Object, metadata: RemoteSegmentMetadata, entry: TieredReplica,
-        to directory: String,
-        completion: @escaping (Result<Result<CachedChunk, StorageError>, BucketError>) -> Void
+        to directory: String, completion: @escaping (Result<Result<CachedChunk, StorageError>, BucketError>) -> Void
     ) {
         let context = service.context
         let name = entry.remote.directory.log(object.name)

@@ -19,7 +19,7 @@ import Synchronization
 final class Listings {
     private enum Listed: Sendable {
         case object(ObjectList.Object)
-        case start(StartMark)
+        case start(StartOffsetMarker)
         case foreign(WriterId, end: Offset)
     }
 
@@ -41,7 +41,7 @@ final class Listings {
     private var bucket: BucketClient { service.bucket }
 
     func visit(_ entry: TieredReplica) {
-        let awaitsBucket = entry.role.epoch == nil && service.local.awaitsBucket(entry.replica)
+        let awaitsBucket = entry.role.epoch == nil && service.local.isAwaitingBucketCheck(entry.replica)
         entry.awaitsBucketSince = awaitsBucket && entry.hasRecords ? entry.awaitsBucketSince ?? service.now : nil
         if let since = entry.awaitsBucketSince, service.now - since > Listings.maxUncleanWait {
             entry.awaitsBucketSince = nil
@@ -87,7 +87,7 @@ final class Listings {
         let isOwn = service.ownership.state == .own || service.ownership.isReadOnly
         let isTrusted = service.writers.filter
         bucket.list(entry.remote.directory.logs, for: entry.topic) { name, size -> Listed? in
-            if let start = StartMark(name) { return isTrusted(start.writer) ? .start(start) : nil }
+            if let start = StartOffsetMarker(name) { return isTrusted(start.writer) ? .start(start) : nil }
             guard name.hasSuffix(".log"), size > 0, let object = ObjectName(name) else { return nil }
             return isTrusted(object.writer)
                 ? .object(ObjectList.Object(object, size: size)) : object.writer.map { .foreign($0, end: object.end) }
@@ -147,7 +147,9 @@ final class Listings {
             guard let index = mismatched.popLast() else { return completion(objects) }
             let name = objects[index].name
             metadata(of: name, entry: entry) { metadata in
-                let agreed = metadata.map { epochs.agreement(with: $0.epochs, in: name.base..<min(name.end, view.end)) }
+                let agreed = metadata.map {
+                    epochs.commonPrefixEnd(with: $0.epochs, in: name.base..<min(name.end, view.end))
+                }
                 objects[index].usableEnd = agreed ?? name.base
                 next()
             }
@@ -176,7 +178,7 @@ final class Listings {
         {
             service.local.advanceStart(of: entry.replica, to: min(mark, localStart))
         }
-        let holes = list.holes(in: min(log.startOffset, localStart)..<localStart)
+        let holes = list.gaps(in: min(log.startOffset, localStart)..<localStart)
         entry.holes = (isOwn ? holes : []).map { hole in
             (hole, entry.holes.first { $0.offsets.contains(hole.lowerBound) }?.since ?? now)
         }
@@ -211,7 +213,7 @@ final class Listings {
         let partition = service.context.view.topic(entry.replica.topicId)?.image.partitions[entry.replica.id.partition]
         // An empty listing proves nothing if the bucket may be the wrong one.
         guard let epoch = partition?.leaderEpoch, service.ownership.isRightBucket,
-            service.local.awaitsBucket(entry.replica)
+            service.local.isAwaitingBucketCheck(entry.replica)
         else {
             return finish(entry)
         }
@@ -230,7 +232,7 @@ final class Listings {
             entry.emptyListingSince = since
             guard service.now - since >= Listings.holeDelay * 2 else { return finish(entry) }
         }
-        let mark = entry.startMarks.last ?? StartMark(.zero, epoch: .none)
+        let mark = entry.startMarks.last ?? StartOffsetMarker(.zero, epoch: .none)
         let names = objects.map(\.name).filter { $0.epoch <= epoch }
         let last = names.max { ($0.epoch, $0.end) < ($1.epoch, $1.end) }
         if entry.hasRecords, !continuesLog(of: entry, upTo: last, objects: objects, mark: mark) {
@@ -238,7 +240,8 @@ final class Listings {
         }
         guard let last, last.end > entry.log.startOffset, last.end > mark.offset || last.epoch > mark.epoch else {
             let start = max(mark.offset, entry.log.startOffset)
-            return restart(entry, beginning: LogBeginning(startOffset: start, offset: start, epochs: LeaderEpochs())) {
+            return restart(entry, beginning: InitialLogState(startOffset: start, offset: start, epochs: LeaderEpochs()))
+            {
                 self.finish(entry)
             }
         }
@@ -247,7 +250,7 @@ final class Listings {
             // Older releases wrote no start mark where an object begins.
             let firstBase = last.writer == nil ? names.map(\.base).min() ?? .zero : .zero
             let start = max(mark.offset(in: metadata.epochs), entry.log.startOffset, metadata.logStart, firstBase)
-            restart(entry, beginning: LogBeginning(startOffset: start, offset: last.end, epochs: metadata.epochs)) {
+            restart(entry, beginning: InitialLogState(startOffset: start, offset: last.end, epochs: metadata.epochs)) {
                 self.finish(entry)
             }
         }
@@ -256,7 +259,7 @@ final class Listings {
     /// Whether an unclean leader can replace its segments with the objects: they reach further, are not from an
     /// abandoned history, and have all offsets of those segments.
     private func continuesLog(
-        of entry: TieredReplica, upTo last: ObjectName?, objects: [ObjectList.Object], mark: StartMark
+        of entry: TieredReplica, upTo last: ObjectName?, objects: [ObjectList.Object], mark: StartOffsetMarker
     )
         -> Bool
     {
@@ -268,12 +271,12 @@ final class Listings {
     }
 
     /// Without a `beginning`, the replica leads with the log that it has.
-    private func restart(_ entry: TieredReplica, beginning: LogBeginning?, completion: @escaping () -> Void) {
+    private func restart(_ entry: TieredReplica, beginning: InitialLogState?, completion: @escaping () -> Void) {
         let local = service.local
         let replica = entry.replica
         let context = service.context
         context.runOnPool {
-            Result { () throws(StorageError) in try local.beginBehindBucket(replica, beginning: beginning) }
+            Result { () throws(StorageError) in try local.resumeAfterTieredRecords(replica, beginning: beginning) }
         } completion: { result in
             if case .failure(let error) = result {
                 context.logger.error(

@@ -26,7 +26,7 @@ final class Ownership {
         case own
         /// The cluster has never written to the bucket.
         case unclaimed
-        case foreign(word: String)
+        case foreign(token: String)
         /// The cluster has written to a bucket, and this one has no owner.
         case lacking
     }
@@ -39,10 +39,10 @@ final class Ownership {
 
     private unowned let service: BucketService
     /// The owner object's token and ETag. Nil before the first read; the token is nil if the object is missing.
-    private var found: (word: String?, tag: String)?
+    private var found: (token: String?, tag: String)?
     private var slot = TieredReplica.TaskSlot()
     private var nextRotation: Instant?
-    private var parsed: (text: String, words: [String]) = ("", [])
+    private var parsed: (text: String, tokens: [String]) = ("", [])
     private var ownerMismatchSince: Instant?
     private var readAt = Instant(nanoseconds: .min)
     /// When this process first saw the current token, or its absence.
@@ -62,7 +62,7 @@ final class Ownership {
     private var ownerTokens: [String] {
         let text = image.configuration(.broker, name: "")[TieringConfiguration.ownerKey] ?? ""
         if text != parsed.text { parsed = (text, splitList(text)) }
-        return parsed.words
+        return parsed.tokens
     }
     private var rotationInterval: Duration { service.interval(part: 6, atMost: .seconds(600)) }
 
@@ -77,7 +77,7 @@ final class Ownership {
 
     var isReadOnly: Bool { ownerTokens.contains(TieringConfiguration.readOnlyOwner) }
     private var isTakingOver: Bool {
-        found?.word.map { ownerTokens.contains(TieringConfiguration.takeoverPrefix + $0) } ?? false
+        found?.token.map { ownerTokens.contains(TieringConfiguration.takeoverPrefix + $0) } ?? false
     }
 
     /// Whether this cannot be a copy that runs beside its original: the token has rotated in its favor, or nobody can
@@ -95,8 +95,8 @@ final class Ownership {
 
     var state: State {
         guard let found else { return .unknown }
-        guard let token = found.word else { return ownerTokens.contains(Ownership.claimed) ? .lacking : .unclaimed }
-        return ownerTokens.contains(token) ? .own : .foreign(word: token)
+        guard let token = found.token else { return ownerTokens.contains(Ownership.claimed) ? .lacking : .unclaimed }
+        return ownerTokens.contains(token) ? .own : .foreign(token: token)
     }
 
     var isRightBucket: Bool { state != .unknown && state != .lacking }
@@ -146,16 +146,16 @@ final class Ownership {
         }
     }
 
-    private func record(_ owner: (word: String?, tag: String), at time: Instant) {
+    private func record(_ owner: (token: String?, tag: String), at time: Instant) {
         let previous = exchange(&found, with: owner)
         readAt = time
-        if let previous, previous.word != owner.word {
+        if let previous, previous.token != owner.token {
             hasSeenChange = true
             unchangedSince = time
-            isDeputy = isDeputy && owner.word == ownToken
-            if previous.word == nil { service.forgetContents() }
+            isDeputy = isDeputy && owner.token == ownToken
+            if previous.token == nil { service.forgetContents() }
         }
-        if unchangedSince == nil || owner.word == nil && service.tieredTopics.isEmpty { unchangedSince = time }
+        if unchangedSince == nil || owner.token == nil && service.tieredTopics.isEmpty { unchangedSince = time }
         let allowance = (state == .own ? rotationInterval * 3 : .zero) + .seconds(10) * (rank ?? 0)
         guard state == .own || state == .unclaimed || isTakingOver else {
             unchangedSince = time
@@ -174,7 +174,7 @@ final class Ownership {
             return change(.append, ownerTokens: [Ownership.claimed]) { _ in completion() }
         }
         let old = ownerTokens.filter {
-            $0 != Ownership.claimed && $0 != found.word
+            $0 != Ownership.claimed && $0 != found.token
                 && (state == .own || !$0.hasPrefix(TieringConfiguration.takeoverPrefix))
         }.dropLast(Ownership.retainedTokenCount)
         guard old.count < Ownership.retainedTokenCount else {
@@ -191,8 +191,8 @@ final class Ownership {
             // Some releases of Ceph accept a tag only without its quotes.
             let bareTag = String(decoding: found.tag.utf8.filter { $0 != UInt8(ascii: "\"") }, as: UTF8.self)
             let conditions: [BucketRequest.Condition] =
-                found.word == nil ? [.absent] : [.unchanged(tag: found.tag), .unchanged(tag: bareTag)]
-            write(token, replacing: found.word, conditions: conditions[...], completion: completion)
+                found.token == nil ? [.absent] : [.unchanged(tag: found.tag), .unchanged(tag: bareTag)]
+            write(token, replacing: found.token, conditions: conditions[...], completion: completion)
         }
     }
 

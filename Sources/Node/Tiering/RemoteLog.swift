@@ -1,5 +1,6 @@
 // A thread-safe view of one replica's remote objects: their listing, and the cached metadata and chunks. On a cache
-// miss, a method requests a download (`Downloads`) and throws `.inBucket`; the fetch is retried when the data arrives.
+// miss, a method requests a download (`Downloads`) and throws `.notDownloaded`; the fetch is retried when the data
+// arrives.
 
 import Basics
 import Environment
@@ -107,7 +108,7 @@ final class RemoteLog: RemoteRecords {
                 && state.wanted.updateValue(now, forKey: item) == nil
         }
         if isNew { request(self, item, ahead, false) }
-        return .inBucket
+        return .notDownloaded
     }
 
     /// The objects that cover `range`, up to the first gap.

@@ -77,7 +77,7 @@ final class TieredReplica {
     /// When a listing for an empty replica was first found empty.
     var emptyListingSince: Instant?
     /// The log start offsets recorded in the bucket, latest last.
-    var startMarks: [StartMark] = []
+    var startMarks: [StartOffsetMarker] = []
     var nextStartMark = Instant(nanoseconds: .min)
     /// Downloads that wait for a listing.
     var requests: [Downloads.Request] = []

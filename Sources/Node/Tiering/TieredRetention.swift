@@ -65,8 +65,9 @@ final class TieredRetention {
         let epochs = Dictionary(entries.map { ($0.replica.id, $0.role.epoch ?? .none) }) { $1 }
         let peers = service.context.peers
         let ids = epochs.keys.sorted()
-        peers.find(.lastUploaded, of: ids, at: leader, epochs: epochs, timeout: .seconds(10)) { [self] uploaded in
-            peers.find(.start, of: ids, at: leader, epochs: epochs, timeout: .seconds(10)) { [self] starts in
+        peers.listOffsets(.lastUploaded, of: ids, at: leader, epochs: epochs, timeout: .seconds(10)) {
+            [self] uploaded in
+            peers.listOffsets(.start, of: ids, at: leader, epochs: epochs, timeout: .seconds(10)) { [self] starts in
                 for entry in entries {
                     entry.querying.end(next: service.now + TieredRetention.queryInterval)
                     guard entry.isCurrent, let start = starts[entry.replica.id]?.offset else { continue }
@@ -190,7 +191,7 @@ final class TieredRetention {
         // Records before a hole may be on the disk and younger. A hole that is reported as lost must not stop
         // retention.
         let end = min(log.remote?.uploadedEnd(from: view.startOffset) ?? .none, list.end(from: view.localStartOffset))
-        let released = objects.prefix { $0.end <= end && retention.releases($0) }
+        let released = objects.prefix { $0.end <= end && retention.shouldDelete($0) }
         if let last = released.last { local.advanceStart(of: replica, to: last.end) }
         return bytes - released.reduce(0) { $0 + $1.size }
     }

@@ -100,7 +100,7 @@ final class Uploads {
     }
 
     /// The end of the last segment that lies wholly below `limit`.
-    private func sealedEnd(_ view: PartitionLog.Published, limit: Offset) -> Offset {
+    private func sealedEnd(_ view: PartitionLog.ReadView, limit: Offset) -> Offset {
         view.segments.last { $0.base <= limit }?.base ?? .zero
     }
 
@@ -108,8 +108,7 @@ final class Uploads {
         // With a quota, a single upload at a time keeps the rate even.
         quota.bytesPerSecond = Double(rate)
         while runningCount < (rate < .max ? 1 : min(Uploads.maxRunning, bucket.concurrency)), bucket.isReady(.write),
-            bucket.isReady(.list),
-            quota.nextStart <= service.now, unconfirmed?.retryAt ?? service.now <= service.now,
+            bucket.isReady(.list), quota.nextStart <= service.now, unconfirmed?.retryAt ?? service.now <= service.now,
             service.ownership.state == .own
         {
             if let upload = failed.popFirst() {

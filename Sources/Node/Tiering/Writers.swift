@@ -41,7 +41,7 @@ final class Writers {
     /// Nil while an older node keeps the cluster from using writer IDs.
     var id: WriterId? { isEnabled ? current?.id : nil }
 
-    private var isEnabled: Bool { service.context.node.featureGaps[.bucketWriters]?.isCertain != true }
+    private var isEnabled: Bool { service.context.node.blockedFeatures[.bucketWriters]?.isConfirmed != true }
 
     func isTrusted(_ writer: WriterId) -> Bool { settings[TieringConfiguration.writerPrefix + "\(writer)"] != nil }
 

@@ -160,8 +160,7 @@ extension ByteReader {
         )
         return try DelayedBatchHeader(
             metadataOffset: Offset(metadataOffset), producerId: producerId, epoch: next(), sequence: next(),
-            count: next(),
-            dueRange: first...max(first, last))
+            count: next(), dueRange: first...max(first, last))
     }
 
     fileprivate mutating func readRelease() throws(DecodeError) -> Release {
@@ -183,7 +182,7 @@ package enum DelayLogBatch {
     static func of(_ controlRecords: [DelayControlRecord], at offset: Offset, time: Timestamp) -> RecordBatch {
         var builder = RecordBatchBuilder(baseOffset: offset)
         for controlRecord in controlRecords { builder.append(timestamp: time, key: nil, value: controlRecord.encoded) }
-        return builder.finishPlain()
+        return builder.finishUncompressed()
     }
 
     /// Encodes a delayed batch, raising due times to at least `floor`.
@@ -203,8 +202,7 @@ package enum DelayLogBatch {
         }
         let delayHeader = DelayedBatchHeader(
             metadataOffset: delayedBatch.metadataOffset, producerId: header.producerId, epoch: header.producerEpoch,
-            sequence: header.baseSequence,
-            count: count, dueRange: first...max(first, last))
+            sequence: header.baseSequence, count: count, dueRange: first...max(first, last))
         var builder = RecordBatchBuilder(baseOffset: offset, capacity: bytes.count + 128 + 4 * Int(count))
         builder.append(
             timestamp: Timestamp(milliseconds: first), key: nil,
@@ -212,14 +210,16 @@ package enum DelayLogBatch {
         for record in RawRecords(bytes, from: BatchHeader.size) {
             builder.append(timestamp: Timestamp(milliseconds: due(record)), body: bytes[record.body])
         }
-        return builder.finishPlain()
+        return builder.finishUncompressed()
     }
 
     /// The control records in `bytes`, which start with a batch header.
     package static func controlRecords(in bytes: ByteSlice) -> [DelayControlRecord] {
         var controlRecords: [DelayControlRecord] = []
         for record in RawRecords(bytes, from: BatchHeader.size) {
-            guard let controlRecord = record.parts(in: bytes)?.value.flatMap({ DelayControlRecord($0) }) else { break }
+            guard let controlRecord = record.keyAndValue(in: bytes)?.value.flatMap({ DelayControlRecord($0) }) else {
+                break
+            }
             controlRecords.append(controlRecord)
             if case .delayHeader = controlRecord.content { break }
         }

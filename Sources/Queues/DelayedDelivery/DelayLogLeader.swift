@@ -39,11 +39,11 @@ final class DelayLogLeader {
     private var isStepScheduled = false
     private var isClosed = false
     private lazy var timer = EarliestTimer(on: context.loop) { [weak self] in self?.wake() }
-    private var intake: [(parcel: DelayedBatch, then: (DelayReply) -> Void)] = []
+    private var intake: [(batch: DelayedBatch, completion: (DelayReply) -> Void)] = []
     /// Callbacks waiting for fully committed state. They get false if it is dropped first.
     private var pendingQueries: [(Bool) -> Void] = []
     /// Pending cancellations: a closure that builds the control records, and one that learns whether they committed.
-    var cancellations: [(notes: () -> [DelayControlRecord], then: (Bool) -> Void)] = []
+    var cancellations: [(records: () -> [DelayControlRecord], completion: (Bool) -> Void)] = []
     lazy var releases = ReleaseScheduler(self)
 
     init(_ replica: Partition, day: DueDay, delays: LoopDelays) {
@@ -67,7 +67,7 @@ final class DelayLogLeader {
             return completion(.refused)
         }
         guard intake.count < 10_000,
-            intake.reduce(0, { $0 + $1.parcel.records.bytes.count }) < DelayLogLeader.maxIntakeBytes
+            intake.reduce(0, { $0 + $1.batch.records.bytes.count }) < DelayLogLeader.maxIntakeBytes
         else {
             return completion(.retry)
         }
@@ -220,7 +220,7 @@ final class DelayLogLeader {
         let cancelled = exchange(&cancellations, with: [])
         let delayedBatches = exchange(&intake, with: [])
         var batches = cancelled.compactMap { cancellation in
-            let controlRecords = cancellation.notes()
+            let controlRecords = cancellation.records()
             return controlRecords.isEmpty ? nil : state.write(controlRecords, at: time)
         }
         let (controlRecords, released) = releases.decide(hasWrite: !batches.isEmpty || !delayedBatches.isEmpty)

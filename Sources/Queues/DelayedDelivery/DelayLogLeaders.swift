@@ -53,7 +53,7 @@ final class DelayLogLeaders {
         for location in logs.filter({ leaderReplica($0.key) !== $0.value.replica }).keys.sorted() {
             logs.removeValue(forKey: location)?.close()
         }
-        let topics = view.changed.compactMap(view.topic).filter { TopicName.day(ofDelayed: $0.name) != nil }
+        let topics = view.changedTopicIds.compactMap(view.topic).filter { TopicName.day(ofDelayed: $0.name) != nil }
         for topic in topics.sorted(by: { $0.id < $1.id }) { startLeaders(topic) }
         for log in logs.values.filter(\.hasLeadershipChanged).sorted(by: { $0.replica.id < $1.replica.id }) {
             log.wake()

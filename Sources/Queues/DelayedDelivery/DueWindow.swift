@@ -63,7 +63,7 @@ package struct DueWindow: Sendable {
     }
 
     mutating func removeFirst() {
-        heap.popMin()
+        heap.minPop()
         // Release the storage of an idle target.
         if heap.count == 0 { heap = Heap() }
     }

@@ -19,7 +19,7 @@ struct StateLoadScan: LogScan {
 
     mutating func advance(in log: PartitionLog) throws(LogReadError) -> Bool {
         let batches = try log.nextBatches(of: max(state.end, log.startOffset)..<max(end, log.startOffset))
-        for batch in batches { state.replay(try batch.controlRecords().notes, of: batch.header) }
+        for batch in batches { state.replay(try batch.controlRecords().records, of: batch.header) }
         if batches.isEmpty { state.end = end }
         return batches.isEmpty
     }
@@ -99,7 +99,7 @@ struct DueRecordSearch: LogScan {
             guard entry.key > query.after, !query.cancelled.contains(entry) else { return }
             query.remaining -= 1
             switch filter {
-            case .key(let key) where record.parts(in: batch.bytes)?.key != key: break
+            case .key(let key) where record.keyAndValue(in: batch.bytes)?.key != key: break
             case .record(let id) where id.offset.rawValue != entry.key.offset: break
             default: query.found.offer(entry)
             }
@@ -129,7 +129,7 @@ struct ReleaseBatchReader: LogScan {
             guard let bytes = try log.read(span, cachedBatch: &cachedBatch) else { continue }
             for record in RawRecords(bytes, from: 0) { builder.append(timestamp: time, body: bytes[record.body]) }
         }
-        if builder.recordCount > 0 { batch = builder.finishPlain() }
+        if builder.recordCount > 0 { batch = builder.finishUncompressed() }
         return true
     }
 }
@@ -150,7 +150,7 @@ struct RecordPreviewScan: LogScan {
                     RecordSpan(offset: entry.key.offset, position: entry.position, size: entry.size),
                     cachedBatch: &cachedBatch) ?? .empty
             var records = RawRecords(bytes, from: 0)
-            let found = records.next()?.parts(in: bytes)
+            let found = records.next()?.keyAndValue(in: bytes)
             func start(_ part: ByteSlice?) -> ByteSlice? {
                 part.map { ByteSlice($0.prefix(RecordPreviewScan.maxPreviewBytes).array) }
             }
@@ -169,7 +169,7 @@ extension PartitionLog {
         guard !range.isEmpty else { return [] }
         return try batches(
             from: range.lowerBound, limit: range.upperBound, maxRecords: .max, maxBytes: Self.scanStepBytes,
-            wait: .mayBlock)
+            access: .mayBlock)
     }
 
     /// Returns nil if the span is not in the log. `cachedBatch` caches the previous span's batch.
@@ -179,7 +179,7 @@ extension PartitionLog {
             batch.map { $0.header.baseOffset < offset && offset <= $0.header.lastOffset } ?? false
         }
         if !holds(cachedBatch) {
-            cachedBatch = try batches(from: offset, limit: offset + 1, maxRecords: 1, maxBytes: 1, wait: .mayBlock)
+            cachedBatch = try batches(from: offset, limit: offset + 1, maxRecords: 1, maxBytes: 1, access: .mayBlock)
                 .first
         }
         guard holds(cachedBatch) else { return nil }
@@ -197,7 +197,7 @@ extension LoggedBatch {
     }
 
     /// Returns the control records and the batch's first bytes. Of a delayed batch, only those bytes are read.
-    fileprivate func controlRecords() throws(LogReadError) -> (notes: [DelayControlRecord], head: ByteSlice) {
+    fileprivate func controlRecords() throws(LogReadError) -> (records: [DelayControlRecord], head: ByteSlice) {
         let head = try bytes(0..<2048)
         let controlRecords = DelayLogBatch.controlRecords(in: head)
         if head.count == header.byteCount { return (controlRecords, head) }

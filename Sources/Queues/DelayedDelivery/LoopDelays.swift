@@ -29,7 +29,7 @@ package final class LoopDelays {
 
     let context: LoopContext
     private let loops: PerLoop<LoopDelays>
-    package private(set) lazy var producerIds = ProducerIds(context.node, on: context.loop)
+    package private(set) lazy var producerIds = ProducerIdManager(context.node, on: context.loop)
     package var router: Router = { $3(.retry) }
     /// Nil except on the queue loop.
     private(set) var logs: DelayLogLeaders?
@@ -106,7 +106,7 @@ package final class LoopDelays {
 
     private func createTopic(_ day: DueDay) {
         guard creating.insert(day).inserted else { return }
-        let request = CoordinatorTopic.delayed(day.topic).creation(
+        let request = CoordinatorTopic.delayed(day.topic).makeCreateRequest(
             context.node.configuration, brokers: context.view.image.brokers.count)
         context.node.sendToController(request, timeout: .seconds(10), on: context.loop) { [self] result in
             if let topic = (try? result.get())?.topics.first, topic.errorCode != .none,

@@ -65,7 +65,7 @@ final class ReleaseScheduler {
 
     /// Returns the control records for the next write and the targets they release. `hasWrite` is true if a write
     /// happens anyway.
-    func decide(hasWrite: Bool) -> (notes: [DelayControlRecord], released: [DelayTarget]) {
+    func decide(hasWrite: Bool) -> (records: [DelayControlRecord], released: [DelayTarget]) {
         let guarded = log.delays.time
         let wall = context.node.wallClock
         if wall.milliseconds - guarded.milliseconds <= ReleaseScheduler.maxSkew { byWallClock = [] }

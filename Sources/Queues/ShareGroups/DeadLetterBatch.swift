@@ -100,13 +100,12 @@ struct DeadLetterBatch: Sendable {
         do throws(LogReadError) {
             batches = try log.batches(
                 from: Offset(offset), limit: Offset(limit), maxRecords: Int(limit - offset),
-                maxBytes: DeadLetterBatch.maxBytes,
-                wait: .mayBlock)
+                maxBytes: DeadLetterBatch.maxBytes, access: .mayBlock)
         } catch {
             switch error {
             case .storage(.file(let error)): throw .file(error)
             case .storage(.closed): throw .closed
-            case .storage(.inBucket): throw .inBucket
+            case .storage(.notDownloaded): throw .notDownloaded
             case .storage, .damaged, .offsetOutOfRange: return ([:], offset + 1)
             }
         }
@@ -121,7 +120,7 @@ struct DeadLetterBatch: Sendable {
             } catch .corrupt {
                 continue
             }
-            guard var reader = try? RecordReader(content, expansionLimit: .max) else { continue }
+            guard var reader = try? RecordReader(content, maxDecompressedBytes: .max) else { continue }
             while let record = try? reader.next() {
                 guard range.contains(record.offset.rawValue) else { continue }
                 contents[record.offset.rawValue] = Content(

@@ -35,7 +35,7 @@ package struct ShareClient: Sendable {
     }
 
     func mayRead(_ topic: String, in view: ClusterView) -> Bool {
-        subject?.may(.read, resource: Resource(.topic, name: topic), by: view.image.accessRules) ?? true
+        subject?.isAuthorized(.read, resource: Resource(.topic, name: topic), by: view.image.acls) ?? true
     }
 }
 
@@ -248,14 +248,15 @@ package final class LocalShareGroups {
     package func updateView() {
         let view = context.view
         let maxBytes = states.topic?.configuration.maxMessageBytes
-        let hasNewDefaults = view.changes.hasClusterSettings || maxBytes != maxStateBytes
+        let hasNewDefaults = view.changes.clusterSettingsChanged || maxBytes != maxStateBytes
         maxStateBytes = maxBytes
         for id in hasNewDefaults ? groups.keys.sorted() : view.changes.groups { groups[id]?.updateView() }
         let configured =
             hasView
             ? view.changes.groups : view.image.configurations.keys.filter { $0.kind == .group }.map(\.name).sorted()
         for id in configured { preloader.updateGroup(id) }
-        for id in hasView ? view.changed.union(preloader.pendingLeaderTopics).sorted() : view.byId.keys.sorted() {
+        for id in hasView ? view.changedTopicIds.union(preloader.pendingLeaderTopics).sorted() : view.byId.keys.sorted()
+        {
             updateTopic(id)
         }
         hasView = true

@@ -172,7 +172,7 @@ final class ShareFetchOperation {
         let delivery = try partition.deliver(to: session.holder, budget: budget)
         partition.update()
         guard !delivery.ranges.isEmpty else { return false }
-        partition.replica.traffic.fetched(delivery.byteCount, hasFailed: false)
+        partition.replica.traffic.recordFetch(delivery.byteCount, hasFailed: false)
         group.localGroups.counters.delivered += delivery.recordCount
         deliveries[partition.key] = delivery
         budget.subtract(delivery)

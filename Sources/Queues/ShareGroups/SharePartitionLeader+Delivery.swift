@@ -164,10 +164,10 @@ extension SharePartitionLeader {
     ) throws(ShareReadError) -> [LoggedBatch] {
         do throws(LogReadError) {
             return try replica.log.batches(
-                from: offset, limit: limit, maxRecords: maxRecords, maxBytes: maxBytes, wait: .memoryOnly)
+                from: offset, limit: limit, maxRecords: maxRecords, maxBytes: maxBytes, access: .memoryOnly)
         } catch {
             if case .storage(.file(let error)) = error, error.kind == .wouldBlock { throw .needsDisk(offset) }
-            guard case .storage(.inBucket) = error else { throw .failed(PartitionError(error).code) }
+            guard case .storage(.notDownloaded) = error else { throw .failed(PartitionError(error).code) }
             watchAppends()
             if replica.log.isLocallyAvailable(offset) { throw .needsDisk(offset) }
             return []
@@ -183,7 +183,7 @@ extension SharePartitionLeader {
             // An error recurs on the event loop, which reports it.
             let batches = try? log.batches(
                 from: offset, limit: limit, maxRecords: max(1, budget.records), maxBytes: min(budget.bytes, 8 << 20),
-                wait: .mayBlock)
+                access: .mayBlock)
             if settings.isCommittedOnly, let last = batches?.last {
                 _ = try? log.abortedTransactions(in: offset..<last.header.nextOffset)
             }

@@ -21,7 +21,7 @@ struct SparseBatches {
         init(from batch: LoggedBatch, below limit: Offset, in log: PartitionLog) {
             let first = batch.header.baseOffset
             let reader = TraitReader(
-                log: log, range: first..<limit, maxCount: TraitReader.maxCount, isCommittedOnly: false)
+                log: log, range: first..<limit, maxRecords: TraitReader.maxRecords, isReadCommitted: false)
             guard let found = try? reader.read().get(), found.last >= batch.header.lastOffset.rawValue else {
                 covered = first.rawValue...batch.header.lastOffset.rawValue
                 stored = [covered]

@@ -37,8 +37,8 @@ package struct LeaderEpochs: Hashable, Sendable {
 
     package var latest: LeaderEpoch? { entries.last?.epoch }
 
-    /// Records that `epoch` begins at `start`. Removes the epochs that are not lower, or do not begin earlier: they
-    /// have no records. Returns whether anything changed.
+    /// Records that `epoch` begins at `start`. Removes conflicting entries, whose epoch or start offset is the same or
+    /// higher, because they have no records. Returns whether anything changed.
     @discardableResult
     package mutating func begin(_ epoch: LeaderEpoch, at start: Offset) -> Bool {
         if let last = entries.last, last.epoch == epoch, last.start <= start { return false }
@@ -47,9 +47,9 @@ package struct LeaderEpochs: Hashable, Sendable {
         return true
     }
 
-    /// Records the epoch of a batch at `start` if it is higher than all known ones. Returns whether it is.
+    /// Records the epoch of a batch at `start` if it is newer than all known epochs. Returns whether it was recorded.
     @discardableResult
-    package mutating func learn(_ epoch: LeaderEpoch, at start: Offset) -> Bool {
+    package mutating func recordIfNewer(_ epoch: LeaderEpoch, at start: Offset) -> Bool {
         epoch > latest ?? .none && begin(epoch, at: start)
     }
 
@@ -75,7 +75,8 @@ package struct LeaderEpochs: Hashable, Sendable {
         return entries.count != before
     }
 
-    /// Removes the epochs that end at `start` or earlier. The one in which `start` was written begins there then.
+    /// Removes the epochs that end at or before `start`, and moves the start of the epoch containing `start` up to that
+    /// offset. Returns whether anything changed.
     @discardableResult
     package mutating func trim(to start: Offset) -> Bool {
         guard let index = entries.lastIndex(where: { $0.start <= start }) else { return false }

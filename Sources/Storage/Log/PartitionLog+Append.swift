@@ -1,6 +1,6 @@
-// An append has three steps, which the partition's append lane calls one after the other: `plan` assigns offsets and
-// positions without I/O, `write` writes to the files, `publish` shows the records to readers. `rollBack` follows a
-// failed `write`.
+// Appends to a log. The holder of the partition's append lane (its single writer) runs three steps in order: `plan`
+// assigns offsets and file positions without I/O, `write` writes the files, and `publish` makes the records visible to
+// readers. After a failed `write`, it calls `rollBack` instead.
 
 package import Basics
 import Bytes
@@ -11,79 +11,80 @@ import Synchronization
 extension PartitionLog {
     /// The result for one batch of a request.
     package struct Outcome: Hashable, Sendable {
-        package var verdict: ProducerStates.Verdict
-        /// The offset of the batch's first record, or of the earlier batch that it repeats.
+        package var decision: ProducerStates.AppendDecision
+        /// The offset of the batch's first record. For a duplicate, the offset of the original batch.
         package var baseOffset: Offset
     }
 
     /// A batch with its offset assigned, and where it will be written.
     struct Entry: Sendable {
         var batch: RecordBatch
-        var admission: LogTail.Admission
+        var placement: LogTail.BatchPlacement
     }
 
-    /// The batches that will be written, and what changes with them.
+    /// The batches to write and the resulting state changes.
     package struct AppendPlan: Sendable {
         private(set) var entries: [Entry] = []
         /// The size of all batches.
         package private(set) var byteCount = 0
-        /// One for each batch of the request, in order. Empty while `entries` has all batches.
+        /// One result per submitted batch, in order. Stays empty as long as every batch is accepted into `entries`.
         private var outcomes: [Outcome] = []
         package let firstOffset: Offset
-        /// The size of the active segment before.
+        /// The size of the active segment before this append.
         let firstPosition: Int
         let now: Instant
-        private(set) var after: LogTail
-        /// The segments that `write` has begun.
+        private(set) var newTail: LogTail
+        /// The segments that `write` has created.
         var segments: [Segment] = []
-        /// The tail of each segment that ends, and the producers there.
+        /// The final tail and producer state of each segment that this append rolls.
         private(set) var sealed: [(tail: LogTail, producers: ProducerStates)] = []
-        /// Transactions that the batch with this index aborts.
+        /// Aborted transactions, keyed by the index of their abort marker in `entries`.
         private(set) var aborted: [Int: AbortedTransaction] = [:]
         private(set) var touchesTransactions = false
         private(set) var replacedProducers: [(id: Int64, state: ProducerStates.Producer?)] = []
-        /// The base offset of the first batch that does not continue the log: `write` refuses the plan.
-        private(set) var misplaced: Offset?
+        /// The base offset of the first batch with invalid or out-of-order offsets. If set, `write` rejects the plan.
+        private(set) var outOfOrderOffset: Offset?
 
         /// A plan for `count` batches.
-        init(for count: Int, behind tail: LogTail, at now: Instant) {
+        init(for count: Int, after tail: LogTail, at now: Instant) {
             firstOffset = tail.endOffset
             firstPosition = tail.segmentSize
             self.now = now
-            after = tail
+            newTail = tail
             entries.reserveCapacity(count)
         }
 
-        /// Whether a segment ends with this plan.
+        /// Whether this append rolls a segment.
         package var rolls: Bool { !sealed.isEmpty }
         /// Whether some batches of the request will not be written.
-        package var leavesOut: Bool { !outcomes.isEmpty }
-        package var endOffset: Offset { after.endOffset }
+        package var hasSkippedBatches: Bool { !outcomes.isEmpty }
+        package var endOffset: Offset { newTail.endOffset }
 
-        /// The result for the batch of the request with this index.
+        /// The result for the submitted batch at `index`.
         package func outcome(_ index: Int) -> Outcome {
-            leavesOut ? outcomes[index] : Outcome(verdict: .append, baseOffset: entries[index].batch.header.baseOffset)
+            hasSkippedBatches
+                ? outcomes[index] : Outcome(decision: .append, baseOffset: entries[index].batch.header.baseOffset)
         }
 
-        mutating func leaveOut(_ left: Outcome) {
-            if !leavesOut { outcomes = entries.indices.map(outcome) }
-            outcomes.append(left)
+        mutating func skip(_ skipped: Outcome) {
+            if !hasSkippedBatches { outcomes = entries.indices.map(outcome) }
+            outcomes.append(skipped)
         }
 
         mutating func add(
             _ batch: RecordBatch, configuration: LogConfiguration, producers: inout ProducerStates
         ) {
-            guard after.isContinued(by: batch.header) else {
-                misplaced = misplaced ?? batch.header.baseOffset
-                return leaveOut(Outcome(verdict: .outOfOrder, baseOffset: .none))
+            guard newTail.isContinued(by: batch.header) else {
+                outOfOrderOffset = outOfOrderOffset ?? batch.header.baseOffset
+                return skip(Outcome(decision: .outOfOrder, baseOffset: .none))
             }
-            let tail = after
-            let admission = after.advance(batch.header, configuration: configuration, at: now)
-            if admission.rolls { sealed.append((tail, producers)) }
+            let tail = newTail
+            let placement = newTail.advance(batch.header, configuration: configuration, at: now)
+            if placement.rolls { sealed.append((tail, producers)) }
             if let entry = add(batch, producers: &producers) { aborted[entries.count] = entry }
-            entries.append(Entry(batch: batch, admission: admission))
+            entries.append(Entry(batch: batch, placement: placement))
             byteCount += batch.header.byteCount
-            if leavesOut { outcomes.append(Outcome(verdict: .append, baseOffset: batch.header.baseOffset)) }
+            if hasSkippedBatches { outcomes.append(Outcome(decision: .append, baseOffset: batch.header.baseOffset)) }
         }
 
         private mutating func add(_ batch: RecordBatch, producers: inout ProducerStates) -> AbortedTransaction? {
@@ -95,54 +96,58 @@ extension PartitionLog {
         }
     }
 
-    // MARK: The three steps
+    // MARK: Plan, write and publish
 
     private var activeSegment: Segment { readers.withLock { $0.published.active } }
 
-    /// Assigns the next offsets to `count` batches, in order, and decides where segments end. Touches no file. Leaves
-    /// out batches that repeat earlier ones, skip sequence numbers, come from a fenced producer, or begin a transaction
-    /// without a permit. `batch` returns the batch with that index, and where it comes from. `hasCapacity` gets the
-    /// index of each batch of a producer that is not left out by then.
+    /// Assigns consecutive offsets to `count` batches and decides where segments roll, without I/O. Skips batches that
+    /// are duplicates, are out of sequence, come from a fenced producer, or start a transaction without a permit.
+    ///
+    /// `batch` returns the batch at an index and its origin. `hasCapacity` enforces queue limits; it is called with the
+    /// index of each produced batch that passes the other checks.
     package func plan(
         _ count: Int, epoch: LeaderEpoch, at now: Instant, hasCapacity: ((Int) -> Bool)? = nil,
         batch: (Int) -> (RecordBatch, AppendOrigin)
     ) -> AppendPlan {
         let configuration = configuration
         return writer.withLock { writer in
-            var plan = AppendPlan(for: count, behind: writer.tail, at: now)
+            var plan = AppendPlan(for: count, after: writer.tail, at: now)
             for index in 0..<count {
                 var (batch, origin) = batch(index)
-                var verdict = writer.verdict(on: batch, from: origin)
-                if let hasCapacity, verdict == .append, origin.needsDiskSpace, !hasCapacity(index) { verdict = .noRoom }
-                switch verdict {
+                var decision = writer.appendDecision(on: batch, from: origin)
+                if let hasCapacity, decision == .append, origin.isSubjectToQueueLimits, !hasCapacity(index) {
+                    decision = .queueIsFull
+                }
+                switch decision {
                 case .append:
                     assert(
                         writer.producers.isInSequence(batch.header, from: origin),
                         "a producer's batches are appended once, in order")
-                    batch.assignOffset(plan.after.endOffset, epoch: epoch)
+                    batch.assignOffset(plan.newTail.endOffset, epoch: epoch)
                     plan.add(batch, configuration: configuration, producers: &writer.producers)
                     writer.permits.remove(for: batch, origin: origin)
-                case .duplicate(let known):
-                    plan.leaveOut(Outcome(verdict: verdict, baseOffset: known.baseOffset))
-                case .outOfOrder, .fencedEpoch, .fencedCoordinator, .transactionIsOpen, .transactionIsUnknown, .noRoom:
-                    plan.leaveOut(Outcome(verdict: verdict, baseOffset: .none))
+                case .duplicate(let original):
+                    plan.skip(Outcome(decision: decision, baseOffset: original.baseOffset))
+                case .outOfOrder, .fencedEpoch, .fencedCoordinator, .transactionIsOpen, .transactionIsUnknown,
+                    .queueIsFull:
+                    plan.skip(Outcome(decision: decision, baseOffset: .none))
                 }
             }
             return plan
         }
     }
 
-    /// Plans `batches` of this node.
+    /// Plans an append of trusted batches generated by this node.
     package func plan(_ batches: [RecordBatch], epoch: LeaderEpoch, at now: Instant) -> AppendPlan {
         plan(batches.count, epoch: epoch, at: now) { (batches[$0], .trusted) }
     }
 
-    /// Plans batches whose offsets a leader has assigned (replication, the metadata log). `write` refuses the plan if a
-    /// batch does not continue the log.
+    /// Plans an append of batches whose offsets a leader has already assigned (replication and the metadata log).
+    /// `write` rejects the plan if the offsets are out of order.
     package func planReplicated(_ batches: [RecordBatch], at now: Instant) -> AppendPlan {
         let configuration = configuration
         return writer.withLock { writer in
-            var plan = AppendPlan(for: batches.count, behind: writer.tail, at: now)
+            var plan = AppendPlan(for: batches.count, after: writer.tail, at: now)
             for batch in batches {
                 plan.add(batch, configuration: configuration, producers: &writer.producers)
                 writer.permits.remove(for: batch, origin: .trusted)
@@ -151,27 +156,27 @@ extension PartitionLog {
         }
     }
 
-    /// Writes the planned batches, with one gathered write for each segment.
+    /// Writes the planned batches, using one vectored write per segment.
     package func write(_ plan: inout AppendPlan) throws(StorageError) {
-        if let misplaced = plan.misplaced {
+        if let outOfOrderOffset = plan.outOfOrderOffset {
             throw .malformed(
                 path: directory,
-                reason: "a batch has offset \(misplaced), and the log goes on at offset \(plan.endOffset)")
+                reason: "a batch has offset \(outOfOrderOffset), and the log goes on at offset \(plan.endOffset)")
         }
         try truncateFailedWrite()
         var segment = activeSegment
         var index = 0
         while index < plan.entries.count {
-            if plan.entries[index].admission.rolls {
-                segment = try beginSegment(at: plan.entries[index].batch.header.baseOffset)
+            if plan.entries[index].placement.rolls {
+                segment = try createSegment(at: plan.entries[index].batch.header.baseOffset)
                 plan.segments.append(segment)
             }
             var end = index + 1
-            while end < plan.entries.count, !plan.entries[end].admission.rolls { end += 1 }
+            while end < plan.entries.count, !plan.entries[end].placement.rolls { end += 1 }
             let file = try segment.file()
-            let position = plan.entries[index].admission.position
-            let lastPosition = plan.entries[end - 1].admission.position
-            segment.allocateSpace(
+            let position = plan.entries[index].placement.position
+            let lastPosition = plan.entries[end - 1].placement.position
+            segment.preallocate(
                 in: file, from: position, to: lastPosition + plan.entries[end - 1].batch.header.byteCount)
             if end == index + 1 {
                 try file.storage.write(plan.entries[index].batch.bytes, at: position)
@@ -182,7 +187,7 @@ extension PartitionLog {
         }
     }
 
-    func beginSegment(at base: Offset) throws(StorageError) -> Segment {
+    func createSegment(at base: Offset) throws(StorageError) -> Segment {
         let (location, configuration) = readers.withLock { ($0.location, $0.configuration) }
         let path = location.directory + "/" + SegmentFiles.name(base, kind: .log)
         return Segment(
@@ -191,41 +196,42 @@ extension PartitionLog {
             fileSystem: location.fileSystem, capacity: configuration.segmentBytes, handles: handles)
     }
 
-    /// Makes written batches visible to readers: first the index entries, last the log end offset.
+    /// Makes written batches visible to readers. Index entries are added before the log end offset advances.
     package func publish(_ plan: AppendPlan) {
         var current = activeSegment
         var rolled = zip(plan.segments, plan.sealed).makeIterator()
         for index in plan.entries.indices {
-            let admission = plan.entries[index].admission
-            if admission.rolls, let (next, ended) = rolled.next() {
-                seal(current, tail: ended.tail)
-                writer.withLock { $0.snapshots.append((next.base, ended.producers)) }
-                publishSegment(next, behind: plan.entries[..<index])
+            let placement = plan.entries[index].placement
+            if placement.rolls, let (next, previous) = rolled.next() {
+                seal(current, tail: previous.tail)
+                writer.withLock { $0.pendingSnapshots.append((next.base, previous.producers)) }
+                publishSegment(next, after: plan.entries[..<index])
                 current = next
             }
-            current.addEntries(admission)
+            current.addEntries(placement)
             if let aborted = plan.aborted[index] { current.addAborted(aborted) }
         }
         writer.withLock { writer in
             if plan.touchesTransactions { storeFirstUnstable(of: writer.producers) }
-            writer.tail = plan.after
+            writer.tail = plan.newTail
         }
         readers.withLock { readers in
-            precondition(plan.after.endOffset >= readers.published.end, "only truncation lowers the log end offset")
-            readers.learnEpochs(of: plan.entries[...])
-            readers.published.end = plan.after.endOffset
-            readers.published.activeSize = plan.after.segmentSize
+            precondition(plan.newTail.endOffset >= readers.published.end, "only truncation lowers the log end offset")
+            readers.recordEpochs(of: plan.entries[...])
+            readers.published.end = plan.newTail.endOffset
+            readers.published.activeSize = plan.newTail.segmentSize
             if !plan.rolls, !plan.entries.isEmpty {
                 readers.published.lastAppend = (plan.firstOffset, plan.firstPosition)
             }
         }
         let byteCount = plan.byteCount
         guard byteCount > 0 else { return }
-        let isFirst = recoveryPoint >= plan.firstOffset
-        durability.withLock { $0.recordAppend(byteCount, at: plan.now, isFirst: isFirst) }
+        let isFirstUnsynced = recoveryPoint >= plan.firstOffset
+        durability.withLock { $0.recordAppend(byteCount, at: plan.now, isFirstUnsynced: isFirstUnsynced) }
     }
 
-    /// Ends a segment. If its indexes cannot be written, they stay in memory, and the next start rebuilds the files.
+    /// Seals a rolled segment. If its indexes cannot be written, they stay in memory, and the next startup rebuilds the
+    /// files.
     private func seal(_ segment: Segment, tail: LogTail) {
         precondition(segment.base == tail.segmentBase, "the segment that ends is the one that was written")
         segment.setSealedSize(tail.segmentSize)
@@ -237,11 +243,11 @@ extension PartitionLog {
         }
     }
 
-    /// Shows an empty segment to readers, and with it the batches of the same plan that lie before it.
-    private func publishSegment(_ segment: Segment, behind entries: ArraySlice<Entry> = []) {
+    /// Publishes a new empty segment, which also exposes the plan's preceding batches, `entries`.
+    private func publishSegment(_ segment: Segment, after entries: ArraySlice<Entry> = []) {
         readers.withLock { readers in
             precondition(segment.base >= readers.published.end, "a segment begins at the end of the log or behind it")
-            readers.learnEpochs(of: entries)
+            readers.recordEpochs(of: entries)
             precondition(segment.base >= readers.published.active.base, "segments are in the order of their offsets")
             readers.published.segments.append(segment)
             readers.published.end = segment.base
@@ -249,14 +255,14 @@ extension PartitionLog {
         }
     }
 
-    /// Ends the active segment, whose tail is `ended`, and begins an empty one.
-    func rollEmpty(behind ended: LogTail) throws(StorageError) {
+    /// Seals the active segment, whose tail is `previous`, and starts an empty one.
+    func rollEmpty(after previous: LogTail) throws(StorageError) {
         try truncateFailedWrite()
-        let next = try beginSegment(at: ended.endOffset)
-        seal(view.active, tail: ended)
+        let next = try createSegment(at: previous.endOffset)
+        seal(view.active, tail: previous)
         writer.withLock { writer in
-            writer.snapshots.append((next.base, writer.producers))
-            writer.tail.beginSegment(at: ended.endOffset)
+            writer.pendingSnapshots.append((next.base, writer.producers))
+            writer.tail.beginSegment(at: previous.endOffset)
         }
         publishSegment(next)
     }

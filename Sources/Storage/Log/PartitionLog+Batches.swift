@@ -1,5 +1,5 @@
-// Reads of single record batches: their headers, and where each lies in its segment's file. Share groups need to know
-// the borders of batches, and send only those with records for the member.
+// Batch-level reads, which return each batch's header and location in its segment file. Share groups need batch
+// boundaries so that they send a member only the batches containing its records.
 
 package import Basics
 package import Bytes
@@ -18,15 +18,16 @@ package struct LoggedBatch: Sendable {
         region = FileRegion(source: file.source, position: position, count: header.byteCount)
     }
 
-    /// Reads the whole batch. May wait for the disk.
+    /// Reads the whole batch. May block on disk I/O.
     package func read() throws(StorageError) -> RecordBatch {
         guard let batch = RecordBatch(try file.storage.read(at: region.position, count: region.count)) else {
-            throw .corrupt(path: file.path, position: region.position, reason: "\(DamageCause.cutShort)")
+            throw .corrupt(path: file.path, position: region.position, reason: "\(DamageCause.truncated)")
         }
         return batch
     }
 
-    /// Reads what the batch has of `range`, which counts from its start. May wait for the disk.
+    /// Reads the bytes in `range`, which is relative to the start of the batch and clamped to its size. May block on
+    /// disk I/O.
     package func read(_ range: Range<Int>) throws(StorageError) -> ByteSlice {
         let range = range.clamped(to: 0..<region.count)
         return try file.storage.read(at: region.position + range.lowerBound, count: range.count)
@@ -34,25 +35,25 @@ package struct LoggedBatch: Sendable {
 }
 
 extension PartitionLog {
-    /// Returns the batches from the one that holds `offset` on, none that begins at `limit` or later, up to
-    /// `maxRecords` offsets and `maxBytes` bytes. The first batch may have more. They are of one segment: another read
-    /// may find more of them.
+    /// Returns consecutive batches, starting with the one containing `offset` and excluding any that start at or after
+    /// `limit`. The result is limited to `maxRecords` offsets and `maxBytes` bytes, though the first batch may exceed
+    /// both. All batches come from one segment, so another call may find more.
     package func batches(
-        from offset: Offset, limit: Offset, maxRecords: Int, maxBytes: Int, wait: DiskAccess
+        from offset: Offset, limit: Offset, maxRecords: Int, maxBytes: Int, access: DiskAccess
     ) throws(LogReadError) -> [LoggedBatch] {
-        try readSegments(wait) { view throws(LogReadError) in
-            func read(_ view: Published) throws(LogReadError) -> [LoggedBatch] {
+        try readSegments(access) { view throws(LogReadError) in
+            func read(_ view: ReadView) throws(LogReadError) -> [LoggedBatch] {
                 let limit = min(limit, view.end)
                 var found: [LoggedBatch] = []
-                try withBatch(at: offset, below: limit, in: view, wait: wait) {
-                    first, reading, _ throws(StorageError) in
+                try withBatch(at: offset, below: limit, in: view, access: access) {
+                    first, cursor, _ throws(StorageError) in
                     guard first.header.baseOffset < limit else { return }
                     found = try batches(
-                        from: first, limit: limit, maxRecords: maxRecords, maxBytes: maxBytes, reading: &reading)
+                        from: first, limit: limit, maxRecords: maxRecords, maxBytes: maxBytes, cursor: &cursor)
                 }
                 return found
             }
-            guard view.isInBucket(offset) else { return try read(view) }
+            guard view.isRemoteOnly(offset) else { return try read(view) }
             return try readChunk(holding: offset, of: view) { chunk throws(LogReadError) in
                 let found = try read(chunk)
                 return (found, found.last?.header.nextOffset == chunk.end)
@@ -60,8 +61,8 @@ extension PartitionLog {
         }
     }
 
-    /// Ends the mapping of the segment with `offset`, for a reader that will not come back to it: its pages count as
-    /// memory of the process.
+    /// Unmaps the segment containing `offset` once a reader is done with it, because mapped pages count toward the
+    /// process's memory use.
     package func unmapSegment(holding offset: Offset) {
         let view = view
         view.segments[PartitionLog.segmentIndex(holding: offset, in: view)].unmap()
@@ -69,96 +70,97 @@ extension PartitionLog {
 
     private func batches(
         from first: (position: Int, header: BatchHeader), limit: Offset, maxRecords: Int, maxBytes: Int,
-        reading: inout SegmentReading
+        cursor: inout SegmentCursor
     ) throws(StorageError) -> [LoggedBatch] {
         var found = [first]
         var end = first.position + first.header.byteCount
-        while let next = try next(at: end, reading: &reading), next.position == end, next.header.baseOffset < limit,
+        while let next = try next(at: end, cursor: &cursor), next.position == end, next.header.baseOffset < limit,
             next.header.baseOffset - first.header.baseOffset < Int64(maxRecords),
             end + next.header.byteCount - first.position <= maxBytes
         {
             found.append(next)
             end += next.header.byteCount
         }
-        // The next read begins with the damage, and throws.
-        let undamagedEnd = try reading.undamagedEnd(of: first.position..<end)
+        // Stop before any damage. The next read starts there and throws.
+        let undamagedEnd = try cursor.undamagedEnd(of: first.position..<end)
         found.removeAll { $0.position + $0.header.byteCount > undamagedEnd }
         guard let last = found.last else { return [] }
-        try reading.load(first.position..<last.position + last.header.byteCount)
-        let file = try reading.segment.file()
+        try cursor.load(first.position..<last.position + last.header.byteCount)
+        let file = try cursor.segment.file()
         return found.map { LoggedBatch($1, file: file, at: $0) }
     }
 
-    /// Returns nil at the end, and at the header of a damaged batch.
+    /// Returns the next batch, or nil at the end of the segment or at a corrupt header.
     private func next(
-        at position: Int, reading: inout SegmentReading
+        at position: Int, cursor: inout SegmentCursor
     ) throws(StorageError) -> (position: Int, header: BatchHeader)? {
         do throws(StorageError) {
-            return try reading.next(at: position)
+            return try cursor.next(at: position)
         } catch .corrupt {
             return nil
         }
     }
 }
 
-/// Where a record is in the files of a log, if all records of a batch count as equally long.
-package struct LogPlace: Hashable, Sendable {
+/// The approximate byte position of a record in a log, assuming that all records in a batch have the same size.
+package struct LogBytePosition: Hashable, Sendable {
     fileprivate var segment: Offset
     fileprivate var position: Int
 
     /// Before all batches.
-    package static let first = LogPlace(segment: .none, position: 0)
+    package static let first = LogBytePosition(segment: .none, position: 0)
 }
 
 extension PartitionLog {
-    /// Returns the place of the record at `offset`, or of the next one; else the end of the log.
-    package func place(of offset: Offset, wait: DiskAccess) throws(LogReadError) -> LogPlace {
-        try readSegments(wait) { view throws(LogReadError) in
-            var place = LogPlace(segment: view.active.base, position: view.activeSize)
-            try withBatch(at: min(max(offset, view.localStartOffset), view.end), below: view.end, in: view, wait: wait)
-            {
+    /// Returns the position of the first record at or after `offset`, or the end of the log if there is none.
+    package func bytePosition(of offset: Offset, access: DiskAccess) throws(LogReadError) -> LogBytePosition {
+        try readSegments(access) { view throws(LogReadError) in
+            var bytePosition = LogBytePosition(segment: view.active.base, position: view.activeSize)
+            try withBatch(
+                at: min(max(offset, view.localStartOffset), view.end), below: view.end, in: view, access: access
+            ) {
                 first, _, index in
-                place = LogPlace(
+                bytePosition = LogBytePosition(
                     segment: view.segments[index].base, position: first.position + first.header.byteCount(below: offset)
                 )
             }
-            return place
+            return bytePosition
         }
     }
 
-    /// Returns the offset below which the records from `offset` on have at least `count` bytes, or `limit`.
-    package func offset(_ count: Int, bytesAfter offset: Offset, limit: Offset, wait: DiskAccess) throws(LogReadError)
+    /// Returns the offset reached by skipping at least `count` bytes of records from `offset`, capped at `limit`.
+    package func offset(_ count: Int, bytesAfter offset: Offset, limit: Offset, access: DiskAccess) throws(LogReadError)
         -> Offset
     {
         var next = offset
-        var left = count
-        while left > 0, next < limit {
+        var remainingBytes = count
+        while remainingBytes > 0, next < limit {
             let found = try batches(
-                from: next, limit: limit, maxRecords: 10_000, maxBytes: min(left, 4 << 20), wait: wait)
+                from: next, limit: limit, maxRecords: 10_000, maxBytes: min(remainingBytes, 4 << 20), access: access)
             guard !found.isEmpty else { break }
-            for header in found.map(\.header) where left > 0 {
-                left += header.byteCount(below: next)
+            for header in found.map(\.header) where remainingBytes > 0 {
+                remainingBytes += header.byteCount(below: next)
                 let records = Int(header.nextOffset - header.baseOffset)
                 next =
                     header.baseOffset
-                    + Int64((min(left, header.byteCount) * records + header.byteCount - 1) / header.byteCount)
-                left -= header.byteCount
+                    + Int64((min(remainingBytes, header.byteCount) * records + header.byteCount - 1) / header.byteCount)
+                remainingBytes -= header.byteCount
             }
         }
         return min(next, limit)
     }
 
-    /// Bytes of the log from `place` on.
-    package func byteCount(from place: LogPlace) -> Int {
+    /// The number of bytes from `bytePosition` to the end of the log.
+    package func byteCount(from bytePosition: LogBytePosition) -> Int {
         let view = view
-        let first = PartitionLog.segmentIndex(holding: place.segment, in: view)
-        let whole = (first..<view.segments.count).reduce(0) { $0 + view.size(of: $1) }
-        return max(0, whole - (view.segments[first].base == place.segment ? place.position : 0))
+        let first = PartitionLog.segmentIndex(holding: bytePosition.segment, in: view)
+        let segmentBytes = (first..<view.segments.count).reduce(0) { $0 + view.size(of: $1) }
+        return max(0, segmentBytes - (view.segments[first].base == bytePosition.segment ? bytePosition.position : 0))
     }
 }
 
 extension BatchHeader {
-    /// The share of the batch that its records below `offset` have.
+    /// The estimated size of the batch's records below `offset`.
     fileprivate func byteCount(below offset: Offset) -> Int {
         byteCount * Int(max(0, min(offset, nextOffset) - baseOffset)) / Int(max(1, nextOffset - baseOffset))
     }

@@ -1,4 +1,4 @@
-// Compaction of a log: which segments may be compacted, and the replacement of segments while readers use them.
+// The log's part in compaction: finds the cleanable segments and swaps in their replacements while reads continue.
 
 package import Basics
 import Bytes
@@ -9,13 +9,14 @@ import Synchronization
 extension PartitionLog {
     /// The state of compaction.
     package struct CompactionProgress: Sendable {
-        /// Everything below was compacted; nil if nothing was.
-        package var cleaned: Offset?
-        /// A batch could not be read: the log is not compacted any more.
+        /// The log is compacted below this offset; nil if it was never compacted.
+        package var cleanedOffset: Offset?
+        /// Compaction is disabled for this log because a batch could not be read.
         package var isUncleanable = false
-        /// The log is being copied to another log directory. Compaction would remove records that replace copied ones.
+        /// Set while the log is being copied to another log directory. Compaction could otherwise remove records that
+        /// supersede ones already copied.
         package var isPaused = false
-        /// How often the log was moved to another log directory.
+        /// The number of times the log has moved to another log directory.
         let moveCount: Int
 
         package init() { self.init(moveCount: 0) }
@@ -23,21 +24,21 @@ extension PartitionLog {
         init(moveCount: Int) { self.moveCount = moveCount }
     }
 
-    /// Records what a checkpoint says: everything below `offset` was compacted, or nothing if it is nil.
-    package func recordCompacted(below offset: Offset?) { durability.withLock { $0.compaction.cleaned = offset } }
+    /// Restores the cleaner offset from a checkpoint. Nil means that the log was never compacted.
+    package func recordCompacted(below offset: Offset?) { durability.withLock { $0.compaction.cleanedOffset = offset } }
 
-    /// Records that a batch cannot be read: no compaction begins any more.
+    /// Disables further compaction because a batch cannot be read.
     package func recordUncleanable() { durability.withLock { $0.compaction.isUncleanable = true } }
 
     /// Records that `run` has compacted everything below `offset`. Does nothing if the log was moved since the run
     /// began.
     package func recordCompacted(below offset: Offset, by run: CompactionRun) {
         durability.withLock { durability in
-            if durability.compaction.moveCount == run.moveCount { durability.compaction.cleaned = offset }
+            if durability.compaction.moveCount == run.moveCount { durability.compaction.cleanedOffset = offset }
         }
     }
 
-    /// Prevents that a compaction begins, or allows it again.
+    /// Prevents new compactions from starting, or allows them again.
     package func pauseCompaction(_ isPaused: Bool) { durability.withLock { $0.compaction.isPaused = isPaused } }
 
     package var compaction: CompactionProgress { durability.withLock { $0.compaction } }
@@ -48,10 +49,10 @@ extension PartitionLog {
         let configuration = configuration
         return CleanableRange(
             try compactionInfo(view, withIndexes: false), configuration: configuration, startOffset: view.startOffset,
-            cleaned: compaction.cleaned, stable: min(stable, recoveryPoint), now: now)
+            cleaned: compaction.cleanedOffset, stable: min(stable, recoveryPoint), now: now)
     }
 
-    func compactionInfo(_ view: Published, withIndexes: Bool) throws(StorageError) -> [CompactionSegmentInfo] {
+    func compactionInfo(_ view: ReadView, withIndexes: Bool) throws(StorageError) -> [CompactionSegmentInfo] {
         let needsFirstTimestamp = configuration.compactionLagMaxMilliseconds < .max
         var all: [CompactionSegmentInfo] = []
         for index in view.segments.indices {
@@ -80,16 +81,16 @@ extension PartitionLog {
         }
     }
 
-    /// Replaces the segments `old` by the compacted one at `base`, which has `size` bytes. Returns the paths of the old
-    /// files, which readers may still have open. Throws `.closed` if the old segments are not in the log any more. A
-    /// failure after the first rename ends the maintenance of the log: the next start finishes the replacement.
+    /// Replaces the `old` segments with the compacted segment of `size` bytes at `base`. Returns the paths of the old
+    /// files, which readers may still have open. Throws `.closed` if the old segments are no longer in the log. A
+    /// failure once renaming has begun disables maintenance on this log, and the next startup completes the swap.
     func swap(_ old: [Segment], with base: Offset, size: Int) throws(StorageError) -> [String] {
         var hasBegun = false
         do {
             return try withMaintenanceLock { () throws(StorageError) in
                 guard let range = position(of: old) else { throw .closed }
                 hasBegun = true
-                return try swapNames(old, base: base, size: size, range: range)
+                return try swapFiles(old, base: base, size: size, range: range)
             }
         } catch {
             if hasBegun { endMaintenance() }
@@ -97,32 +98,30 @@ extension PartitionLog {
         }
     }
 
-    private func swapNames(
+    private func swapFiles(
         _ old: [Segment], base: Offset, size: Int, range: Range<Int>
     ) throws(StorageError) -> [String] {
         let end = view.segments[range.upperBound].base
         try SegmentSwap.rename(
             base, in: directory, from: SegmentFiles.cleanedSuffix, to: SegmentFiles.swapSuffix, fileSystem: fileSystem)
-        // If a later step fails, readers use the open files until the next start.
+        // If a later step fails, readers keep using the open files until the broker restarts.
         for segment in old { try segment.openAll() }
-        for segment in old { segment.closeFiles() }
+        for segment in old { segment.invalidatePaths() }
         let paths = try markDeleted(old[...]) { $0 > base && $0 < end }
         try SegmentSwap.rename(base, in: directory, from: SegmentFiles.swapSuffix, to: "", fileSystem: fileSystem)
         let new = Segment(
             sealedAt: size, base: base, in: LocalSegmentStore(directory: directory, fileSystem: fileSystem),
-            isChecked: true,
-            handles: handles)
-        // Appends add segments after the range, and removals need the maintenance lock: the range has not moved.
+            isVerified: true, handles: handles)
+        // The range is still valid: appends only add segments after it, and removals need the maintenance lock.
         readers.withLock { $0.published.segments.replaceSubrange(range, with: [new]) }
         return paths
     }
 
-    /// The indices of `segments`; nil unless the log has them all, one after the other, before the active segment.
+    /// The indices of `segments`, or nil unless they are all still in the log, consecutive and sealed.
     private func position(of segments: [Segment]) -> Range<Int>? {
         let all = view.segments
         guard let first = segments.first, let start = all.firstIndex(where: { $0 === first }),
-            start + segments.count < all.count,
-            zip(all[start...], segments).allSatisfy({ $0 === $1 })
+            start + segments.count < all.count, zip(all[start...], segments).allSatisfy({ $0 === $1 })
         else { return nil }
         return start..<start + segments.count
     }

@@ -1,110 +1,112 @@
-// Syncs of a log: they make files durable and raise the recovery point.
+// Syncs a log's files to disk, advances its recovery point, and closes it.
 //
-// Invariant: everything below the recovery point is synced: batches, the indexes of sealed segments, and producer
-// snapshots. The next start trusts it. A failed sync takes the log directory offline (`DirectoryFileSystem`), and
-// nothing is synced there any more.
+// Invariant: everything below the recovery point is synced, including batches, the indexes of sealed segments and
+// producer snapshots, so startup trusts it without a scan. A failed sync takes the log directory offline
+// (`DirectoryFileSystem`), which prevents any further syncs.
 
 package import Basics
 import Environment
 import Synchronization
 
 extension PartitionLog {
-    /// What one sync makes durable.
-    package struct SyncMark: Sendable {
-        let view: Published
+    /// A snapshot of the log state that one sync makes durable.
+    package struct SyncTarget: Sendable {
+        let view: ReadView
         package let end: Offset
         /// Value of `appendedBytes` at the beginning of the sync.
         let bytes: Int
         let hasSnapshots: Bool
-        let withActive: Bool
+        let includesActive: Bool
     }
 
     /// All records below this offset are synced.
-    package var recoveryPoint: Offset { Offset(durableEnd.load(ordering: .acquiring)) }
+    package var recoveryPoint: Offset { Offset(atomicRecoveryPoint.load(ordering: .acquiring)) }
 
     /// Syncs everything that is published at the time of the call, and raises the recovery point.
-    package func sync() throws(StorageError) { try sync(withActive: true) }
+    package func sync() throws(StorageError) { try sync(includesActive: true) }
 
-    /// Syncs all segments but the active one, so that the start after a crash scans one segment only.
-    package func syncSealed() throws(StorageError) { try sync(withActive: false) }
+    /// Syncs all segments except the active one, so that crash recovery has only one segment to scan.
+    package func syncSealed() throws(StorageError) { try sync(includesActive: false) }
 
-    private func sync(withActive: Bool) throws(StorageError) {
-        guard let mark = try beginSync(withActive: withActive) else { return }
+    private func sync(includesActive: Bool) throws(StorageError) {
+        guard let mark = try beginSync(includesActive: includesActive) else { return }
         try sync(mark)
     }
 
     /// Syncs the files of `mark`, one by one. Returns false if the log was truncated since `beginSync`.
     @discardableResult
-    package func sync(_ mark: SyncMark) throws(StorageError) -> Bool {
+    package func sync(_ mark: SyncTarget) throws(StorageError) -> Bool {
         try maintenanceLock.withLock { _ throws(StorageError) in
             if !isRetired, isCurrent(mark) { try syncFiles(mark) }
         }
         return endSync(mark)
     }
 
-    /// Writes the files that a sync needs, and returns what it makes durable; nil if everything is. The caller syncs
-    /// the files by `sync(_:)`, or the whole disk for many logs at once and then calls `endSync` for each of them.
-    package func beginSync(withActive: Bool = true) throws(StorageError) -> SyncMark? {
-        // Without the maintenance lock, which may be held for as long as a disk takes.
-        guard isSyncDue(withActive: withActive) else { return nil }
+    /// Writes pending leader epochs and producer snapshots, and returns the state to sync, or nil if everything is
+    /// already durable. The caller then either calls `sync(_:)`, or syncs the whole disk once for many logs and calls
+    /// `endSync` on each.
+    package func beginSync(includesActive: Bool = true) throws(StorageError) -> SyncTarget? {
+        // Check before taking the maintenance lock, which may be held during slow disk I/O.
+        guard isSyncDue(includesActive: includesActive) else { return nil }
         return try maintenanceLock.withLock { _ throws(StorageError) in
             guard !isRetired else { return nil }
             let bytes = durability.withLock { durability in
-                if withActive { durability.beginSync() }
-                return withActive ? durability.appendedBytes : 0
+                if includesActive { durability.beginSync() }
+                return includesActive ? durability.appendedBytes : 0
             }
-            // After the count of bytes, so that it holds all of them; before the snapshots, so that they hold all of
-            // its segments.
+            // Capture the view after the byte count, so that it includes all counted bytes, and before writing
+            // snapshots, so that all its segments have one.
             let view = view
             try writeEpochs(fileSystem)
             let hasSnapshots = try writeSnapshots(fileSystem)
-            return SyncMark(
-                view: view, end: withActive ? view.end : view.active.base, bytes: bytes, hasSnapshots: hasSnapshots,
-                withActive: withActive)
+            return SyncTarget(
+                view: view, end: includesActive ? view.end : view.active.base, bytes: bytes, hasSnapshots: hasSnapshots,
+                includesActive: includesActive)
         }
     }
 
-    private func isSyncDue(withActive: Bool) -> Bool {
+    private func isSyncDue(includesActive: Bool) -> Bool {
         let view = view
-        return (withActive ? view.end : view.active.base) > recoveryPoint || needsDirectorySync(view)
-            || writer.withLock { !$0.snapshots.isEmpty }
+        return (includesActive ? view.end : view.active.base) > recoveryPoint || needsDirectorySync(view)
+            || writer.withLock { !$0.pendingSnapshots.isEmpty }
     }
 
-    /// Whether files were created in the partition directory since its last sync. Between two rolls none are.
-    private func needsDirectorySync(_ view: Published) -> Bool {
+    /// Whether files were created in the partition directory since its last sync. This happens only when a segment
+    /// rolls.
+    private func needsDirectorySync(_ view: ReadView) -> Bool {
         view.active.base > durability.withLock { $0.directorySyncedAt } ?? .none
     }
 
-    private func isCurrent(_ mark: SyncMark) -> Bool { mark.view.truncationCount == view.truncationCount }
+    private func isCurrent(_ mark: SyncTarget) -> Bool { mark.view.truncationCount == view.truncationCount }
 
-    /// Raises the recovery point after everything of `mark` was synced. Returns false, and changes nothing, if the log
-    /// was truncated since `beginSync`: other records may have the offsets now.
+    /// Advances the recovery point once `mark` is synced. Returns false and changes nothing if the log was truncated
+    /// since `beginSync`, because the offsets may now refer to different records.
     @discardableResult
-    package func endSync(_ mark: SyncMark) -> Bool {
+    package func endSync(_ mark: SyncTarget) -> Bool {
         maintenanceLock.withLock { _ in
             guard isCurrent(mark) else { return false }
             durability.withLock { $0.endSync(mark) }
             raiseRecoveryPoint(to: mark.end)
-            // The newest are last. Where one may be closed, those before it may be, too.
+            // Go from newest to oldest. Once a segment is already closable, so are all earlier ones.
             for segment in mark.view.segments.dropLast().reversed() {
                 guard !segment.mayClose else { break }
-                segment.releaseSpace()
+                segment.releasePreallocatedSpace()
                 segment.allowClosing()
             }
             return true
         }
     }
 
-    /// Only while `maintenanceLock` is held, so that no truncation comes in between.
+    /// The caller must hold `maintenanceLock` to exclude a concurrent truncation.
     func raiseRecoveryPoint(to offset: Offset) {
         precondition(offset <= endOffset, "a recovery point lies in the log")
-        durableEnd.max(offset.rawValue, ordering: .acquiringAndReleasing)
+        atomicRecoveryPoint.max(offset.rawValue, ordering: .acquiringAndReleasing)
     }
 
-    private func syncFiles(_ mark: SyncMark) throws(StorageError) {
+    private func syncFiles(_ mark: SyncTarget) throws(StorageError) {
         let view = mark.view
         let point = recoveryPoint
-        // Segments before this one were removed since, and have no names any more.
+        // Skip segments that were deleted since the sync began; their paths no longer exist.
         let first = self.view.segments[0].base
         for (index, segment) in view.segments.enumerated() where segment.base >= first {
             let next = index + 1 < view.segments.count ? view.segments[index + 1].base : view.end
@@ -116,10 +118,10 @@ extension PartitionLog {
         try fileSystem.storage.syncDirectory(directory)
     }
 
-    /// Bytes that were appended and are not known to be synced; 0 if the whole log is.
+    /// The number of appended bytes not yet known to be synced.
     package var unsyncedBytes: Int { recoveryPoint < endOffset ? durability.withLock { $0.unsyncedBytes } : 0 }
 
-    /// When the oldest record was appended that is not known to be synced; nil if there is none.
+    /// The append time of the oldest record not yet known to be synced, or nil if there is none.
     package var unsyncedSince: Instant? {
         guard recoveryPoint < endOffset else { return nil }
         return durability.withLock { durability in
@@ -128,22 +130,22 @@ extension PartitionLog {
         }
     }
 
-    /// Whether sealed segments are not known to be synced, such as those that the last run of the node left in a crash.
+    /// Whether any sealed segment may be unsynced, for example after a crash.
     package var hasUnsyncedSealed: Bool { view.active.base > recoveryPoint }
 
     // MARK: Closing
 
-    /// Writes the indexes of the active segment and a producer snapshot, and syncs everything. On a full disk it throws
-    /// the error, after it has synced the records: only the next start takes longer.
+    /// Writes the active segment's indexes and a producer snapshot, then syncs everything. If the disk is full, it
+    /// still syncs the records before throwing, so the only cost is a slower startup.
     package func close() throws(StorageError) {
         let error = try syncingRecordsOnFullDisk { () throws(StorageError) in
-            try writeEnd(fileSystem)
+            try prepareForClose(fileSystem)
             try sync()
         }
         if let error { throw error }
     }
 
-    /// Syncs everything that is published; on a full disk only the records.
+    /// Syncs everything published so far. If the disk is full, syncs only the records.
     package func syncRecordsAtLeast() throws(StorageError) {
         _ = try syncingRecordsOnFullDisk { () throws(StorageError) in try sync() }
     }
@@ -163,57 +165,57 @@ extension PartitionLog {
 
     private func syncRecords() throws(StorageError) {
         let view = view
-        let everything = SyncMark(view: view, end: view.end, bytes: 0, hasSnapshots: false, withActive: true)
+        let everything = SyncTarget(view: view, end: view.end, bytes: 0, hasSnapshots: false, includesActive: true)
         try maintenanceLock.withLock { _ throws(StorageError) in try syncFiles(everything) }
     }
 
     /// Closes the log together with others: writes its files through `batch`. The caller commits the batch, and then
     /// calls `endSync` with the returned mark.
-    package func close(in batch: SyncBatch) throws(StorageError) -> SyncMark? {
-        try writeEnd(location.fileSystem.through(batch))
+    package func close(in batch: SyncBatch) throws(StorageError) -> SyncTarget? {
+        try prepareForClose(location.fileSystem.wrapping(batch))
         return try beginSync()
     }
 
-    private func writeEnd(_ fileSystem: any FileSystem) throws(StorageError) {
+    private func prepareForClose(_ fileSystem: any FileSystem) throws(StorageError) {
         try truncateFailedWrite()
         // A sync may be in progress, and write the same files.
-        try maintenanceLock.withLock { _ throws(StorageError) in try writeEndFiles(fileSystem) }
+        try maintenanceLock.withLock { _ throws(StorageError) in try writeShutdownFiles(fileSystem) }
     }
 
-    private func writeEndFiles(_ fileSystem: any FileSystem) throws(StorageError) {
+    private func writeShutdownFiles(_ fileSystem: any FileSystem) throws(StorageError) {
         let (tail, producers) = writer.withLock { ($0.tail, $0.producers) }
         if durability.withLock({ $0.closedAt }) != tail.endOffset {
             try view.active.writeIndexes(endingWith: tail.nextTimeEntry())
-            if tail.endOffset > .zero { writer.withLock { $0.snapshots.append((tail.endOffset, producers)) } }
+            if tail.endOffset > .zero { writer.withLock { $0.pendingSnapshots.append((tail.endOffset, producers)) } }
             _ = try writeSnapshots(fileSystem)
         }
         try writeEpochs(fileSystem)
         durability.withLock { $0.closedAt = tail.endOffset }
     }
 
-    /// Writes the producer snapshots that rolls left. Returns whether there were any.
+    /// Writes the producer snapshots queued by segment rolls. Returns whether there were any.
     private func writeSnapshots(_ fileSystem: any FileSystem) throws(StorageError) -> Bool {
-        let due = writer.withLock { $0.snapshots }
-        for (offset, producers) in due {
+        let pending = writer.withLock { $0.pendingSnapshots }
+        for (offset, producers) in pending {
             try ProducerSnapshot.write(producers, at: offset, to: directory, fileSystem: fileSystem)
         }
-        writer.withLock { $0.snapshots.removeAll { entry in due.contains { $0.offset == entry.offset } } }
-        return !due.isEmpty
+        writer.withLock { $0.pendingSnapshots.removeAll { entry in pending.contains { $0.offset == entry.offset } } }
+        return !pending.isEmpty
     }
 }
 
 extension PartitionLog.DurabilityState {
     var unsyncedBytes: Int { max(0, appendedBytes - syncedBytes) }
 
-    /// The records that were appended so far are those of a sync from now on.
+    /// Marks all records appended so far as covered by the sync in progress.
     fileprivate mutating func beginSync() {
         syncingSince = [syncingSince, unsyncedSince].compactMap(\.self).min()
         unsyncedSince = nil
     }
 
-    fileprivate mutating func endSync(_ mark: PartitionLog.SyncMark) {
+    fileprivate mutating func endSync(_ mark: PartitionLog.SyncTarget) {
         directorySyncedAt = max(directorySyncedAt ?? .none, mark.view.active.base)
         syncedBytes = max(syncedBytes, mark.bytes)
-        if mark.withActive { syncingSince = nil }
+        if mark.includesActive { syncingSince = nil }
     }
 }

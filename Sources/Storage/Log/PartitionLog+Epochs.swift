@@ -1,7 +1,7 @@
-// The leader epochs of a log: where the records of each leader begin (KIP-101).
+// Maintains the log's leader epoch cache, which holds the start offset of each epoch (KIP-101).
 //
-// Invariant: `leader-epoch-checkpoint` has the epochs of all batches below the recovery point. A start after a crash
-// reads the later ones from the batches. An epoch without a record may be forgotten.
+// Invariant: `leader-epoch-checkpoint` covers all batches below the recovery point. Crash recovery rebuilds later
+// epochs from the batches. An epoch with no records may be lost.
 
 package import Basics
 import Environment
@@ -16,12 +16,12 @@ extension PartitionLog {
         readers.withLock { _ = $0.epochs.begin(epoch, at: $0.published.end) }
     }
 
-    /// Forgets epochs without a record: their leaders wrote nothing before the next one was elected.
-    package func forgetEmptyEpochs() {
+    /// Removes trailing epochs whose leaders wrote no records.
+    package func removeEmptyEpochs() {
         readers.withLock { _ = $0.epochs.truncate(to: $0.published.end) }
     }
 
-    /// Writes `leader-epoch-checkpoint` if its content is not that of `epochs`.
+    /// Writes `leader-epoch-checkpoint` if it is out of date.
     func writeEpochs(_ fileSystem: any FileSystem) throws(StorageError) {
         let epochs = epochs
         guard durability.withLock({ $0.writtenEpochs }) != epochs else { return }

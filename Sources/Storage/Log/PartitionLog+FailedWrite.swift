@@ -1,15 +1,15 @@
-// Removal of what a failed write left in the files, for example on a full disk.
+// Removes the partial data left by a failed write, for example on a full disk.
 //
-// Invariant: nothing is written after bytes of a failed write. If they cannot be removed at once, the next write, roll
-// or close tries it again first, and fails if that fails.
+// Invariant: nothing is ever written after the bytes of a failed write. If they cannot be removed immediately, the next
+// write, roll or close retries the cleanup first, and fails if the cleanup fails.
 
 import Basics
 import Environment
 import Synchronization
 
 extension PartitionLog {
-    /// The size of the active segment before a failed write, and the .log files of the segments that it and earlier
-    /// ones began.
+    /// Pending cleanup: the active segment's size before the failed write, and the .log files created by this and
+    /// earlier failed writes.
     struct FailedWrite: Sendable {
         var activeSize: Int
         var segments: [String]
@@ -17,22 +17,23 @@ extension PartitionLog {
 
     /// Undoes a plan whose write failed, so that the next append begins at the published log end offset.
     package func rollBack(_ plan: AppendPlan) {
-        let begun = plan.segments.map { $0.path(.log) }
+        let createdPaths = plan.segments.map { $0.path(.log) }
         let isWritten = writer.withLock { writer in
             writer.producers.rollBack(to: plan.firstOffset, replaced: plan.replacedProducers)
-            // `write` refuses every plan then, and this one was made before the truncation.
+            // During an incomplete truncation, `write` rejects every plan, so nothing was written. This plan's
+            // positions predate the truncation.
             guard writer.truncation.isComplete else { return false }
-            // Segments of an earlier failed write are still there if `write` could not remove them.
+            // Include segments from an earlier failed write that could not be removed yet.
             let remaining = writer.failedWrite?.segments ?? []
-            writer.failedWrite = FailedWrite(activeSize: plan.firstPosition, segments: remaining + begun)
+            writer.failedWrite = FailedWrite(activeSize: plan.firstPosition, segments: remaining + createdPaths)
             return true
         }
-        // If this fails, the next write tries it again.
+        // If the cleanup fails, the next write retries it.
         if isWritten { _ = try? truncateFailedWrite() }
     }
 
-    /// Removes what a failed write left, if there is anything. Throws while a truncation of the log is incomplete. Only
-    /// for the thread that has the append lane.
+    /// Cleans up after a failed write, if there was one. Throws while a log truncation is incomplete. The caller must
+    /// hold the append lane.
     func truncateFailedWrite() throws(StorageError) {
         let (truncation, failed) = writer.withLock { ($0.truncation, $0.failedWrite) }
         switch truncation {
@@ -43,16 +44,16 @@ extension PartitionLog {
         if let failed { try remove(failed) }
     }
 
-    /// Removes what a failed write left, for a truncation of the log, which may follow an incomplete one.
+    /// Cleans up after a failed write even if a log truncation is incomplete, so that the truncation can be retried.
     func truncateFailedWriteFiles() throws(StorageError) {
         if let failed = writer.withLock({ $0.failedWrite }) { try remove(failed) }
     }
 
     private func remove(_ failed: FailedWrite) throws(StorageError) {
         let active = try view.active.file()
-        // The newest first: a kill in between leaves no gap.
+        // Remove the newest file first, so that a crash leaves no gap.
         for path in failed.segments.reversed() { try fileSystem.storage.removeIfPresent(path) }
-        // The next records get the same offsets: after a power failure no file of the failed write may be there again.
+        // The next records reuse these offsets, so the removed files must not reappear after a power failure.
         if !failed.segments.isEmpty { try fileSystem.storage.syncDirectory(directory) }
         try active.storage.truncate(to: failed.activeSize)
         writer.withLock { $0.failedWrite = nil }
@@ -72,7 +73,7 @@ extension PartitionLog {
         writer.withLock { $0.truncation = .complete }
     }
 
-    /// A truncation failed in the middle: readers see the shorter log, but its files and the state of producers may not
-    /// match.
+    /// Whether a truncation failed midway. Readers see the shorter log, but the files and producer state may not match
+    /// it.
     package var needsTruncationRetry: Bool { writer.withLock { !$0.truncation.isComplete } }
 }

@@ -1,8 +1,8 @@
-// Reads of a log: they return a range of one segment's file, which the fetch response sends.
+// Reads for fetch requests. A read returns a byte range of one segment file for the response to send.
 //
-// The range begins with the batch that holds the fetch offset. It may end inside a batch, which clients ignore, but the
-// first batch is whole (KIP-74). It ends before damage. A read that begins at damage throws an error that says where it
-// is.
+// The range starts with the batch containing the fetch offset. It may end in a partial batch, which clients ignore, but
+// the first batch is always complete (KIP-74). The range stops before any damaged bytes; a read that starts in them
+// throws an error with their location.
 
 package import Basics
 package import Bytes
@@ -14,22 +14,22 @@ import Synchronization
 package struct LogRead: Sendable {
     /// The bytes, as a range of a segment file; empty if there is nothing below the limit.
     package var region: FileRegion?
-    /// The log start offset and the end at the time of the read.
+    /// The log start and end offsets at the time of the read.
     package var startOffset: Offset
     package var endOffset: Offset
     /// The range that a sequential reader needs next.
-    package var ahead: ReadAhead?
-    /// Bytes within the limits. More than `count` if the last batch fits only in part and is left out.
-    package var availableCount = 0
+    package var readAhead: ReadAhead?
+    /// The number of bytes available within the limits. Exceeds `count` if a partial last batch was omitted.
+    package var availableBytes = 0
     package var isFromBucket = false
     /// The offset where the read began.
     let offset: Offset
-    /// The segment of the range, and an offset above all its records.
+    /// The segment that was read, and an exclusive upper bound on the offsets returned.
     var origin: (segment: Segment, bound: Offset)?
 
     package var count: Int { region?.count ?? 0 }
 
-    /// Returns an offset above all records of the range, as close to them as the offset index tells.
+    /// Returns an exclusive upper bound on the offsets read, as tight as the offset index allows.
     package func deliveredEnd(mayWait: Bool = true) throws(StorageError) -> Offset {
         guard let region, let origin else { return offset }
         let end = region.position + region.count
@@ -48,8 +48,8 @@ package struct ReadAhead: Sendable {
     let file: any File
     let range: Range<Int>
 
-    /// Tells the system to read the range. May block for a moment.
-    package func begin() { file.willNeed(range) }
+    /// Asks the kernel to prefetch the range. May block briefly.
+    package func prefetch() { file.willNeed(range) }
 }
 
 /// Why a read failed.
@@ -61,47 +61,47 @@ package enum LogReadError: Error, Sendable {
 }
 
 extension PartitionLog {
-    /// For a sequential reader twice this is read ahead.
-    private static let aheadSize = 4 << 20
-    /// A read fails after its segments were renamed this often in a row.
+    /// The read-ahead block size. A sequential reader prefetches up to two blocks.
+    private static let readAheadBytes = 4 << 20
+    /// A read fails after this many consecutive attempts were interrupted by segment renames.
     private static let maxSearchAttempts = 10
 
-    /// Reads about `maxCount` bytes of batches, from the one that holds `offset` on, none that begins at `limit` or
-    /// later. With `wholeFirst` the first batch is whole even if it is larger. Without `asksBucket` nothing is read or
-    /// ordered from there. `scratch` is memory for a batch header that no other thread uses.
+    /// Reads about `maxBytes` bytes, starting with the batch containing `offset` and excluding batches that start at or
+    /// after `limit`. With `minOneBatch`, the first batch is returned even if it is larger. If `allowsRemoteRead` is
+    /// false, nothing is read or requested from tiered storage. `scratch` is a buffer for one batch header, which no
+    /// other thread may use.
     package func read(
-        from offset: Offset, limit: Offset, maxCount: Int, wholeFirst: Bool, wait: DiskAccess = .mayBlock,
-        asksBucket: Bool = true,
-        scratch: Memory? = nil
+        from offset: Offset, limit: Offset, maxBytes: Int, minOneBatch: Bool, access: DiskAccess = .mayBlock,
+        allowsRemoteRead: Bool = true, scratch: Memory? = nil
     ) throws(LogReadError) -> LogRead {
-        try readSegments(wait) { view throws(LogReadError) in
-            guard view.isInBucket(offset) else {
+        try readSegments(access) { view throws(LogReadError) in
+            guard view.isRemoteOnly(offset) else {
                 return try read(
-                    view, from: offset, limit: limit, maxCount: maxCount, wholeFirst: wholeFirst, wait: wait,
+                    view, from: offset, limit: limit, maxBytes: maxBytes, minOneBatch: minOneBatch, access: access,
                     scratch: scratch)
             }
-            guard asksBucket else { throw .storage(.inBucket) }
+            guard allowsRemoteRead else { throw .storage(.notDownloaded) }
             return try readChunk(holding: offset, of: view) { chunk throws(LogReadError) in
                 var found = try read(
-                    chunk, from: offset, limit: limit, maxCount: maxCount, wholeFirst: wholeFirst,
-                    wait: wait == .mayBlock ? wait : .memoryOnly, scratch: scratch)
+                    chunk, from: offset, limit: limit, maxBytes: maxBytes, minOneBatch: minOneBatch,
+                    access: access == .mayBlock ? access : .memoryOnly, scratch: scratch)
                 found.endOffset = view.end
                 found.isFromBucket = true
-                // The log has more behind the piece, so that nobody should wait for it to grow.
+                // More records follow this chunk, so report enough bytes that the fetch does not wait for new data.
                 let isAtEnd = found.region.map { $0.position + $0.count == chunk.activeSize } ?? false
-                if isAtEnd { found.availableCount = max(found.count, 8 << 20) }
+                if isAtEnd { found.availableBytes = max(found.count, 8 << 20) }
                 return (found, isAtEnd)
             }
         }
     }
 
-    /// `withSegments` for a body with the errors of a read.
+    /// Like `withSegments`, for a body that throws `LogReadError`.
     func readSegments<Result>(
-        _ wait: DiskAccess, body: (Published) throws(LogReadError) -> Result
+        _ access: DiskAccess, body: (ReadView) throws(LogReadError) -> Result
     ) throws(LogReadError) -> Result {
         let found: Swift.Result<Result, LogReadError>
         do throws(StorageError) {
-            found = try withSegments(mayWait: wait == .mayBlock) { view throws(StorageError) in
+            found = try withSegments(mayWait: access == .mayBlock) { view throws(StorageError) in
                 do throws(LogReadError) {
                     return .success(try body(view))
                 } catch .storage(let error) {
@@ -116,17 +116,17 @@ extension PartitionLog {
         return try found.get()
     }
 
-    /// Runs `body` with the published segments. If one of them was renamed meanwhile and is not open, runs it again
-    /// with the segments that have replaced it. Throws `.closed` if the log is retired.
+    /// Runs `body` with the current view of the log. If a segment is renamed before `body` can open it, retries with
+    /// the new view. Throws `.closed` if the log is retired.
     func withSegments<Result>(
-        mayWait: Bool = true, body: (Published) throws(StorageError) -> Result
+        mayWait: Bool = true, body: (ReadView) throws(StorageError) -> Result
     ) throws(StorageError) -> Result {
         for _ in 0..<PartitionLog.maxSearchAttempts {
             do throws(StorageError) {
                 return try body(view)
             } catch .closed where !isRetired {
                 guard mayWait else { throw .file(.wouldBlock) }
-                // Files are renamed with the lock held, and the new segments are published before it is released.
+                // Wait for the rename to finish. The replacement segments are published before the lock is released.
                 maintenanceLock.withLock { _ in }
             }
         }
@@ -134,49 +134,49 @@ extension PartitionLog {
     }
 
     private func read(
-        _ view: Published, from offset: Offset, limit: Offset, maxCount: Int, wholeFirst: Bool, wait: DiskAccess,
+        _ view: ReadView, from offset: Offset, limit: Offset, maxBytes: Int, minOneBatch: Bool, access: DiskAccess,
         scratch: Memory?
     ) throws(LogReadError) -> LogRead {
-        var answer = LogRead(region: nil, startOffset: view.startOffset, endOffset: view.end, offset: offset)
+        var result = LogRead(region: nil, startOffset: view.startOffset, endOffset: view.end, offset: offset)
         let limit = min(limit, view.end)
-        try withBatch(at: offset, below: limit, in: view, wait: wait, expecting: maxCount, scratch: scratch) {
-            first, reading, index throws(StorageError) in
-            try fill(
-                &answer, first: first, reading: &reading, index: index, view: view, limit: limit, maxCount: maxCount,
-                wholeFirst: wholeFirst)
+        try withBatch(at: offset, below: limit, in: view, access: access, expecting: maxBytes, scratch: scratch) {
+            first, cursor, index throws(StorageError) in
+            try setRegion(
+                &result, first: first, cursor: &cursor, index: index, view: view, limit: limit, maxBytes: maxBytes,
+                minOneBatch: minOneBatch)
         }
-        return answer
+        return result
     }
 
-    /// Runs `body` with the batch that holds `offset`, or else the next one, and with the reading and the index of its
-    /// segment. Does nothing if no segment that begins below `limit` has such a batch. Throws `.damaged` if the log is
+    /// Finds the batch containing `offset`, or the next batch, and passes it to `body` with its segment's reader and
+    /// index. Does nothing if no segment starting below `limit` has such a batch. Throws `.damaged` if the log is
     /// damaged at `offset`.
     func withBatch(
-        at offset: Offset, below limit: Offset, in view: Published, wait: DiskAccess, expecting count: Int = 0,
+        at offset: Offset, below limit: Offset, in view: ReadView, access: DiskAccess, expecting count: Int = 0,
         scratch: Memory? = nil,
         body: (
-            _ first: (position: Int, header: BatchHeader), _ reading: inout SegmentReading, _ index: Int
+            _ first: (position: Int, header: BatchHeader), _ cursor: inout SegmentCursor, _ index: Int
         ) throws(StorageError) -> Void
     ) throws(LogReadError) {
         guard offset >= view.startOffset, offset <= view.end else { throw .offsetOutOfRange }
         guard offset < limit else { return }
         var index = PartitionLog.segmentIndex(holding: offset, in: view)
         while index < view.segments.count, view.segments[index].base < limit {
-            var reading = SegmentReading(self, index: index, in: view, wait: wait, expecting: count, scratch: scratch)
+            var cursor = SegmentCursor(self, index: index, in: view, access: access, expecting: count, scratch: scratch)
             do throws(StorageError) {
-                if let first = try locate(offset, reading: &reading) { return try body(first, &reading, index) }
+                if let first = try locate(offset, cursor: &cursor) { return try body(first, &cursor, index) }
             } catch {
                 throw .storage(error)
             }
-            if let damage = reading.passed, damage.offsets.contains(offset) {
-                throw .damaged(damage, path: reading.segment.path(.log))
+            if let damage = cursor.skippedDamage, damage.offsets.contains(offset) {
+                throw .damaged(damage, path: cursor.segment.path(.log))
             }
             index += 1
         }
     }
 
     /// The last segment whose base is at or below `offset`.
-    static func segmentIndex(holding offset: Offset, in view: Published) -> Int {
+    static func segmentIndex(holding offset: Offset, in view: ReadView) -> Int {
         var low = 0
         var high = view.segments.count
         while low < high {
@@ -186,15 +186,16 @@ extension PartitionLog {
         return max(0, low - 1)
     }
 
-    /// Finds the first batch of the segment that ends at `offset` or later. Returns nil if there is none, or if the
-    /// offset is among the damaged ones that `reading` passed last.
+    /// Finds the segment's first batch that ends at or after `offset`. Returns nil if there is none, or if `offset` is
+    /// in the damaged range that `cursor` skipped last.
     func locate(
-        _ offset: Offset, reading: inout SegmentReading
+        _ offset: Offset, cursor: inout SegmentCursor
     ) throws(StorageError) -> (position: Int, header: BatchHeader)? {
-        var position = try reading.start(for: offset)
-        while let found = try reading.next(at: position) {
+        var position = try cursor.start(for: offset)
+        while let found = try cursor.next(at: position) {
             if found.header.lastOffset >= offset {
-                let isDamaged = found.header.baseOffset > offset && (reading.passed?.offsets.contains(offset) ?? false)
+                let isDamaged =
+                    found.header.baseOffset > offset && (cursor.skippedDamage?.offsets.contains(offset) ?? false)
                 return isDamaged ? nil : found
             }
             position = found.position + found.header.byteCount
@@ -202,42 +203,45 @@ extension PartitionLog {
         return nil
     }
 
-    private func fill(
-        _ answer: inout LogRead, first: (position: Int, header: BatchHeader), reading: inout SegmentReading,
-        index: Int, view: Published, limit: Offset, maxCount: Int, wholeFirst: Bool
+    /// Sets the file region and read-ahead range for a read that starts at `first`.
+    private func setRegion(
+        _ result: inout LogRead, first: (position: Int, header: BatchHeader), cursor: inout SegmentCursor,
+        index: Int, view: ReadView, limit: Offset, maxBytes: Int, minOneBatch: Bool
     ) throws(StorageError) {
         var end = view.size(of: index)
         let segmentEnd = index + 1 < view.segments.count ? view.segments[index + 1].base : view.end
         if limit < segmentEnd {
             guard first.header.baseOffset < limit else { return }
-            if let next = try locate(limit, reading: &reading) { end = next.position }
+            if let next = try locate(limit, cursor: &cursor) { end = next.position }
         }
-        var count = min(end - first.position, maxCount)
-        if wholeFirst { count = max(count, min(first.header.byteCount, end - first.position)) }
-        answer.availableCount = max(0, count)
-        // No client can use a part of the first batch, and some stop when they get one.
+        var count = min(end - first.position, maxBytes)
+        if minOneBatch { count = max(count, min(first.header.byteCount, end - first.position)) }
+        result.availableBytes = max(0, count)
+        // Clients cannot use a partial first batch, and some stop consuming when they receive one.
         guard count >= first.header.byteCount else { return }
-        let undamagedEnd = try reading.undamagedEnd(of: first.position..<first.position + count)
+        let undamagedEnd = try cursor.undamagedEnd(of: first.position..<first.position + count)
         var range = first.position..<min(first.position + count, undamagedEnd)
-        try reading.load(range)
-        if range.upperBound < end { range = range.lowerBound..<(try reading.wholeEnd(of: range, first: first.header)) }
-        let file = try reading.segment.file()
-        answer.region = FileRegion(source: file.source, position: range.lowerBound, count: range.count)
-        answer.origin = (reading.segment, min(segmentEnd, limit))
-        answer.ahead = ahead(of: range, end: end, file: file, reading: reading)
+        try cursor.load(range)
+        if range.upperBound < end {
+            range = range.lowerBound..<(try cursor.endOfCompleteBatches(of: range, first: first.header))
+        }
+        let file = try cursor.segment.file()
+        result.region = FileRegion(source: file.source, position: range.lowerBound, count: range.count)
+        result.origin = (cursor.segment, min(segmentEnd, limit))
+        result.readAhead = readAhead(of: range, end: end, file: file, cursor: cursor)
     }
 
-    /// The range to read ahead: the next `aheadSize` bytes when a read enters a new block of that size; more if it had
-    /// to wait.
-    private func ahead(
-        of range: Range<Int>, end: Int, file: any File, reading: SegmentReading
+    /// Returns the range to prefetch: the next `readAheadBytes` block whenever a read crosses a block boundary. A
+    /// blocking read also prefetches the rest of the current block.
+    private func readAhead(
+        of range: Range<Int>, end: Int, file: any File, cursor: SegmentCursor
     ) -> ReadAhead? {
-        let size = PartitionLog.aheadSize
-        let entered = range.upperBound / size
-        guard reading.mayBlock || range.lowerBound / size != entered else { return nil }
-        let start = reading.mayBlock ? range.upperBound : (entered + 1) * size
-        let target = min(end, (entered + 2) * size)
-        guard start < target, !reading.segment.isResident(start..<target) else { return nil }
+        let size = PartitionLog.readAheadBytes
+        let blockIndex = range.upperBound / size
+        guard cursor.mayBlock || range.lowerBound / size != blockIndex else { return nil }
+        let start = cursor.mayBlock ? range.upperBound : (blockIndex + 1) * size
+        let target = min(end, (blockIndex + 2) * size)
+        guard start < target, !cursor.segment.isResident(start..<target) else { return nil }
         return ReadAhead(file: file, range: start..<target)
     }
 }

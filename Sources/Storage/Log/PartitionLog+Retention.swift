@@ -1,7 +1,10 @@
-// Removal of the oldest segments of a log. Order, so that a crash at any point neither loses retained records nor
-// restores deleted ones: the log start offset rises; the caller writes its checkpoint; the files are renamed to
-// `.deleted` and the partition directory synced; readers see the shorter list; the caller removes the renamed files
-// after `file.delete.delay.ms`.
+// Deletes a log's oldest segments. The following order ensures that a crash neither loses retained records nor restores
+// deleted ones:
+//
+// - The log start offset advances, and the caller checkpoints it.
+// - The files are renamed to `.deleted`, and the partition directory is synced.
+// - The shorter segment list is published to readers.
+// - The caller removes the renamed files after `file.delete.delay.ms`.
 
 package import Basics
 import Environment
@@ -17,16 +20,15 @@ extension PartitionLog {
         }
     }
 
-    /// Waits until running maintenance has finished, and allows none afterwards: the partition directory may be renamed
-    /// or closed.
+    /// Waits for running maintenance and rejects any more, so that the partition directory can be renamed or closed.
     package func endMaintenance() {
         maintenanceLock.withLock { _ in
             durability.withLock { if case .allowed = $0.maintenance { $0.maintenance = .ended } }
         }
     }
 
-    /// Ends maintenance and syncs, because the partition directory is deleted or belongs to another log now. Every
-    /// later operation on a path of this log fails with `.closed`.
+    /// Permanently stops maintenance and syncs, because the partition directory is deleted or now belongs to another
+    /// log. Later path-based operations fail with `.closed`.
     package func retire() {
         maintenanceLock.withLock { _ in
             durability.withLock { $0.maintenance = .retired }
@@ -40,16 +42,16 @@ extension PartitionLog {
 
     // MARK: Expiry
 
-    /// What retention removes.
+    /// The prefix of the log that retention deletes.
     package struct Expiry: Hashable, Sendable {
-        /// The log start offset afterwards.
+        /// The new log start offset.
         package var startOffset: Offset
         /// The active segment has expired, and must be rolled first.
         package var includesActive: Bool
         fileprivate var truncationCount = 0
     }
 
-    /// Returns what `Retention` releases, from the oldest segment on; nil if every segment stays.
+    /// Applies `Retention` to the segments, oldest first. Returns nil if none has expired.
     package func expiry(now: Timestamp, highWatermark: Offset) throws(StorageError) -> Expiry? {
         let view = view
         var retention = Retention(
@@ -57,11 +59,12 @@ extension PartitionLog {
         var found: Expiry?
         for index in view.segments.indices {
             var metadata = try metadata(of: index, in: view)
-            if view.isInBucket(view.startOffset) {
-                // The objects before it go with it. Old timestamps alone say nothing of them.
-                metadata.largestTimestamp = max(metadata.largestTimestamp, try view.segments[index].lastChange())
+            if view.isRemoteOnly(view.startOffset) {
+                // Expiring this segment also expires the remote objects before it, and its own timestamps do not show
+                // that they are old enough.
+                metadata.largestTimestamp = max(metadata.largestTimestamp, try view.segments[index].lastModified())
             }
-            guard retention.releases(metadata) else { break }
+            guard retention.shouldDelete(metadata) else { break }
             found = Expiry(
                 startOffset: max(metadata.end, view.startOffset), includesActive: metadata.isActive,
                 truncationCount: view.truncationCount)
@@ -75,17 +78,17 @@ extension PartitionLog {
         return view.segments.indices.map { (view.segments[$0].base, view.size(of: $0)) }
     }
 
-    /// The properties of the segment at `index` by which retention and compaction decide.
-    func metadata(of index: Int, in view: Published) throws(StorageError) -> SegmentInfo {
+    /// The metadata that retention and compaction need for the segment at `index`.
+    func metadata(of index: Int, in view: ReadView) throws(StorageError) -> SegmentInfo {
         let segment = view.segments[index]
         let isActive = index == view.segments.count - 1
         let timestamp: Timestamp
         if !isActive {
             timestamp = try segment.largestTimestamp()
-        } else if let newest = activeMaximum(of: segment) {
+        } else if let newest = activeMaxTimestamp(of: segment) {
             timestamp = newest.timestamp
         } else {
-            timestamp = try segment.lastChange()
+            timestamp = try segment.lastModified()
         }
         return SegmentInfo(
             base: segment.base, end: isActive ? view.end : view.segments[index + 1].base,
@@ -94,17 +97,17 @@ extension PartitionLog {
 
     // MARK: Removal
 
-    /// Ends the active segment and begins an empty one at the end of the log. Only for the thread that has the append
-    /// lane.
+    /// Seals the active segment and starts an empty one at the log end offset. The caller must hold the append lane.
     package func rollActive() throws(StorageError) {
-        let ended = writer.withLock { $0.tail }
-        guard ended.segmentSize > 0 else { return }
-        try rollEmpty(behind: ended)
+        let tail = writer.withLock { $0.tail }
+        guard tail.segmentSize > 0 else { return }
+        try rollEmpty(after: tail)
         try fileSystem.storage.syncDirectory(directory)
     }
 
-    /// Raises the log start offset to that of `expiry`; all records below must be synced. Returns false, and changes
-    /// nothing, if the log was truncated since: other records may have the offsets.
+    /// Advances the log start offset as `expiry` specifies. All records below it must be synced. Returns false and
+    /// changes nothing if the log was truncated since `expiry` was computed, because the offsets may now refer to
+    /// different records.
     package func advanceStart(for expiry: Expiry) throws(StorageError) -> Bool {
         try withMaintenanceLock {
             guard expiry.truncationCount == view.truncationCount else { return false }
@@ -113,9 +116,9 @@ extension PartitionLog {
         }
     }
 
-    /// Takes the segments that lie wholly below the log start offset out of the log, and renames their files. They must
-    /// be synced, and the checkpoint of the log start offset written. Returns the paths of the renamed files, which
-    /// readers may still have open.
+    /// Removes the segments entirely below the log start offset from the log and renames their files. They must be
+    /// synced, and the log start offset must be checkpointed. Returns the renamed paths, which readers may still have
+    /// open.
     package func removeBelowStart() throws(StorageError) -> [String] {
         try withMaintenanceLock { () throws(StorageError) in
             let view = view
@@ -127,24 +130,24 @@ extension PartitionLog {
         }
     }
 
-    /// Only while `maintenanceLock` is held. Returns the paths of the renamed files.
-    func removeFirstSegments(_ count: Int, of view: Published) throws(StorageError) -> [String] {
+    /// Returns the paths of the renamed files. The caller must hold `maintenanceLock`.
+    func removeFirstSegments(_ count: Int, of view: ReadView) throws(StorageError) -> [String] {
         let first = view.segments[count].base
         let removed = view.segments[..<count]
-        for segment in removed { segment.closeFiles() }
+        for segment in removed { segment.invalidatePaths() }
         let paths: [String]
         do throws(StorageError) {
             paths = try markDeleted(removed) { $0 < first }
         } catch {
-            for segment in removed { segment.reopenFiles() }
+            for segment in removed { segment.restorePaths() }
             throw error
         }
         readers.withLock { $0.published.segments.removeFirst(count) }
         return paths
     }
 
-    /// Renames the files of `segments`, and the producer snapshots for whose offsets `isObsolete` returns true, and
-    /// syncs the partition directory. The caller has called `closeFiles` of each segment.
+    /// Adds the `.deleted` suffix to the files of `segments` and to the producer snapshots selected by `isObsolete`,
+    /// then syncs the partition directory. The caller must first call `invalidatePaths` on each segment.
     func markDeleted(
         _ segments: ArraySlice<Segment>, isObsolete: (Offset) -> Bool
     ) throws(StorageError) -> [String] {

@@ -1,8 +1,7 @@
-// The state of a log in three parts: what the next append needs, what readers see, and what is on the disk.
+// The three parts of a log's mutable state: writer state, reader state and durability state.
 //
-// Each part is a value with a lock of its own. A thread holds such a lock only to copy or change the value, never
-// during I/O, and never two of the three at the same time. So none of them can deadlock, and an event loop may take any
-// of them.
+// Each part has its own lock. A lock is held only to copy or update the value, never during I/O and never together with
+// another of the three. They therefore cannot deadlock and are safe to take on an event loop.
 
 package import Basics
 import Environment
@@ -10,22 +9,22 @@ import Records
 import Synchronization
 
 extension PartitionLog {
-    /// What the next append needs. The thread that has the append lane takes the lock to plan, write and publish; any
-    /// thread takes it to read the state of producers.
+    /// The state needed for the next append. The append lane's holder locks it to plan, write and publish; any thread
+    /// may lock it to read producer state.
     struct WriterState: Sendable {
-        /// The end of the log, as far as it is written.
+        /// The end of the written log.
         var tail: LogTail
-        /// The producers at the end of what is planned: ahead of `tail` until the plan is published or rolled back.
+        /// Producer state including planned batches. It is ahead of `tail` until the plan is published or rolled back.
         var producers: ProducerStates
         var permits = TransactionPermits()
-        /// Producers as they were at the base offsets of segments. The next sync writes them to `.snapshot` files.
-        var snapshots: [(offset: Offset, producers: ProducerStates)] = []
-        /// What a failed write left after the log end offset, until it is removed.
+        /// Producer state at segment base offsets, which the next sync writes to `.snapshot` files.
+        var pendingSnapshots: [(offset: Offset, producers: ProducerStates)] = []
+        /// Data from a failed write that still has to be removed.
         var failedWrite: FailedWrite?
         var truncation = TruncationState.complete
     }
 
-    /// Whether the files of the log are truncated as far as the state in memory is.
+    /// Whether the files have been truncated to match the in-memory state.
     enum TruncationState: Sendable {
         case complete
         case running
@@ -35,10 +34,10 @@ extension PartitionLog {
         var isComplete: Bool { if case .complete = self { true } else { false } }
     }
 
-    /// What readers see. Each read takes the lock once, for a copy of `published`; the append lane, truncation and
-    /// maintenance take it to replace what they have changed.
+    /// The state visible to readers. Each read locks it once to copy `published`. Appends, truncation and maintenance
+    /// lock it to publish their changes.
     struct ReaderState: Sendable {
-        var published: Published
+        var published: ReadView
         /// The leader epochs of the published batches, and the one that begins at the log end offset.
         var epochs: LeaderEpochs
         var configuration: LogConfiguration
@@ -46,10 +45,11 @@ extension PartitionLog {
         var location: Location
         var remote: (any RemoteRecords)?
 
-        /// Records the leader epochs of `batches`, which are published next or already.
-        mutating func learnEpochs(of entries: ArraySlice<Entry>) {
+        /// Records the leader epochs of `entries`, which are published or about to be.
+        mutating func recordEpochs(of entries: ArraySlice<Entry>) {
             for index in entries.indices {
-                epochs.learn(entries[index].batch.header.leaderEpoch, at: entries[index].batch.header.baseOffset)
+                epochs.recordIfNewer(
+                    entries[index].batch.header.leaderEpoch, at: entries[index].batch.header.baseOffset)
             }
         }
     }
@@ -60,34 +60,35 @@ extension PartitionLog {
         var fileSystem: LogFileSystem
     }
 
-    /// The segments and offsets that one read goes by.
-    package struct Published: Sendable {
-        /// Never empty, by rising base offset.
+    /// A consistent snapshot of the log's segments and offsets, used for the duration of one read.
+    package struct ReadView: Sendable {
+        /// Never empty; sorted by base offset.
         package var segments: [Segment]
-        /// `active.base <= end`. Only truncation and a restart of the log lower it.
+        /// The log end offset; `active.base <= end`. Only a truncation or reset lowers it.
         package var end: Offset
         /// Published bytes of the last segment.
         package var activeSize: Int {
             didSet { lastAppend = nil }
         }
-        /// The first batch of the last append, if the last segment has it. Readers that keep up begin there, without a
-        /// search.
+        /// The first batch of the latest append, if it is in the active segment. Lets caught-up readers skip the index
+        /// lookup.
         var lastAppend: (offset: Offset, position: Int)?
-        /// `startOffset <= end`. Only truncation and a restart of the log lower it.
+        /// The log start offset; `startOffset <= end`. Only a truncation or reset lowers it.
         package var startOffset: Offset
-        /// How often the log was truncated. Offsets and segments of an earlier count may have other records now.
+        /// Increases with every truncation. Offsets and segments captured at an earlier count may now refer to
+        /// different records.
         package var truncationCount = 0
-        /// Whether the bucket has the records from the log start offset to the first segment, if there are any.
-        package var reachesBucket = false
+        /// Whether any records between the log start offset and the first local segment are in tiered storage.
+        package var hasRemoteRecords = false
 
         package var active: Segment { segments[segments.count - 1] }
 
-        /// The first offset that can be read from this machine: `startOffset <= localStartOffset`.
-        package var localStartOffset: Offset { reachesBucket ? max(startOffset, segments[0].base) : startOffset }
+        /// The first offset available on local disk; `startOffset <= localStartOffset`.
+        package var localStartOffset: Offset { hasRemoteRecords ? max(startOffset, segments[0].base) : startOffset }
 
-        /// Whether only the bucket has the record at `offset`.
-        package func isInBucket(_ offset: Offset) -> Bool {
-            reachesBucket && offset >= startOffset && offset < segments[0].base
+        /// Whether the record at `offset` exists only in tiered storage.
+        package func isRemoteOnly(_ offset: Offset) -> Bool {
+            hasRemoteRecords && offset >= startOffset && offset < segments[0].base
         }
 
         /// Published bytes of the segment at `index`.
@@ -96,14 +97,14 @@ extension PartitionLog {
         }
     }
 
-    /// What is on the disk. Syncs, compaction and the end of an append take the lock, on any thread; so do metrics.
+    /// Tracks what has been persisted. Syncs, compaction, appends and metrics lock it from any thread.
     struct DurabilityState: Sendable {
         /// Bytes that this process appended, and how many of them are synced: `syncedBytes <= appendedBytes`.
         var appendedBytes = 0
         var syncedBytes = 0
-        /// When the oldest record was appended that no sync covers yet.
+        /// The append time of the oldest record that no sync covers yet.
         var unsyncedSince: Instant?
-        /// When the oldest record was appended that the running sync covers, or that a failed one was to cover.
+        /// The append time of the oldest record covered by the running sync, or by a sync that failed.
         var syncingSince: Instant?
         /// The base offset of the active segment at the last sync of the partition directory; nil if files changed
         /// since.
@@ -115,9 +116,9 @@ extension PartitionLog {
         var compaction = CompactionProgress()
         var maintenance = MaintenanceState.allowed
 
-        /// `isFirst` says that everything before was synced, or truncated.
-        mutating func recordAppend(_ byteCount: Int, at now: Instant, isFirst: Bool) {
-            if isFirst {
+        /// `isFirstUnsynced` means that all earlier appends have been synced or truncated.
+        mutating func recordAppend(_ byteCount: Int, at now: Instant, isFirstUnsynced: Bool) {
+            if isFirstUnsynced {
                 syncedBytes = appendedBytes
                 unsyncedSince = nil
                 syncingSince = nil
@@ -127,12 +128,12 @@ extension PartitionLog {
         }
     }
 
-    /// What may still be done with the files of the log.
+    /// Which background operations are still allowed on the log's files.
     enum MaintenanceState: Sendable {
         case allowed
-        /// No retention, no compaction: the log is being closed.
+        /// Retention and compaction are disabled because the log is closing.
         case ended
-        /// No sync either: the partition directory is deleted, or belongs to another log.
+        /// Syncs are disabled too, because the partition directory is deleted or belongs to another log.
         case retired
     }
 }

@@ -1,4 +1,5 @@
-// The searches of ListOffsets: the first record at or after a timestamp (KIP-79), and the greatest timestamp (KIP-734).
+// Timestamp lookups for ListOffsets: the first record at or after a timestamp (KIP-79), and the record with the maximum
+// timestamp (KIP-734).
 
 package import Basics
 import Bytes
@@ -17,61 +18,61 @@ package struct TimestampedOffset: Hashable, Sendable {
 }
 
 extension PartitionLog {
-    /// Finds the first record below `limit` whose timestamp is at least `timestamp`. Throws if damaged batches may have
-    /// held it.
+    /// Finds the first record below `limit` whose timestamp is at least `timestamp`. Throws if the record could be in a
+    /// damaged batch.
     package func firstOffset(
-        atOrAfter timestamp: Timestamp, limit: Offset, wait: DiskAccess = .mayBlock
+        atOrAfter timestamp: Timestamp, limit: Offset, access: DiskAccess = .mayBlock
     ) throws(StorageError) -> TimestampedOffset? {
-        try withSegments(mayWait: wait == .mayBlock) { view throws(StorageError) in
+        try withSegments(mayWait: access == .mayBlock) { view throws(StorageError) in
             let older = try searchBucket(reaching: timestamp, view: view) { chunk throws(StorageError) in
-                try firstOffset(chunk, atOrAfter: timestamp, limit: limit, wait: wait)
+                try firstOffset(chunk, atOrAfter: timestamp, limit: limit, access: access)
             }
             if let older { return older }
-            return try firstOffset(view, atOrAfter: timestamp, limit: limit, wait: wait)
+            return try firstOffset(view, atOrAfter: timestamp, limit: limit, access: access)
         }
     }
 
     private func firstOffset(
-        _ view: Published, atOrAfter timestamp: Timestamp, limit: Offset, wait: DiskAccess
+        _ view: ReadView, atOrAfter timestamp: Timestamp, limit: Offset, access: DiskAccess
     ) throws(StorageError) -> TimestampedOffset? {
         for (index, segment) in view.segments.enumerated() {
-            var reading = SegmentReading(self, index: index, in: view, wait: wait)
-            if index + 1 < view.segments.count, let last = try segment.lastTimeEntry(mayWait: reading.mayBlock),
+            var cursor = SegmentCursor(self, index: index, in: view, access: access)
+            if index + 1 < view.segments.count, let last = try segment.lastTimeEntry(mayWait: cursor.mayBlock),
                 last.timestamp < timestamp
             {
                 continue
             }
-            var position = try reading.start(
-                for: try segment.offset(below: timestamp, mayWait: reading.mayBlock))
-            while let found = try reading.next(at: position) {
+            var position = try cursor.start(
+                for: try segment.offset(below: timestamp, mayWait: cursor.mayBlock))
+            while let found = try cursor.next(at: position) {
                 guard found.header.baseOffset < limit else { return nil }
-                try requireUndamaged(reading.passed, below: found.header.baseOffset, segment: segment, view: view)
+                try requireUndamaged(cursor.skippedDamage, below: found.header.baseOffset, segment: segment, view: view)
                 if found.header.maxTimestamp >= timestamp, found.header.lastOffset >= view.startOffset,
-                    let record = try firstRecord(&reading, found: found, atOrAfter: timestamp, from: view.startOffset)
+                    let record = try firstRecord(&cursor, found: found, atOrAfter: timestamp, from: view.startOffset)
                 {
                     return record.offset < limit ? record : nil
                 }
                 position = found.position + found.header.byteCount
             }
-            try requireUndamaged(reading.passed, below: limit, segment: segment, view: view)
+            try requireUndamaged(cursor.skippedDamage, below: limit, segment: segment, view: view)
         }
         return nil
     }
 
-    /// Returns the timestamp of the first record at or above `offset`; nil if there is none. Markers of transactions
-    /// are no records. May wait for the disk. For a record in the bucket it is an estimate.
+    /// Returns the timestamp of the first record at or after `offset`, skipping transaction markers, or nil if there is
+    /// none. The result is an estimate for a record in tiered storage. May block on disk I/O.
     package func timestamp(ofRecordAt offset: Offset) throws(StorageError) -> Timestamp? {
         try withSegments { view throws(StorageError) in
-            if view.isInBucket(offset) { return try requireRemote().timestamp(near: offset) }
+            if view.isRemoteOnly(offset) { return try requireRemote().timestamp(near: offset) }
             for index in PartitionLog.segmentIndex(holding: offset, in: view)..<view.segments.count {
-                var reading = SegmentReading(self, index: index, in: view, wait: .mayBlock)
-                var next = try locate(offset, reading: &reading)
+                var cursor = SegmentCursor(self, index: index, in: view, access: .mayBlock)
+                var next = try locate(offset, cursor: &cursor)
                 while let found = next {
                     guard found.header.isControl else {
-                        return try firstRecord(&reading, found: found, atOrAfter: .none, from: offset)?.timestamp
+                        return try firstRecord(&cursor, found: found, atOrAfter: .none, from: offset)?.timestamp
                             ?? found.header.maxTimestamp
                     }
-                    next = try reading.next(at: found.position + found.header.byteCount)
+                    next = try cursor.next(at: found.position + found.header.byteCount)
                 }
             }
             return nil
@@ -80,7 +81,7 @@ extension PartitionLog {
 
     /// Throws if `damage` has offsets between the log start offset and `end`.
     private func requireUndamaged(
-        _ damage: Damage?, below end: Offset, segment: Segment, view: Published
+        _ damage: Damage?, below end: Offset, segment: Segment, view: ReadView
     ) throws(StorageError) {
         guard let damage, damage.offsets.lowerBound < end, damage.offsets.upperBound > view.startOffset else { return }
         throw damage.error(in: segment.path(.log))
@@ -89,21 +90,21 @@ extension PartitionLog {
     /// Finds the first record of a batch that is not older than `timestamp` and not below `start`. With LogAppendTime
     /// all records of a batch have the same timestamp.
     private func firstRecord(
-        _ reading: inout SegmentReading, found: (position: Int, header: BatchHeader),
+        _ cursor: inout SegmentCursor, found: (position: Int, header: BatchHeader),
         atOrAfter timestamp: Timestamp, from start: Offset
     ) throws(StorageError) -> TimestampedOffset? {
         let header = found.header
-        // Compaction keeps an empty batch if it is the last of a producer, for its sequence number.
+        // Compaction keeps a producer's last batch even when it is empty, to preserve the sequence number.
         guard header.recordCount > 0 else { return nil }
         if header.isLogAppendTime {
             return TimestampedOffset(timestamp: header.maxTimestamp, offset: max(header.baseOffset, start))
         }
-        // A small batch may expand to a hundred megabytes.
-        guard reading.mayBlock || header.compressionId == 0 else { throw .file(.wouldBlock) }
-        let batch = try reading.batch(at: found.position, header: header)
+        // Don't decompress on an event loop: a small batch may expand to a hundred megabytes.
+        guard cursor.mayBlock || header.compressionId == 0 else { throw .file(.wouldBlock) }
+        let batch = try cursor.batch(at: found.position, header: header)
         do throws(RecordError) {
-            // The reader decompresses block by block, so a large batch costs time and no memory.
-            var reader = try RecordReader(batch, expansionLimit: .max)
+            // The reader decompresses block by block, so memory use does not depend on the batch size.
+            var reader = try RecordReader(batch, maxDecompressedBytes: .max)
             while let record = try reader.next() {
                 if record.timestamp >= timestamp, record.offset >= start {
                     return TimestampedOffset(timestamp: record.timestamp, offset: record.offset)
@@ -111,75 +112,76 @@ extension PartitionLog {
             }
             return nil
         } catch {
-            throw .corrupt(path: reading.segment.path(.log), position: found.position, reason: "\(error)")
+            throw .corrupt(path: cursor.segment.path(.log), position: found.position, reason: "\(error)")
         }
     }
 
     /// Finds the greatest timestamp below `limit` and the first record that has it; nil if no record has a timestamp.
     /// As in Kafka the record may lie below the log start offset, until its segment is deleted.
-    package func maxTimestamp(limit: Offset, wait: DiskAccess = .mayBlock) throws(StorageError) -> TimestampedOffset? {
-        try withSegments(mayWait: wait == .mayBlock) { view throws(StorageError) in
-            let local = try maxTimestamp(view, limit: limit, wait: wait)
-            guard view.isInBucket(view.startOffset),
+    package func maxTimestamp(limit: Offset, access: DiskAccess = .mayBlock) throws(StorageError) -> TimestampedOffset?
+    {
+        try withSegments(mayWait: access == .mayBlock) { view throws(StorageError) in
+            let local = try maxTimestamp(view, limit: limit, access: access)
+            guard view.isRemoteOnly(view.startOffset),
                 let older = try requireRemote().maxTimestamp(in: view.startOffset..<view.localStartOffset),
                 older >= local?.timestamp ?? .none
             else { return local }
-            if let found = try firstOffset(atOrAfter: older, limit: limit, wait: wait) { return found }
+            if let found = try firstOffset(atOrAfter: older, limit: limit, access: access) { return found }
             let first = try requireRemote().chunk(holding: view.startOffset)
             return try firstOffset(
-                first.view(from: first.offsets.lowerBound), atOrAfter: older, limit: limit, wait: wait) ?? local
+                first.view(from: first.offsets.lowerBound), atOrAfter: older, limit: limit, access: access) ?? local
         }
     }
 
     private func maxTimestamp(
-        _ view: Published, limit: Offset, wait: DiskAccess
+        _ view: ReadView, limit: Offset, access: DiskAccess
     ) throws(StorageError) -> TimestampedOffset? {
         var best: (index: Int, timestamp: Timestamp, offset: Offset)?
         for (index, segment) in view.segments.enumerated() where segment.base < limit {
             let isActive = index + 1 == view.segments.count
-            let newest = isActive ? activeMaximum(of: segment) : nil
-            let found = if let newest { newest } else { try sealedMaximum(segment, wait: wait) }
+            let newest = isActive ? activeMaxTimestamp(of: segment) : nil
+            let found = if let newest { newest } else { try sealedMaxTimestamp(segment, access: access) }
             guard let candidate = found else { continue }
             if candidate.timestamp > best?.timestamp ?? .none {
                 best = (index, candidate.timestamp, candidate.offset)
             }
         }
         guard let best else { return nil }
-        var reading = SegmentReading(self, index: best.index, in: view, wait: wait)
-        guard let found = try locate(best.offset, reading: &reading) else {
-            if let damage = reading.passed { throw damage.error(in: reading.segment.path(.log)) }
+        var cursor = SegmentCursor(self, index: best.index, in: view, access: access)
+        guard let found = try locate(best.offset, cursor: &cursor) else {
+            if let damage = cursor.skippedDamage { throw damage.error(in: cursor.segment.path(.log)) }
             return nil
         }
         guard found.header.baseOffset < limit else { return nil }
         guard found.header.recordCount == 0 else {
-            return try firstRecord(&reading, found: found, atOrAfter: best.timestamp, from: .zero)
+            return try firstRecord(&cursor, found: found, atOrAfter: best.timestamp, from: .zero)
         }
-        return try lastRecords(below: found.header.baseOffset, reading: &reading)
+        return try newestPrecedingRecord(below: found.header.baseOffset, cursor: &cursor)
     }
 
-    /// A batch without records has a timestamp, too. Then the last one with records stands for the newest, if it is not
-    /// far before.
-    private func lastRecords(below end: Offset, reading: inout SegmentReading) throws(StorageError)
+    /// The fallback for when an empty batch has the maximum timestamp. Returns the newest record of the nearest
+    /// preceding nonempty batch, searching a bounded distance back.
+    private func newestPrecedingRecord(below end: Offset, cursor: inout SegmentCursor) throws(StorageError)
         -> TimestampedOffset?
     {
-        guard reading.mayBlock else { throw .file(.wouldBlock) }
+        guard cursor.mayBlock else { throw .file(.wouldBlock) }
         var end = end
         for _ in 0..<10_000 {
-            guard end > reading.segment.base, let found = try locate(end + -1, reading: &reading),
+            guard end > cursor.segment.base, let found = try locate(end + -1, cursor: &cursor),
                 found.header.baseOffset < end
             else {
                 break
             }
             if found.header.recordCount > 0 {
-                return try firstRecord(&reading, found: found, atOrAfter: found.header.maxTimestamp, from: .zero)
+                return try firstRecord(&cursor, found: found, atOrAfter: found.header.maxTimestamp, from: .zero)
             }
             end = found.header.baseOffset
         }
         return nil
     }
 
-    private func sealedMaximum(_ segment: Segment, wait: DiskAccess) throws(StorageError) -> TimestampedOffset? {
-        guard let entry = try segment.lastTimeEntry(mayWait: wait == .mayBlock) else { return nil }
+    private func sealedMaxTimestamp(_ segment: Segment, access: DiskAccess) throws(StorageError) -> TimestampedOffset? {
+        guard let entry = try segment.lastTimeEntry(mayWait: access == .mayBlock) else { return nil }
         return TimestampedOffset(timestamp: entry.timestamp, offset: segment.base + Int64(entry.relativeOffset))
     }
 }

@@ -1,7 +1,7 @@
-// Producers and transactions of a log, as its readers and `DescribeProducers` see them (KIP-98).
+// Exposes a log's producer and transaction state to readers and `DescribeProducers` (KIP-98).
 //
-// The state of the producers is ahead of the published log end offset while an append is written. Readers are not
-// affected: new transactions begin above that offset, and an ended one counts as unstable until its marker is
+// During an append, producer state is ahead of the published log end offset. This does not affect readers: new
+// transactions start beyond the published records, and a completed transaction remains unstable until its marker is
 // committed.
 
 package import Basics
@@ -12,21 +12,21 @@ import Synchronization
 extension PartitionLog {
     package var producers: ProducerStates { writer.withLock { $0.producers } }
 
-    /// The first offset of the first transaction that is not known to have ended; nil if there is none. Readers of
-    /// committed records stop before it.
+    /// The first offset of the earliest transaction not known to be complete, or nil if there is none. `read_committed`
+    /// consumers stop here.
     package var firstUnstableOffset: Offset? {
         let offset = firstUnstable.load(ordering: .acquiring)
         return offset == .max ? nil : Offset(offset)
     }
 
-    func publishUnstable() { writer.withLock { storeFirstUnstable(of: $0.producers) } }
+    func publishFirstUnstableOffset() { writer.withLock { storeFirstUnstable(of: $0.producers) } }
 
-    /// Only while `writer` is held.
+    /// The caller must hold the `writer` lock.
     func storeFirstUnstable(of producers: ProducerStates) {
         firstUnstable.store(producers.firstUnstableOffset?.rawValue ?? .max, ordering: .releasing)
     }
 
-    /// Lets readers pass the transactions whose markers lie below `committed`, the high watermark.
+    /// Advances the first unstable offset past transactions whose markers are below `committed`, the high watermark.
     package func dropCommittedTransactions(below committed: Offset) {
         guard firstUnstable.load(ordering: .acquiring) != .max else { return }
         writer.withLock { writer in
@@ -35,7 +35,7 @@ extension PartitionLog {
         }
     }
 
-    /// Forgets producers that wrote nothing for `limit`.
+    /// Expires producers that have been idle for `limit`.
     package func expireProducers(at now: Timestamp, after limit: Duration) {
         writer.withLock { writer in
             writer.producers.expire(at: now, after: limit)
@@ -43,35 +43,35 @@ extension PartitionLog {
         }
     }
 
-    /// Returns what a batch of a transaction needs before it is appended. `isNewProtocol`: the leader adds the
-    /// partition to the transaction. `sequence` is nil for a batch of a coordinator.
+    /// Determines whether a transactional batch needs coordinator verification before it is appended. `isTransactionV2`
+    /// means that the leader, not the client, adds the partition to the transaction. `sequence` is nil for a batch
+    /// written by a coordinator.
     package func admitTransaction(
-        of producerId: Int64, epoch: Int16, sequence: Int32?, isNewProtocol: Bool
+        of producerId: Int64, epoch: Int16, sequence: Int32?, isTransactionV2: Bool
     ) -> TransactionAdmission {
         writer.withLock { writer in
-            if let known = writer.producers.producers[producerId] {
-                if known.epoch > epoch { return .fenced }
-                // A batch of a former transaction that comes again begins none. It must not count as the first of the
-                // next one.
-                if known.epoch == epoch, let sequence, known.hasPassed(sequence) { return .known }
+            if let producer = writer.producers.producers[producerId] {
+                if producer.epoch > epoch { return .fenced }
+                // A retried batch from an earlier transaction must not be treated as the first batch of the next one.
+                if producer.epoch == epoch, let sequence, producer.hasReachedSequence(sequence) { return .known }
             }
             guard !writer.producers.hasOpenTransaction(of: producerId, epoch: epoch) else { return .known }
             return .needsCoordinator(
-                permit: writer.permits.ask(
-                    producerId, epoch: epoch, sequence: sequence ?? 0, isNewProtocol: isNewProtocol))
+                permit: writer.permits.acquire(
+                    producerId, epoch: epoch, sequence: sequence ?? 0, isTransactionV2: isTransactionV2))
         }
     }
 
     /// Returns the decision that `plan` would make for `batch` now. Batches that are planned before it may change that.
-    package func verdict(on batch: RecordBatch, from origin: AppendOrigin) -> ProducerStates.Verdict {
-        writer.withLock { $0.verdict(on: batch, from: origin) }
+    package func appendDecision(on batch: RecordBatch, from origin: AppendOrigin) -> ProducerStates.AppendDecision {
+        writer.withLock { $0.appendDecision(on: batch, from: origin) }
     }
 
-    /// The aborted transactions that may have records in what was read.
+    /// The aborted transactions that may overlap `read`.
     package func abortedTransactions(in read: LogRead, mayWait: Bool) throws(StorageError) -> [AbortedTransaction] {
         guard read.count > 0 else { return [] }
         let hasAny = try withSegments(mayWait: mayWait) { view throws(StorageError) -> Bool in
-            if view.isInBucket(read.offset) { return true }
+            if view.isRemoteOnly(read.offset) { return true }
             for segment in view.segments[PartitionLog.segmentIndex(holding: read.offset, in: view)...] {
                 if try !segment.abortedTransactions(mayWait: mayWait).isEmpty { return true }
             }
@@ -81,16 +81,16 @@ extension PartitionLog {
         return try abortedTransactions(in: read.offset..<read.deliveredEnd(mayWait: mayWait), mayWait: mayWait)
     }
 
-    /// The aborted transactions that may have records in `offsets`. An entry is in the segment of its abort marker. So
-    /// the search goes on after the range, until an entry says that no earlier transaction was open.
+    /// The aborted transactions that may overlap `offsets`. Each is indexed in the segment containing its abort marker,
+    /// so the search continues past the range until an entry shows that no earlier transaction was still open.
     package func abortedTransactions(
         in offsets: Range<Offset>, mayWait: Bool = true
     ) throws(StorageError) -> [AbortedTransaction] {
         try withSegments(mayWait: mayWait) { view throws(StorageError) in
-            guard view.isInBucket(offsets.lowerBound) else {
+            guard view.isRemoteOnly(offsets.lowerBound) else {
                 return try PartitionLog.abortedTransactions(in: offsets, of: view, mayWait: mayWait)
             }
-            let (found, next) = try abortedInBucket(offsets, view: view)
+            let (found, next) = try remoteAbortedTransactions(offsets, view: view)
             guard next < offsets.upperBound else { return found }
             let local = try PartitionLog.abortedTransactions(in: next..<offsets.upperBound, of: view, mayWait: mayWait)
             return found + local.filter { !found.contains($0) }
@@ -98,7 +98,7 @@ extension PartitionLog {
     }
 
     static func abortedTransactions(
-        in offsets: Range<Offset>, of view: Published, mayWait: Bool
+        in offsets: Range<Offset>, of view: ReadView, mayWait: Bool
     ) throws(StorageError) -> [AbortedTransaction] {
         var found: [AbortedTransaction] = []
         for segment in view.segments[PartitionLog.segmentIndex(holding: offsets.lowerBound, in: view)...] {
@@ -115,14 +115,14 @@ extension PartitionLog {
 
 extension PartitionLog.WriterState {
     /// Decides whether a batch is appended.
-    func verdict(on batch: RecordBatch, from origin: AppendOrigin) -> ProducerStates.Verdict {
-        let verdict = producers.verdict(on: batch, from: origin)
+    func appendDecision(on batch: RecordBatch, from origin: AppendOrigin) -> ProducerStates.AppendDecision {
+        let appendDecision = producers.appendDecision(on: batch, from: origin)
         let header = batch.header
-        guard verdict == .append || verdict == .outOfOrder, header.isTransactional, !header.isControl,
+        guard appendDecision == .append || appendDecision == .outOfOrder, header.isTransactional, !header.isControl,
             !producers.hasOpenTransaction(of: header.producerId, epoch: header.producerEpoch),
             let rejection = permits.rejection(
-                of: header, origin: origin, isUnknown: producers.producers[header.producerId] == nil)
-        else { return verdict }
+                of: header, origin: origin, isUnknownProducer: producers.producers[header.producerId] == nil)
+        else { return appendDecision }
         return rejection
     }
 }

@@ -1,8 +1,8 @@
-// Truncation of a log: a follower removes the records at the end that its leader does not have (KIP-101).
+// Log truncation, with which a follower removes trailing records that its leader does not have (KIP-101).
 //
-// Order: the recovery point falls, and readers see the shorter log; files are removed and truncated; then the log is
-// loaded as after a crash at this end, which restores indexes, epochs, producers and aborted transactions as they were
-// there. A response that is sending a removed range finds the file too short.
+// First the recovery point is lowered and the shorter log is published. Then files are removed and truncated. Finally,
+// the log is reloaded as in crash recovery, which rebuilds indexes, epochs, producer state and aborted transactions as
+// of the new end. A response that is still sending a removed range hits the end of the file.
 
 package import Basics
 import Bytes
@@ -11,21 +11,22 @@ import Records
 import Synchronization
 
 extension PartitionLog {
-    /// Removes all batches that have `offset` or a later one, and returns the new log end offset. It is lower than
-    /// `offset` if that lay inside a batch. No write may be in progress. Before it appends anything, the caller must
-    /// write the checkpoints of the recovery point and compaction: other records get the offsets. If it fails and
-    /// `needsTruncationRetry`, it must be repeated.
+    /// Removes all batches containing `offset` or later offsets. Returns the new log end offset, which is lower than
+    /// `offset` if that was inside a batch. No write may be in progress.
+    ///
+    /// The offsets will be reused, so the caller must write the recovery point and cleaner checkpoints before the next
+    /// append. If the call fails and `needsTruncationRetry` is true, it must be retried.
     package func truncate(to offset: Offset) throws(StorageError) -> Offset {
         guard offset < endOffset || needsTruncationRetry else { return endOffset }
         try withMaintenanceLock { () throws(StorageError) in
             try truncateFailedWriteFiles()
             let point = try truncationPoint(at: max(offset, view.segments[0].base))
             let active = try view.segments[point.segment].file()
-            for segment in view.segments[point.segment...] { segment.closeFiles() }
+            for segment in view.segments[point.segment...] { segment.invalidatePaths() }
             try truncating { () throws(StorageError) in
                 lowerEnd(to: point)
-                try removeFiles(behind: point, file: active)
-                adopt(try reopened(from: min(startOffset, point.end)))
+                try removeFiles(after: point, file: active)
+                adoptState(try reload(from: min(startOffset, point.end)))
             }
         }
         return endOffset
@@ -33,7 +34,7 @@ extension PartitionLog {
 
     /// Where a truncated log ends.
     private struct TruncationPoint {
-        /// Index of the last segment that stays, and its size afterwards.
+        /// The index of the last remaining segment, and its new size.
         var segment: Int
         var size: Int
         var end: Offset
@@ -42,11 +43,11 @@ extension PartitionLog {
     private func truncationPoint(at offset: Offset) throws(StorageError) -> TruncationPoint {
         let view = view
         let index = PartitionLog.segmentIndex(holding: offset, in: view)
-        var reading = SegmentReading(self, index: index, in: view, wait: .mayBlock)
-        guard let found = try locate(offset, reading: &reading) else {
-            if let lost = reading.passed, lost.offsets.contains(offset) {
+        var cursor = SegmentCursor(self, index: index, in: view, access: .mayBlock)
+        guard let found = try locate(offset, cursor: &cursor) else {
+            if let damage = cursor.skippedDamage, damage.offsets.contains(offset) {
                 return TruncationPoint(
-                    segment: index, size: lost.bytes.lowerBound, end: min(offset, lost.offsets.lowerBound))
+                    segment: index, size: damage.bytes.lowerBound, end: min(offset, damage.offsets.lowerBound))
             }
             return TruncationPoint(segment: index, size: view.size(of: index), end: offset)
         }
@@ -54,7 +55,7 @@ extension PartitionLog {
     }
 
     private func lowerEnd(to point: TruncationPoint) {
-        durableEnd.min(point.end.rawValue, ordering: .acquiringAndReleasing)
+        atomicRecoveryPoint.min(point.end.rawValue, ordering: .acquiringAndReleasing)
         readers.withLock { readers in
             readers.published.segments.removeLast(readers.published.segments.count - 1 - point.segment)
             readers.published.end = point.end
@@ -62,17 +63,17 @@ extension PartitionLog {
             readers.published.startOffset = min(readers.published.startOffset, point.end)
             readers.published.truncationCount += 1
         }
-        writer.withLock { $0.snapshots.removeAll { $0.offset > point.end } }
+        writer.withLock { $0.pendingSnapshots.removeAll { $0.offset > point.end } }
         durability.withLock { durability in
             durability.directorySyncedAt = nil
             durability.closedAt = nil
-            durability.compaction.cleaned = durability.compaction.cleaned.map { min($0, point.end) }
+            durability.compaction.cleanedOffset = durability.compaction.cleanedOffset.map { min($0, point.end) }
         }
     }
 
     /// Removes the segments after `point`, the indexes of the segment that is truncated, and producer snapshots above
     /// the end. Truncates the segment last: an interruption leaves a longer log, never a gap.
-    private func removeFiles(behind point: TruncationPoint, file: any File) throws(StorageError) {
+    private func removeFiles(after point: TruncationPoint, file: any File) throws(StorageError) {
         let active = view.active
         for entry in try fileSystem.storage.entries(directory).reversed() {
             guard let file = SegmentFiles.parse(entry.name) else { continue }
@@ -89,16 +90,16 @@ extension PartitionLog {
         try file.storage.sync()
     }
 
-    /// Loads the log from its files. All writes since the last sync are there: no power failure came in between, and
-    /// gaps are those of the leader's log.
-    private func reopened(from start: Offset) throws(StorageError) -> PartitionLog {
+    /// Reloads the log from its files. All unsynced writes are present because no power failure intervened, so any
+    /// offset gaps come from the leader's log.
+    private func reload(from start: Offset) throws(StorageError) -> PartitionLog {
         var loader = LogLoader(
             partition: partition, directory: directory, fileSystem: fileSystem, configuration: configuration,
             isClean: false, recoveryPoint: recoveryPoint, unsynced: .present, handles: handles)
         return try loader.load(startOffset: start)
     }
 
-    private func adopt(_ loaded: PartitionLog) {
+    private func adoptState(_ loaded: PartitionLog) {
         let (tail, producers) = loaded.writer.withLock { ($0.tail, $0.producers) }
         var (view, epochs) = loaded.readers.withLock { ($0.published, $0.epochs) }
         epochs.truncate(to: view.end)
@@ -107,8 +108,8 @@ extension PartitionLog {
             writer.producers = producers
             storeFirstUnstable(of: producers)
         }
-        // A batch that was damaged in the meantime may have ended the log earlier.
-        durableEnd.min(view.end.rawValue, ordering: .acquiringAndReleasing)
+        // Newly found damage may have made the reloaded log shorter than requested.
+        atomicRecoveryPoint.min(view.end.rawValue, ordering: .acquiringAndReleasing)
         readers.withLock { readers in
             view.truncationCount = readers.published.truncationCount + 1
             readers.published = view

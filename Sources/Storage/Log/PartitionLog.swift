@@ -1,12 +1,42 @@
-// The log of one partition: a list of segments. One thread at a time appends to the last of them, any thread reads.
+// The on-disk log of one partition replica, in Kafka's format: a list of sealed segments followed by one active
+// segment. It also maintains leader epochs, producer state and aborted transactions. `LogLoader` opens it, and
+// `Partition` adds replication and the high watermark.
 //
-// Invariant: every byte below the published end is part of a whole batch that was validated.
+// Offsets:
+//
+//     startOffset            localStartOffset      recoveryPoint         endOffset
+//     | tiered storage only  | local, synced       | local, not synced   |
+//
+// Appends: the caller ensures that there is one writer at a time; `Partition` does so with its append lane. The writer
+// calls `plan` (check producer state, assign offsets), `write` and `publish`. Syncing is a separate step that advances
+// the recovery point.
+//
+// Reads: any thread may read. A read works on a `ReadView` snapshot, so it never waits for a write or sees part of one.
+// Event loops read with `DiskAccess.memoryOnly` and retry on the thread pool after `.wouldBlock`. A read of tiered
+// records that are not cached starts a download and throws `.notDownloaded`.
+//
+// Locks: `writer`, `readers` and `durability` each guard part of the state. They are never nested or held during I/O.
+// `maintenanceLock` serializes syncs, retention, compaction swaps, truncation and directory moves. It is held during
+// I/O, so only pool threads take it.
+//
+// Lifecycle: `endMaintenance` stops retention and compaction, and `close` writes the files needed for a clean shutdown.
+// `retire`, used when the directory is deleted or taken over, makes every path-based operation throw `.closed`.
+//
+// Failures:
+//
+// - A failed write is undone by `rollBack`. Later writes fail until the partial data has been removed.
+// - A truncation that fails midway blocks writes until it is retried successfully (`needsTruncationRetry`).
+// - A failed sync takes the whole log directory offline (`DirectoryFileSystem`).
+// - Data from earlier runs is verified on first read. Reads stop before damaged bytes and fail if they start in them.
+// - After a crash, `LogLoader` scans from the recovery point and truncates a torn write.
+//
+// Invariant: every byte below the published end belongs to a complete, validated batch.
 
 package import Basics
 package import Environment
 import Synchronization
 
-/// A partition's log. `PartitionLog+State.swift` says which of the three locks guards what.
+/// A partition's log. See `WriterState`, `ReaderState` and `DurabilityState` for the state that each lock guards.
 package final class PartitionLog: Sendable {
     package let partition: TopicPartition
     let handles: SegmentHandles?
@@ -15,20 +45,20 @@ package final class PartitionLog: Sendable {
     let readers: Mutex<ReaderState>
     let durability: Mutex<DurabilityState>
 
-    /// Held by the thread that syncs, renames or removes files of the log, for as long as its I/O takes; so only
-    /// threads of the pool take it. It guards the names of the files, no value. Each of the three locks above may be
-    /// taken inside it, never the reverse.
+    /// Serializes syncing, renaming and removing the log's files. It is held during I/O, so only pool threads take it.
+    /// It protects file names rather than a value. The three locks above may be taken while holding it, never the
+    /// reverse.
     let maintenanceLock = Mutex(())
 
-    /// The recovery point, for reads without a lock. Changed only while `maintenanceLock` is held.
-    let durableEnd: Atomic<Int64>
-    /// The first offset of the first transaction that is not known to have ended, for reads without a lock; `Int64.max`
-    /// if there is none. Changed only while `writer` is held.
+    /// The recovery point, for lock-free reads. Changed only under `maintenanceLock`.
+    let atomicRecoveryPoint: Atomic<Int64>
+    /// The first offset of the earliest transaction not known to be complete, or `Int64.max` if there is none. Read
+    /// without a lock; changed only under `writer`.
     let firstUnstable = Atomic<Int64>(.max)
-    /// `needsBucketCheck`.
-    let lacksBucket = Atomic(false)
+    /// Backs `needsBucketCheck`.
+    let isBucketCheckPending = Atomic(false)
 
-    /// A log whose segments were loaded and whose tail is known.
+    /// Creates a log from segments that have already been loaded.
     package init(
         partition: TopicPartition, directory: String, fileSystem: any FileSystem, configuration: LogConfiguration,
         segments: [Segment], tail: LogTail, startOffset: Offset, recoveryPoint: Offset,
@@ -39,13 +69,13 @@ package final class PartitionLog: Sendable {
         writer = Mutex(WriterState(tail: tail, producers: producers))
         readers = Mutex(
             ReaderState(
-                published: Published(
+                published: ReadView(
                     segments: segments, end: tail.endOffset, activeSize: tail.segmentSize, startOffset: startOffset),
                 epochs: epochs, configuration: configuration,
                 location: Location(directory: directory, fileSystem: .of(fileSystem))))
         durability = Mutex(DurabilityState())
-        durableEnd = Atomic(recoveryPoint.rawValue)
-        publishUnstable()
+        atomicRecoveryPoint = Atomic(recoveryPoint.rawValue)
+        publishFirstUnstableOffset()
     }
 
     package var configuration: LogConfiguration {
@@ -54,25 +84,26 @@ package final class PartitionLog: Sendable {
     }
 
     package var directory: String { location.directory }
-    /// Every operation on a path of the log uses this file system. After `retire` it refuses them all.
+    /// The file system for all of the log's path-based operations. It rejects them after `retire`.
     package var fileSystem: any FileSystem { location.fileSystem }
     var location: Location { readers.withLock { $0.location } }
 
-    package var view: Published { readers.withLock { $0.published } }
+    /// A consistent snapshot of the published segments and offsets.
+    package var view: ReadView { readers.withLock { $0.published } }
     package var endOffset: Offset { readers.withLock { $0.published.end } }
     package var startOffset: Offset { readers.withLock { $0.published.startOffset } }
 
     package var localStartOffset: Offset { readers.withLock { $0.published.localStartOffset } }
 
-    /// Bytes of all .log files.
+    /// The total size of the .log files, in bytes.
     package var size: Int {
         let view = view
         return view.segments.dropLast().reduce(view.activeSize) { $0 + $1.sealedSize }
     }
 
-    /// Greatest timestamp of the active segment, and the last offset of its batch. Nil if no record has a timestamp,
-    /// and if `segment` is not the active one any more.
-    func activeMaximum(of segment: Segment) -> TimestampedOffset? {
+    /// The active segment's maximum timestamp, with the last offset of the batch that has it. Returns nil if no record
+    /// has a timestamp or `segment` is no longer active.
+    func activeMaxTimestamp(of segment: Segment) -> TimestampedOffset? {
         let tail = writer.withLock { $0.tail }
         guard tail.segmentBase == segment.base, tail.segmentSize > 0, tail.maxTimestamp.milliseconds >= 0 else {
             return nil

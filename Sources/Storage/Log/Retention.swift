@@ -1,23 +1,24 @@
-// The decisions of retention: which segments are deleted. Plain values, without clock and files.
+// Decides which segments retention deletes. Performs no I/O and reads no clock.
 //
-// The rules are those of Kafka. Retention deletes the oldest segments, one after the other, as long as one of these
-// holds:
-//   - the segment lies wholly below the log start offset (whatever `cleanup.policy` says);
-//   - `retention.ms`: its greatest timestamp is older than that; where no record has a timestamp, the last change of
-//     its file counts;
-//   - `retention.bytes`: the log without it is still no smaller than that.
-// A segment with records at or above the high watermark stays. The active segment is rolled before it is deleted, and
-// an empty one stays. A segment with a timestamp in the future is too old `retention.ms` after that time.
+// As in Kafka, segments are deleted oldest first while any of these conditions holds:
+//
+// - The segment is entirely below the log start offset, regardless of `cleanup.policy`.
+// - Its maximum timestamp is older than `retention.ms`. If no record has a timestamp, the file's modification time is
+//   used.
+// - The log would still be at least `retention.bytes` in size without it.
+//
+// A segment with records at or above the high watermark is kept. The active segment is rolled before deletion, and kept
+// if it is empty. A segment with a future timestamp expires `retention.ms` after that timestamp.
 
 package import Basics
 
-/// The properties of a segment by which retention decides.
+/// The segment metadata that retention evaluates.
 package struct SegmentInfo: Hashable, Sendable {
     package var base: Offset
     /// The base of the next segment, or the end of the log.
     package var end: Offset
     package var size: Int
-    /// The greatest timestamp of its records, or the last change of its file if none has one.
+    /// The maximum record timestamp, or the file's modification time if no record has one.
     package var largestTimestamp: Timestamp
     package var isActive: Bool
 
@@ -30,32 +31,33 @@ package struct SegmentInfo: Hashable, Sendable {
     }
 }
 
-/// The decision for one log, segment by segment from the oldest on.
+/// Evaluates one log's retention policy, segment by segment, oldest first.
 package struct Retention: Sendable {
     private let now: Timestamp
     private let highWatermark: Offset
     private let startOffset: Offset
     /// `retention.ms` and `retention.bytes`; nil without a limit.
-    private let age: Int64?
-    private let bytes: Int?
+    private let maxAgeMs: Int64?
+    private let maxBytes: Int?
     private var remainingSize: Int
 
-    /// `now` is a time of `RetentionClock`, `size` the bytes of the whole log.
+    /// `now` comes from `RetentionClock`. `size` is the total log size in bytes.
     package init(
         _ configuration: LogConfiguration, now: Timestamp, highWatermark: Offset, startOffset: Offset, size: Int
     ) {
         self.now = now
         self.highWatermark = highWatermark
         self.startOffset = startOffset
-        age =
+        maxAgeMs =
             configuration.hasDeletePolicy && configuration.retentionMilliseconds >= 0
             ? configuration.retentionMilliseconds : nil
-        bytes = configuration.hasDeletePolicy && configuration.retentionBytes >= 0 ? configuration.retentionBytes : nil
+        maxBytes =
+            configuration.hasDeletePolicy && configuration.retentionBytes >= 0 ? configuration.retentionBytes : nil
         remainingSize = size
     }
 
-    /// Returns whether `segment` is deleted. Call it in the order of the segments, until it returns false.
-    package mutating func releases(_ segment: SegmentInfo) -> Bool {
+    /// Returns whether `segment` should be deleted. Call for each segment in order until it returns false.
+    package mutating func shouldDelete(_ segment: SegmentInfo) -> Bool {
         guard segment.end <= highWatermark else { return false }
         guard !(segment.isActive && segment.size == 0) else { return false }
         guard isBelowStart(segment) || isTooOld(segment) || exceedsSize(segment) else { return false }
@@ -66,34 +68,35 @@ package struct Retention: Sendable {
     private func isBelowStart(_ segment: SegmentInfo) -> Bool { !segment.isActive && segment.end <= startOffset }
 
     private func isTooOld(_ segment: SegmentInfo) -> Bool {
-        guard let age else { return false }
-        // Clients choose the timestamps: the difference of two may exceed 64 bits.
+        guard let maxAgeMs else { return false }
+        // Timestamps come from clients, so the subtraction can overflow.
         let (elapsed, overflow) = now.milliseconds.subtractingReportingOverflow(segment.largestTimestamp.milliseconds)
-        return overflow ? segment.largestTimestamp < now : elapsed > age
+        return overflow ? segment.largestTimestamp < now : elapsed > maxAgeMs
     }
 
     private func exceedsSize(_ segment: SegmentInfo) -> Bool {
-        guard let bytes else { return false }
-        return remainingSize - segment.size >= bytes
+        guard let maxBytes else { return false }
+        return remainingSize - segment.size >= maxBytes
     }
 }
 
-/// The time by which retention and compaction delete records. A jump of the wall clock deletes none too early.
+/// The clock for retention and compaction. It keeps a forward jump of the wall clock from deleting records early.
 ///
-/// The monotonic clock measures the time between two calls. If the wall clock has advanced by more than that and
-/// `tolerance`, it counts only after it has stayed ahead for `probation`; until then the time is the last accepted one
-/// plus the measured time. A wall clock that was set back counts at once: it only delays deletion. At a start a jump
-/// looks like time in which the node was stopped: the wall clock counts at once unless it says that the node was
-/// stopped for longer than `absence`.
+/// If the wall clock gains more than `tolerance` on the monotonic clock between two calls, it is accepted only after
+/// staying ahead for `confirmationPeriod`. Until then, the time is the last accepted value plus the elapsed monotonic
+/// time. A backward jump is accepted immediately, because it only delays deletion.
+///
+/// At startup, a jump is indistinguishable from downtime, so the wall clock is accepted unless it implies a downtime
+/// longer than `maxTrustedDowntime`.
 package struct RetentionClock: Sendable {
     package static let tolerance: Duration = .seconds(60)
-    package static let probation: Duration = .seconds(3600)
-    package static let absence: Duration = .seconds(24 * 3600)
+    package static let confirmationPeriod: Duration = .seconds(3600)
+    package static let maxTrustedDowntime: Duration = .seconds(24 * 3600)
 
     private var trusted: (time: Timestamp, at: Instant)?
     /// How far ahead the wall clock may be at the next call.
-    private var allowance = RetentionClock.tolerance
-    /// Since when the wall clock has been ahead.
+    private var allowedSkew = RetentionClock.tolerance
+    /// When the wall clock was first seen to be ahead.
     private var aheadSince: Instant?
 
     package init() {}
@@ -101,31 +104,31 @@ package struct RetentionClock: Sendable {
     /// The clock of a node that starts at `monotonic` and was last known to run at `lastAlive`.
     package init(lastAlive: Timestamp, monotonic: Instant) {
         trusted = (lastAlive, monotonic)
-        allowance = RetentionClock.absence
+        allowedSkew = RetentionClock.maxTrustedDowntime
     }
 
-    /// The wall clock is ahead, and does not count yet.
+    /// Whether the wall clock has jumped ahead and is not trusted yet.
     package var isJumpSuspected: Bool { aheadSince != nil }
 
-    /// Returns the time to decide by. `monotonic` must not fall between two calls.
+    /// Returns the time to use for deletion decisions. `monotonic` must not decrease between calls.
     package mutating func read(wall: Timestamp, monotonic: Instant) -> Timestamp {
-        let time = judge(wall, monotonic: monotonic)
-        // Each reading would lose a part of a millisecond.
+        let time = resolveTime(wall, monotonic: monotonic)
+        // Keep the reference point during a suspected jump; each update would round away part of a millisecond.
         if !isJumpSuspected { trusted = (time, monotonic) }
-        allowance = RetentionClock.tolerance
+        allowedSkew = RetentionClock.tolerance
         return time
     }
 
-    private mutating func judge(_ wall: Timestamp, monotonic: Instant) -> Timestamp {
+    private mutating func resolveTime(_ wall: Timestamp, monotonic: Instant) -> Timestamp {
         guard let trusted else { return wall }
         let expected = trusted.time.milliseconds + (monotonic - trusted.at).wholeMilliseconds
-        guard wall.milliseconds - expected > allowance.wholeMilliseconds else {
+        guard wall.milliseconds - expected > allowedSkew.wholeMilliseconds else {
             aheadSince = nil
             return wall
         }
         let since = aheadSince ?? monotonic
         aheadSince = since
-        guard monotonic - since >= RetentionClock.probation else { return Timestamp(milliseconds: expected) }
+        guard monotonic - since >= RetentionClock.confirmationPeriod else { return Timestamp(milliseconds: expected) }
         aheadSince = nil
         return wall
     }

@@ -1,19 +1,18 @@
-// The errors of the log.
+// The error type for log storage operations.
 
 package import Environment
 
-/// A failed operation of the log.
 package enum StorageError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// An operation of the file system failed.
+    /// A file system operation failed.
     case file(FileError)
-    /// The bytes at `position` of a file are damaged. A torn end is not an error: see `LogRecovery`.
+    /// The bytes at `position` in a file are damaged. A torn write is not an error; see `LogRecovery`.
     case corrupt(path: String, position: Int, reason: String)
     /// The content of a file is not in the expected format.
     case malformed(path: String, reason: String)
     /// The log is closed, deleted or moved.
     case closed
-    /// The records are only in the bucket, and not on this machine yet.
-    case inBucket
+    /// The records are in tiered storage and have not been downloaded yet.
+    case notDownloaded
 
     package var description: String {
         switch self {
@@ -21,14 +20,13 @@ package enum StorageError: Error, Hashable, Sendable, CustomStringConvertible {
         case .corrupt(let path, let position, let reason): "\(path) is corrupt at byte \(position): \(reason)"
         case .malformed(let path, let reason): "\(path): \(reason)"
         case .closed: "the log is closed"
-        case .inBucket: "the records have not come from the bucket yet"
+        case .notDownloaded: "the records have not come from the bucket yet"
         }
     }
 }
 
 extension StorageError {
-    /// The error of a failed operation of the file system. It is `.closed` if the path does not belong to the log any
-    /// more.
+    /// Wraps a file system error. The result is `.closed` if the log no longer owns the path.
     package init(_ error: FileError) { self = error.kind == .closed ? .closed : .file(error) }
 
     /// Whether the same operation may succeed later.

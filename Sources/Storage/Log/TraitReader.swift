@@ -1,12 +1,12 @@
-// Reads what the records of a range say of themselves. It may wait for the disk.
+// Reads the per-record delivery attributes (`RecordTraits`) of an offset range. May block on disk I/O.
 
 package import Basics
 import Bytes
 package import Records
 
-/// Any thread may call.
+/// One read of record attributes. It may run on any thread.
 package struct TraitReader: Sendable {
-    package static let maxCount = 2000
+    package static let maxRecords = 2000
     private static let maxBytes = 4 << 20
 
     package enum Failure: Error {
@@ -16,42 +16,42 @@ package struct TraitReader: Sendable {
 
     let log: PartitionLog
     let range: Range<Offset>
-    let maxCount: Int
-    let isCommittedOnly: Bool
-    /// The age in milliseconds at which all records expire; nil for none.
+    let maxRecords: Int
+    let isReadCommitted: Bool
+    /// A TTL in milliseconds that applies to all records, or nil for none.
     let ttl: Int64?
 
-    package init(log: PartitionLog, range: Range<Offset>, maxCount: Int, isCommittedOnly: Bool, ttl: Int64? = nil) {
+    package init(log: PartitionLog, range: Range<Offset>, maxRecords: Int, isReadCommitted: Bool, ttl: Int64? = nil) {
         self.log = log
         self.range = range
-        self.maxCount = maxCount
-        self.isCommittedOnly = isCommittedOnly
+        self.maxRecords = maxRecords
+        self.isReadCommitted = isReadCommitted
         self.ttl = ttl
     }
 
-    package struct Found: Sendable {
+    package struct TraitReadResult: Sendable {
         package var records: [RecordTraits]
         /// The last offset that was read.
         package var last: Int64
     }
 
     @Sendable
-    package func read() -> Result<Found, Failure> {
+    package func read() -> Result<TraitReadResult, Failure> {
         do throws(Failure) {
-            return .success(try find())
+            return .success(try readTraits())
         } catch {
             return .failure(error)
         }
     }
 
-    private func find() throws(Failure) -> Found {
+    private func readTraits() throws(Failure) -> TraitReadResult {
         let batches: [LoggedBatch]
         var aborted: [AbortedTransaction] = []
         do throws(LogReadError) {
             batches = try log.batches(
-                from: range.lowerBound, limit: range.upperBound, maxRecords: maxCount, maxBytes: TraitReader.maxBytes,
-                wait: .mayBlock)
-            if isCommittedOnly, let last = batches.last {
+                from: range.lowerBound, limit: range.upperBound, maxRecords: maxRecords, maxBytes: TraitReader.maxBytes,
+                access: .mayBlock)
+            if isReadCommitted, let last = batches.last {
                 do throws(StorageError) {
                     aborted = try log.abortedTransactions(in: range.lowerBound..<last.header.nextOffset)
                 } catch {
@@ -61,12 +61,13 @@ package struct TraitReader: Sendable {
         } catch {
             throw .log(error)
         }
-        var found = Found(records: [], last: range.lowerBound.rawValue - 1)
+        var found = TraitReadResult(records: [], last: range.lowerBound.rawValue - 1)
         for batch in batches {
             do throws(Failure) {
                 if !batch.isSkipped(by: aborted) { found.records += try traits(of: batch) }
             } catch {
-                // The records before the batch can be delivered. The next read begins with the batch, and fails.
+                // Return the records before the failing batch. The next read starts with that batch and reports the
+                // error.
                 if batch.region.position == batches[0].region.position { throw error }
                 break
             }
@@ -84,7 +85,7 @@ package struct TraitReader: Sendable {
         }
         var traits: [RecordTraits] = []
         do throws(RecordError) {
-            var reader = try RecordReader(content, expansionLimit: .max)
+            var reader = try RecordReader(content, maxDecompressedBytes: .max)
             while let record = try reader.next() {
                 var found = RecordTraits(record)
                 if let ttl { found.expire(ttl, after: record.timestamp) }
@@ -98,8 +99,8 @@ package struct TraitReader: Sendable {
 }
 
 extension LoggedBatch {
-    /// Whether readers get nothing of the batch: it is a marker, was emptied by compaction, or belongs to an aborted
-    /// transaction.
+    /// Whether the batch has nothing to deliver: it is a transaction marker, was emptied by compaction, or belongs to
+    /// an aborted transaction.
     package func isSkipped(by aborted: [AbortedTransaction]) -> Bool {
         if header.isControl || header.recordCount == 0 { return true }
         return header.isTransactional

@@ -1,4 +1,4 @@
-// Texts of append errors, for log lines.
+// Descriptions of append errors, for log messages.
 
 extension AppendError: CustomStringConvertible {
     package var description: String {

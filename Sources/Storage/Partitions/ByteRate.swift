@@ -1,8 +1,7 @@
-// The rate of replicated bytes over the last seconds, for the replication quotas (KIP-73).
+// Measures replication throughput over a sliding window, for replication quotas (KIP-73).
 //
-//     samples   | 4 s | 1 s | 0 s |     each sample has the bytes of a time of `length`; `count` samples are kept
-//
-// The rate is the sum of all samples over the time since the oldest began, or over `length` if that is longer.
+// Up to `count` samples are kept, each covering a period of `sampleDuration`. The rate is their sum divided by the age
+// of the oldest sample, or by `sampleDuration` if that is longer.
 
 package import Basics
 
@@ -12,19 +11,19 @@ package struct ByteRate: Hashable, Sendable {
         var bytes: Int
     }
 
-    private let count: Int
-    private let length: Duration
+    private let sampleCount: Int
+    private let sampleDuration: Duration
     private var samples: [Sample] = []
 
-    package init(count: Int, length: Duration) {
-        self.count = max(1, count)
-        self.length = length
+    package init(sampleCount: Int, sampleDuration: Duration) {
+        self.sampleCount = max(1, sampleCount)
+        self.sampleDuration = sampleDuration
     }
 
     /// Adds bytes that are sent or received now.
     package mutating func record(_ bytes: Int, at now: Instant) {
-        forget(now)
-        if let last = samples.last, now - last.start < length {
+        expireSamples(now)
+        if let last = samples.last, now - last.start < sampleDuration {
             samples[samples.count - 1].bytes += bytes
         } else {
             samples.append(Sample(start: now, bytes: bytes))
@@ -33,14 +32,14 @@ package struct ByteRate: Hashable, Sendable {
 
     /// Returns the rate in bytes per second.
     package mutating func rate(at now: Instant) -> Double {
-        forget(now)
+        expireSamples(now)
         guard let oldest = samples.first else { return 0 }
         let bytes = samples.reduce(0) { $0 + $1.bytes }
-        return Double(bytes) / (max(now - oldest.start, length) / .seconds(1))
+        return Double(bytes) / (max(now - oldest.start, sampleDuration) / .seconds(1))
     }
 
-    private mutating func forget(_ now: Instant) {
-        let age = length * count
+    private mutating func expireSamples(_ now: Instant) {
+        let age = sampleDuration * sampleCount
         samples.removeAll { now - $0.start >= age }
     }
 }

@@ -1,12 +1,11 @@
-// The progress of one follower, from its fetches in this leader epoch.
+// The leader's view of one follower, based on its fetches in the current leader epoch.
 //
-// `caughtUpAt` is the last time at which the follower had all records of the leader. A follower has all records below
-// its fetch offset. So if it fetches from the offset where the leader's log ended at the fetch before, it had caught up
-// at that time (KIP-16).
+// `caughtUpAt` is the last time the follower had all of the leader's records. A follower has every record below its
+// fetch offset, so if that offset reaches the leader's log end offset as of the previous fetch, the follower was caught
+// up at the time of that fetch (KIP-16).
 
 package import Basics
 
-/// A follower's progress.
 package struct FollowerProgress: Hashable, Sendable {
     package let id: NodeId
     /// The follower's log end offset; nil until it has fetched in this epoch.
@@ -15,17 +14,18 @@ package struct FollowerProgress: Hashable, Sendable {
     package private(set) var start: Offset = .none
     /// The follower's broker epoch; -1 until it has fetched (KIP-903).
     package private(set) var brokerEpoch: Int64 = -1
-    /// The broker may be in sync: it is registered with this broker epoch, not fenced, and not shutting down (KIP-841).
+    /// The broker is eligible for the ISR: it is registered with this broker epoch, not fenced, and not shutting down
+    /// (KIP-841).
     package var isEligible = false
-    /// The follower is not in the ISR, but has caught up, so that the high watermark waits for it.
+    /// The follower has caught up but is not in the ISR yet. The high watermark waits for it.
     var isJoining = false
     private var caughtUpAt: Instant?
     private var fetchedAt: Instant?
     /// The leader's log end offset at the last fetch.
-    private var endAtFetch: Offset = .none
+    private var leaderEndAtLastFetch: Offset = .none
 
-    /// A follower that has not fetched yet. An in-sync one leaves the ISR if it does not do so within
-    /// `replica.lag.time.max.ms`.
+    /// Creates the state for a follower that has not fetched yet. An in-sync follower must fetch within
+    /// `replica.lag.time.max.ms` to stay in the ISR.
     init(_ id: NodeId, isInSync: Bool, at now: Instant) {
         self.id = id
         caughtUpAt = isInSync ? now : nil
@@ -36,7 +36,7 @@ package struct FollowerProgress: Hashable, Sendable {
         guard fetch.brokerEpoch < 0 || fetch.brokerEpoch >= brokerEpoch else { return false }
         if fetch.offset >= leaderEnd {
             caughtUpAt = max(caughtUpAt ?? now, now)
-        } else if let fetchedAt, fetch.offset >= endAtFetch {
+        } else if let fetchedAt, fetch.offset >= leaderEndAtLastFetch {
             caughtUpAt = max(caughtUpAt ?? fetchedAt, fetchedAt)
         }
         end = fetch.offset
@@ -44,13 +44,12 @@ package struct FollowerProgress: Hashable, Sendable {
         brokerEpoch = max(brokerEpoch, fetch.brokerEpoch)
         isEligible = fetch.isEligible
         fetchedAt = now
-        endAtFetch = leaderEnd
+        leaderEndAtLastFetch = leaderEnd
         return true
     }
 
-    /// Records that the follower has joined the ISR. The time of its last fetch counts as caught up. Otherwise a
-    /// follower could join and leave again and again while too few replicas are in sync, since it cannot get more
-    /// records then.
+    /// Records that the follower has joined the ISR, treating it as caught up as of its last fetch. Otherwise it could
+    /// repeatedly join and leave while too few replicas are in sync, because it cannot get more records in that state.
     mutating func recordJoin() {
         if let fetchedAt { caughtUpAt = max(caughtUpAt ?? fetchedAt, fetchedAt) }
     }
@@ -71,7 +70,7 @@ package struct ReplicaFetch: Hashable, Sendable {
     /// The follower has all records below this offset, synced if the topic requires it.
     package var offset: Offset
     package var startOffset: Offset
-    /// The broker may be in sync.
+    /// The broker is eligible for the ISR.
     package var isEligible: Bool
 
     package init(replica: NodeId, brokerEpoch: Int64, offset: Offset, startOffset: Offset, isEligible: Bool) {

@@ -1,9 +1,11 @@
-// The decision of an elected leader whose log has lost records: a replica that still has them should lead instead.
+// Decides what an elected leader does if its log has lost records. It transfers leadership to a replica that still has
+// them, if there is one.
 
 package import Basics
 
-/// The end of a log, for comparison. A log with a newer leader epoch is ahead, whatever its length (as in Raft).
-package struct LogReach: Hashable, Comparable, Sendable {
+/// A log's last epoch and end offset. As in Raft, the log with the newer epoch is more up to date, regardless of
+/// length.
+package struct ReplicaLogEnd: Hashable, Comparable, Sendable {
     /// The leader epoch of the last record.
     package var epoch: LeaderEpoch
     package var end: Offset
@@ -13,7 +15,7 @@ package struct LogReach: Hashable, Comparable, Sendable {
         self.end = end
     }
 
-    package static func < (left: LogReach, right: LogReach) -> Bool {
+    package static func < (left: ReplicaLogEnd, right: ReplicaLogEnd) -> Bool {
         (left.epoch, left.end) < (right.epoch, right.end)
     }
 }
@@ -27,18 +29,19 @@ package enum IncompleteLeader {
         case transferLeadership(NodeId)
     }
 
-    /// `missing` begins at the first missing offset and ends at the former log end offset. `others` has the ends of the
-    /// other replicas' logs, nil for those that have not responded. `isLate` says that the deadline has passed.
+    /// `missing` runs from the first missing offset to the previous log end offset. `others` holds the other replicas'
+    /// log ends, with nil for replicas that have not responded. `hasTimedOut` means that the deadline for responses has
+    /// passed.
     package static func decide(
-        own: LogReach, missing: Range<Offset>, others: [(id: NodeId, reach: LogReach?)], isLate: Bool
+        local: ReplicaLogEnd, missing: Range<Offset>, others: [(id: NodeId, reach: ReplicaLogEnd?)], hasTimedOut: Bool
     ) -> Decision {
-        var best: (id: NodeId, reach: LogReach)?
+        var best: (id: NodeId, reach: ReplicaLogEnd)?
         for other in others {
-            guard let reach = other.reach, reach >= own, reach.end > missing.lowerBound else { continue }
+            guard let reach = other.reach, reach >= local, reach.end > missing.lowerBound else { continue }
             if best.map({ $0.reach < reach }) ?? true { best = (other.id, reach) }
         }
         if let best, best.reach.end >= missing.upperBound { return .transferLeadership(best.id) }
-        guard isLate || others.allSatisfy({ $0.reach != nil }) else { return .wait }
+        guard hasTimedOut || others.allSatisfy({ $0.reach != nil }) else { return .wait }
         return best.map { .transferLeadership($0.id) } ?? .lead
     }
 }

@@ -1,5 +1,8 @@
-// The append lane, and the wait of appends for the high watermark. An append has three steps: plan, write, publish. In
-// the simulator other event loops run between them, as other threads do in production.
+// The leader's append path. Requests queue on the append lane, which admits one writer at a time, and may then wait for
+// the high watermark or a sync.
+//
+// An append has three steps: plan, write and publish. The simulator runs other event loops between the steps to model
+// the thread interleavings of production.
 
 package import Basics
 package import Environment
@@ -7,17 +10,18 @@ package import Log
 package import Records
 import Synchronization
 
-/// A batch for one partition.
+/// A request to append one batch to a partition.
 package struct AppendRequest: Sendable {
-    /// Validated.
+    /// The caller must have validated the batch.
     package var batch: RecordBatch
     /// 0: no response; 1: a response after the write; -1: a response after all in-sync replicas have the records.
     package var acks: Int16
     package var origin: AppendOrigin
-    /// `predict` has found room for the batch, and its delayed records are stored. A full queue or disk must not reject
-    /// it any more.
+    /// `dryRunAppend` has accepted the batch, and its delayed records are already stored. A full queue or disk must no
+    /// longer reject it.
     package var isAdmitted = false
-    /// Called with `.done`, and with `.parked` before if the response must wait. On any thread.
+    /// Called with `.done`, and also with `.parked` if the response must wait. May be called from any thread, so
+    /// `.done` can arrive before `.parked`.
     package var completion: @Sendable (AppendProgress) -> Void
 
     package init(
@@ -32,9 +36,11 @@ package struct AppendRequest: Sendable {
 }
 
 extension AppendRequest {
-    /// Whether the response waits after the write: until `committed`, the high watermark, reaches `end`, or for a sync.
-    /// A rejected request is not in the log, and does not wait. Static, since a copy of a request costs more than this.
-    fileprivate static func waits(acks: Int16, for result: AppendResult, forSync: Bool, end: Offset, committed: Offset?)
+    /// Whether the response must wait after the write, either for `committed` (the high watermark) to reach `end` or
+    /// for a sync. Rejected requests never wait. This is static to avoid the cost of copying the request.
+    fileprivate static func mustWait(
+        acks: Int16, for result: AppendResult, forSync: Bool, end: Offset, committed: Offset?
+    )
         -> Bool
     {
         if result.isRejected { return false }
@@ -52,7 +58,7 @@ package enum AppendProgress: Sendable {
 package enum AppendResult: Sendable {
     /// The offset of the first record, and the log start offset.
     case appended(baseOffset: Offset, startOffset: Offset)
-    /// The log has these batches already (KIP-98).
+    /// The batch is already in the log (KIP-98).
     case duplicate(baseOffset: Offset, timestamp: Timestamp, startOffset: Offset)
     case rejected(AppendError)
 
@@ -70,11 +76,11 @@ package enum AppendError: Hashable, Sendable {
     case fencedCoordinatorEpoch
     /// The producer has an open transaction, and the record does not belong to it.
     case transactionIsOpen
-    /// The record would begin a transaction that its coordinator may not know of.
+    /// The record would start a transaction that has not been verified with its coordinator.
     case transactionIsUnknown
-    /// As many records wait for a share group as the topic allows.
+    /// A share group's backlog has reached the topic's limit.
     case queueIsFull
-    /// A record has the id of one in an open transaction, which may be committed or aborted.
+    /// A record has the same deduplication ID as one in an open transaction, whose outcome is not known yet.
     case idIsInTransaction
     /// The producer must first retry an earlier batch that has delayed records.
     case earlierBatchFailed
@@ -82,56 +88,57 @@ package enum AppendError: Hashable, Sendable {
 }
 
 extension Partition {
-    /// Queues `request`. If the lane is free, `loop`, the calling one, writes all queued batches.
+    /// Queues `request`. If the lane is free, the calling event loop, `loop`, writes all queued batches.
     package func append(_ request: AppendRequest, on loop: any EventLoop) {
         enum Next { case nothing, write, reject(AppendError) }
-        // Read once, since it needs a lock.
+        // Read the property once, because it takes a lock.
         let directory = directory
         if let failure = directory.failure { return request.completion(.done(.rejected(.storage(failure)))) }
         let next = state.withLock { state -> Next in
             guard let hasEnoughInSync = state.leader?.hasEnoughInSync else { return .reject(.notLeader) }
             if request.acks == -1, !hasEnoughInSync { return .reject(.notEnoughReplicas) }
-            // Last, since a rejected request needs no space.
+            // Reserve space last, so that a rejected request holds none.
             let priority = request.isAdmitted || request.batch.header.isControl ? .coordinator : spacePriority
             guard directory.reserveSpace(request.batch.header.byteCount, priority: priority) else {
                 return .reject(.storage(.file(FileError(.noSpace, operation: "append", path: directory.path))))
             }
-            // Where one waits, others often follow.
+            // More requests often follow before the queue is drained.
             if state.queue.isEmpty { state.queue.reserveCapacity(4) }
             state.queue.append(request)
-            if state.isWriting { return .nothing }
-            state.isWriting = true
+            if state.isLaneHeld { return .nothing }
+            state.isLaneHeld = true
             return .write
         }
         switch next {
         case .nothing: break
-        case .write: loop.runNext { self.passLane(on: loop) }
+        case .write: loop.runNext { self.handOverLane(on: loop) }
         case .reject(let error): request.completion(.done(.rejected(error)))
         }
     }
 
-    /// Begins the next use of the lane: another user, or all queued appends. Frees the lane if there is none.
-    func passLane(on loop: any EventLoop, appendsFirst: Bool = false) {
+    /// Hands the lane to the next waiting operation, or else writes all queued appends. Releases the lane if nothing is
+    /// waiting. With `appendsFirst`, queued appends take precedence. The caller must hold the lane.
+    func handOverLane(on loop: any EventLoop, appendsFirst: Bool = false) {
         enum Next { case none, other(@Sendable () -> Void), append([AppendRequest], LeaderEpoch, isChecked: Bool) }
         let next = state.withLock { state -> Next in
-            assert(state.isWriting, "only the user of the lane passes it on")
+            assert(state.isLaneHeld, "only the user of the lane passes it on")
             if !state.laneWaiters.isEmpty, !appendsFirst || state.queue.isEmpty || state.leader == nil {
                 return .other(state.laneWaiters.removeFirst())
             }
             guard !state.queue.isEmpty, let epoch = state.leader?.epoch else {
-                state.isWriting = false
+                state.isLaneHeld = false
                 return .none
             }
             let requests = state.queue
             state.queue = []
-            return .append(requests, epoch, isChecked: state.limitsAppends || state.filtersIds)
+            return .append(requests, epoch, isChecked: state.hasQueueLimits || state.isDeduplicating)
         }
         switch next {
         case .none: break
         case .other(let body): body()
-        case .append(let requests, let epoch, let isChecked):
-            if isChecked {
-                check(requests, epoch: epoch, on: loop)
+        case .append(let requests, let epoch, let needsChecks):
+            if needsChecks {
+                appendWithChecks(requests, epoch: epoch, on: loop)
             } else {
                 append(requests, epoch: epoch, hasCapacity: nil, on: loop)
             }
@@ -139,18 +146,18 @@ extension Partition {
     }
 
     @inline(never)
-    private func check(_ requests: [AppendRequest], epoch: LeaderEpoch, on loop: any EventLoop) {
-        guard let rules = ids.withLock({ $0.rules }) else {
+    private func appendWithChecks(_ requests: [AppendRequest], epoch: LeaderEpoch, on loop: any EventLoop) {
+        guard let rules = deduplication.withLock({ $0.rules }) else {
             return appendWithinLimits(requests, epoch: epoch, on: loop)
         }
         appendDeduplicated(requests, epoch: epoch, rules: rules, on: loop)
     }
 
     func appendWithinLimits(_ requests: [AppendRequest], epoch: LeaderEpoch, on loop: any EventLoop) {
-        guard state.withLock({ $0.limitsAppends }) else {
+        guard state.withLock({ $0.hasQueueLimits }) else {
             return append(requests, epoch: epoch, hasCapacity: nil, on: loop)
         }
-        let gate = BacklogGate(self, epoch: epoch, at: loop.now)
+        let gate = BacklogLimiter(self, epoch: epoch, at: loop.now)
         append(
             requests, epoch: epoch,
             hasCapacity: { requests[$0].isAdmitted || gate.hasCapacity(for: requests[$0].batch.header) }, on: loop)
@@ -175,7 +182,7 @@ extension Partition {
         }
     }
 
-    /// Returns whether the batches are written. If not, the requests have their results.
+    /// Returns whether the write succeeded. On failure, rolls back, rejects the requests and hands over the lane.
     private func write(
         _ plan: inout PartitionLog.AppendPlan, for requests: [AppendRequest], on loop: any EventLoop
     ) -> Bool {
@@ -184,84 +191,87 @@ extension Partition {
             return true
         } catch {
             log.rollBack(plan)
-            directory.returnSpace(requests.byteCount)
+            directory.releaseSpace(requests.byteCount)
             for request in requests { request.completion(.done(.rejected(.storage(error)))) }
-            loop.post { self.passLane(on: loop) }
+            loop.post { self.handOverLane(on: loop) }
             return false
         }
     }
 
     @inline(never)
-    private func noteTtlHeader(in plan: PartitionLog.AppendPlan) {
+    private func recordTtlHeader(in plan: PartitionLog.AppendPlan) {
         ttlEnd.store(plan.endOffset.rawValue, ordering: .releasing)
     }
 
+    /// Makes the written batches visible, wakes follower fetches, and completes or parks each request.
     private func publish(_ plan: PartitionLog.AppendPlan, for requests: [AppendRequest], on loop: any EventLoop) {
-        for index in 0..<requests.count where requests[index].batch.hasTtl { noteTtlHeader(in: plan) }
+        for index in 0..<requests.count where requests[index].batch.hasTtl { recordTtlHeader(in: plan) }
         log.publish(plan)
-        if plan.leavesOut { directory.returnSpace(requests.byteCount - plan.byteCount) }
-        traffic.received(plan.byteCount, records: Int(plan.endOffset - plan.firstOffset), appends: requests.count)
+        if plan.hasSkippedBatches { directory.releaseSpace(requests.byteCount - plan.byteCount) }
+        traffic.recordAppend(plan.byteCount, records: Int(plan.endOffset - plan.firstOffset), appends: requests.count)
         if plan.rolls { onRoll(log) }
         let end = plan.endOffset
         let start = log.startOffset
-        // Made when they are needed, since most requests need theirs once.
+        // Compute results on demand, because most requests need theirs only once.
         func result(_ index: Int) -> AppendResult {
             let outcome = plan.outcome(index)
-            if case .outOfOrder = outcome.verdict {
+            if case .outOfOrder = outcome.decision {
                 return outOfOrderResult(for: requests[index].batch.header, at: loop.now)
             }
-            return AppendResult(outcome.verdict, at: outcome.baseOffset, start: start)
+            return AppendResult(outcome.decision, at: outcome.baseOffset, start: start)
         }
-        func waits(_ index: Int, _ waitsForSync: Bool, _ committed: Offset?) -> Bool {
-            AppendRequest.waits(
+        func mustWait(_ index: Int, _ waitsForSync: Bool, _ committed: Offset?) -> Bool {
+            AppendRequest.mustWait(
                 acks: requests[index].acks, for: result(index), forSync: waitsForSync, end: end, committed: committed)
         }
         let unsynced = end - log.recoveryPoint
-        let (committed, waitsForSync, more, followers) = state.withLock { state -> (Offset?, Bool, Bool, [Watcher]) in
+        let (committed, waitsForSync, hasPendingWork, followers) = state.withLock {
+            state -> (Offset?, Bool, Bool, [Watcher]) in
             let waitsForSync = unsynced >= state.syncPolicy.maxRecords
-            let more = state.hasMore
-            if !more { state.isWriting = false }
-            // A comparison with nil would copy the leader.
+            let hasPendingWork = state.hasPendingWork
+            if !hasPendingWork { state.isLaneHeld = false }
+            // Comparing `state.leader` with nil would copy it, so test `committed` instead.
             let committed = waitsForSync ? state.leader?.highWatermark : state.leader?.raiseLocalEnd(to: end)
-            guard committed != nil else { return (nil, waitsForSync, more, []) }
-            for index in requests.indices where waits(index, waitsForSync, committed) {
+            guard committed != nil else { return (nil, waitsForSync, hasPendingWork, []) }
+            for index in requests.indices where mustWait(index, waitsForSync, committed) {
                 state.park(requests[index], result: result(index), end: end)
             }
-            return (committed, waitsForSync, more, state.takeReplicaWatchers { _ in true })
+            return (committed, waitsForSync, hasPendingWork, state.takeReplicaWatchers { _ in true })
         }
         for watcher in followers { watcher.notify() }
-        // Before the responses, so that a client that gets one can read the records.
+        // Advance the high watermark before responding, so that an acknowledged client can read its records.
         if let committed { raiseHighWatermark(to: committed) }
         for index in requests.indices {
-            if !waits(index, waitsForSync, committed) {
+            if !mustWait(index, waitsForSync, committed) {
                 requests[index].completion(.done(result(index)))
             } else {
                 requests[index].completion(committed == nil ? .done(.rejected(.notLeader)) : .parked)
             }
         }
-        if let committed, committed < end { rejectTooFewInSync() }
-        if waitsForSync { onSyncDue(self) } else { syncLater(on: loop) }
-        if more { loop.post { self.passLane(on: loop) } }
+        if let committed, committed < end { rejectIfUnderMinIsr() }
+        if waitsForSync { onSyncDue(self) } else { scheduleSync(on: loop) }
+        if hasPendingWork { loop.post { self.handOverLane(on: loop) } }
     }
 
-    // MARK: Requests that wait
+    // MARK: Parked requests
 
-    struct Unacknowledged: Sendable {
-        var committedAt: Offset
+    /// A written acks=all request that waits for the high watermark to reach `requiredOffset`.
+    struct CommitWaiter: Sendable {
+        var requiredOffset: Offset
         var result: AppendResult
         var completion: @Sendable (AppendProgress) -> Void
     }
 
     /// Raises the high watermark, completes the requests that wait for it, and notifies watchers.
     func raiseHighWatermark(to offset: Offset) {
-        let (before, _) = committedEnd.max(offset.rawValue, ordering: .acquiringAndReleasing)
+        let (before, _) = atomicHighWatermark.max(offset.rawValue, ordering: .acquiringAndReleasing)
         guard offset.rawValue > before else { return }
-        // The log may have been truncated since the caller computed `offset`. `altered` lowers the high watermark after
-        // a truncation.
+        // The log may have been truncated since the caller computed `offset`. `altered` lowers the high watermark for
+        // truncations after this check.
         let end = log.endOffset
-        if offset > end { committedEnd.min(end.rawValue, ordering: .acquiringAndReleasing) }
+        if offset > end { atomicHighWatermark.min(end.rawValue, ordering: .acquiringAndReleasing) }
         log.dropCommittedTransactions(below: offset)
-        let (released, watchers) = state.withLock { state -> ([Unacknowledged], [Watcher]) in
+        let (released, watchers) = state.withLock { state -> ([CommitWaiter], [Watcher]) in
             var watchers = state.watchers
             if !watchers.isEmpty { state.watchers = [] }
             if !state.replicaWatchers.isEmpty {
@@ -278,33 +288,33 @@ extension Partition.State {
     /// Parks an appended request until its records are committed, or synced.
     fileprivate mutating func park(_ request: AppendRequest, result: AppendResult, end: Offset) {
         if request.acks == -1 {
-            assert(unacknowledged.last?.committedAt ?? end <= end, "requests wait in the order of their offsets")
-            unacknowledged.append(
-                Partition.Unacknowledged(committedAt: end, result: result, completion: request.completion))
+            assert(commitWaiters.last?.requiredOffset ?? end <= end, "requests wait in the order of their offsets")
+            commitWaiters.append(
+                Partition.CommitWaiter(requiredOffset: end, result: result, completion: request.completion))
         } else {
-            unsynced.append(Partition.Unsynced(end: end, result: result, completion: request.completion))
+            syncWaiters.append(Partition.SyncWaiter(end: end, result: result, completion: request.completion))
         }
     }
 
     /// Removes the requests whose records are all below `offset`, the high watermark, and returns them.
-    mutating func takeCommitted(below offset: Offset) -> [Partition.Unacknowledged] {
-        let count = unacknowledged.prefix { $0.committedAt <= offset }.count
+    mutating func takeCommitted(below offset: Offset) -> [Partition.CommitWaiter] {
+        let count = commitWaiters.prefix { $0.requiredOffset <= offset }.count
         guard count > 0 else { return [] }
-        defer { unacknowledged.removeFirst(count) }
-        return Array(unacknowledged.prefix(count))
+        defer { commitWaiters.removeFirst(count) }
+        return Array(commitWaiters.prefix(count))
     }
 }
 
 extension [AppendRequest] {
-    /// The free space that the requests have reserved.
+    /// The total batch size, which is also the disk space reserved for the requests.
     var byteCount: Int { reduce(0) { $0 + $1.batch.header.byteCount } }
 }
 
 extension AppendResult {
-    /// The result of a request whose batch had `verdict`, in a log that begins at `start`.
-    init(_ verdict: ProducerStates.Verdict, at baseOffset: Offset, start: Offset) {
+    /// Converts the log's decision for a batch to a result. `start` is the log start offset.
+    init(_ decision: ProducerStates.AppendDecision, at baseOffset: Offset, start: Offset) {
         self =
-            switch verdict {
+            switch decision {
             case .append: .appended(baseOffset: baseOffset, startOffset: start)
             case .duplicate(let batch):
                 .duplicate(baseOffset: batch.baseOffset, timestamp: batch.timestamp, startOffset: start)
@@ -313,7 +323,7 @@ extension AppendResult {
             case .fencedCoordinator: .rejected(.fencedCoordinatorEpoch)
             case .transactionIsOpen: .rejected(.transactionIsOpen)
             case .transactionIsUnknown: .rejected(.transactionIsUnknown)
-            case .noRoom: .rejected(.queueIsFull)
+            case .queueIsFull: .rejected(.queueIsFull)
             }
     }
 }

@@ -1,16 +1,18 @@
-// What waits in a partition for the share groups that must do it. Each group reports how far it is, from its own event
-// loop. By that the append lane refuses what exceeds a limit, and done records are deleted.
+// Tracks a partition's backlog: the records that its required share groups have not yet consumed. Each group reports
+// progress from its own event loop. The reports are used to reject appends that exceed the queue limits and to delete
+// consumed records.
 //
-// Rule: a group that has not reported to this leader has done nothing.
+// A group that has not reported in the current leader epoch is assumed to have consumed nothing.
 
 package import Basics
 package import Log
 import Records
 import Synchronization
 
+/// The share groups that must consume a partition, and the limits on their backlog.
 package struct BacklogRules: Hashable, Sendable {
     package var groups: [String]
-    /// Limits at which appends are refused; nil for none.
+    /// Appends that would exceed these limits are rejected. Nil means unlimited.
     package var maxRecords: Int?
     package var maxBytes: Int?
 
@@ -21,61 +23,62 @@ package struct BacklogRules: Hashable, Sendable {
     }
 }
 
-/// How far a group is.
+/// One share group's consumption progress.
 package struct GroupProgress: Hashable, Sendable {
-    /// As many records wait as the log has from this offset on.
-    package var passed = Offset.zero
-    /// Where the record at that offset is, if the topic limits bytes.
-    package var place = LogPlace.first
-    /// The group needs no record below it.
-    package var deletable = Offset.zero
+    /// The group's backlog, in records, is the log end offset minus this offset.
+    package var backlogStart = Offset.zero
+    /// The byte position of `backlogStart`. Set only if the topic has a byte limit.
+    package var bytePosition = LogBytePosition.first
+    /// The group no longer needs records below this offset.
+    package var deletableEnd = Offset.zero
 
     package init() {}
 }
 
 struct Backlog: Sendable {
     var rules: BacklogRules
-    /// What the groups have reported to the leader of `epoch`.
+    /// Progress by group, as reported in leader epoch `epoch`.
     fileprivate var progress: [String: GroupProgress] = [:]
     fileprivate var epoch = LeaderEpoch.none
-    fileprivate let refused = RefusedBatches()
+    fileprivate let rejectedBatches = RejectedBatches()
 
     fileprivate func progress(in epoch: LeaderEpoch) -> [GroupProgress] {
         rules.groups.map { epoch == self.epoch ? progress[$0] ?? GroupProgress() : GroupProgress() }
     }
 }
 
-/// The first refused batch of each idempotent producer. The log takes any sequence number from a producer that it does
-/// not know: a later batch that finds room would overtake the refused one, which could never be stored then.
-final class RefusedBatches: Sendable {
+/// Remembers each idempotent producer's first rejected batch. The log accepts any sequence number from an unknown
+/// producer, so a later batch could otherwise be appended first, and the rejected one could never be stored.
+final class RejectedBatches: Sendable {
     private static let maxCount = 10_000
-    /// A producer that does not repeat its batch for so long has given it up.
+    /// A batch that is not retried within this time is considered abandoned.
     private static let lifetime = Duration.seconds(60)
 
     /// No other lock is taken inside this one.
-    private let first = Mutex<[Int64: (epoch: Int16, sequence: Int32, until: Instant)]>([:])
+    private let byProducer = Mutex<[Int64: (epoch: Int16, sequence: Int32, until: Instant)]>([:])
 
+    /// Whether `header` comes after a rejected batch that its producer must retry first.
     func isOvertaken(by header: BatchHeader, at now: Instant) -> Bool {
-        guard let known = first.withLock({ $0[header.producerId] }) else { return false }
-        return known.epoch == header.producerEpoch && known.sequence < header.baseSequence && now < known.until
+        guard let rejected = byProducer.withLock({ $0[header.producerId] }) else { return false }
+        return rejected.epoch == header.producerEpoch && rejected.sequence < header.baseSequence && now < rejected.until
     }
 
-    func record(_ header: BatchHeader, isRefused: Bool, at now: Instant) {
+    func record(_ header: BatchHeader, isRejected: Bool, at now: Instant) {
         guard header.hasProducerId else { return }
-        first.withLock { first in
-            if first.count >= RefusedBatches.maxCount { first = first.filter { now < $0.value.until } }
-            guard first.count < RefusedBatches.maxCount || first[header.producerId] != nil else { return }
-            first[header.producerId] =
-                isRefused ? (header.producerEpoch, header.baseSequence, now + RefusedBatches.lifetime) : nil
+        byProducer.withLock { byProducer in
+            if byProducer.count >= RejectedBatches.maxCount { byProducer = byProducer.filter { now < $0.value.until } }
+            guard byProducer.count < RejectedBatches.maxCount || byProducer[header.producerId] != nil else { return }
+            byProducer[header.producerId] =
+                isRejected ? (header.producerEpoch, header.baseSequence, now + RejectedBatches.lifetime) : nil
         }
     }
 }
 
 extension Partition {
-    /// Nil for a partition that no group must do.
+    /// Sets the required groups and queue limits. Pass nil if no group must consume the partition.
     package func setBacklogRules(_ rules: BacklogRules?) {
         state.withLock { state in
-            state.limitsAppends = rules?.maxRecords != nil || rules?.maxBytes != nil
+            state.hasQueueLimits = rules?.maxRecords != nil || rules?.maxBytes != nil
             guard let rules else {
                 state.backlog = nil
                 return
@@ -87,7 +90,8 @@ extension Partition {
         }
     }
 
-    /// Records how far `group` is, as the leader of `epoch` knows it. Nil takes the last report back.
+    /// Records the progress of `group`, unless this replica no longer leads in `epoch`. Nil withdraws the previous
+    /// report.
     package func report(_ progress: GroupProgress?, of group: String, in epoch: LeaderEpoch) {
         state.withLock { state in
             guard state.leader?.epoch == epoch, var backlog = state.backlog.take() else { return }
@@ -100,25 +104,27 @@ extension Partition {
         }
     }
 
-    /// No group needs a record below this offset; nil on a follower, and without groups.
+    /// No group needs the records below this offset. Nil on a follower, or if there are no required groups.
     package var deletableEnd: Offset? {
         let ends = state.withLock { state in state.leader.flatMap { state.backlog?.progress(in: $0.epoch) } }?.map(
-            \.deletable)
+            \.deletableEnd)
         return ends?.min().map { min($0, highWatermark) }
     }
 
-    /// No record at or above this offset has the header `martlet-ttl`. A leader knows that of what it has appended
-    /// itself.
+    /// No record at or above this offset has a `martlet-ttl` header. A leader knows this only for the records it
+    /// appended itself.
     package var ttlHeadersEnd: Offset { Offset(ttlEnd.load(ordering: .acquiring)) }
 }
 
-/// Decides which batches of one plan the limits have room for. An empty queue takes any batch: else one that exceeds a
-/// limit by itself could never be stored. Owner: the thread that has the append lane.
-final class BacklogGate {
+/// Applies the queue limits to the batches of one append plan. An empty queue accepts any batch, because a batch that
+/// exceeds a limit by itself could otherwise never be stored.
+///
+/// Owner: the thread that holds the append lane.
+final class BacklogLimiter {
     private let rules: BacklogRules?
     private let now: Instant
-    private let refused: RefusedBatches
-    /// What waits for the slowest group, with the batches that were admitted.
+    private let rejectedBatches: RejectedBatches
+    /// The slowest group's backlog, including the batches admitted so far.
     private var records: Int
     private var bytes: Int
 
@@ -128,19 +134,21 @@ final class BacklogGate {
         let progress = backlog?.progress(in: epoch) ?? []
         self.now = now
         rules = backlog?.rules
-        refused = backlog?.refused ?? RefusedBatches()
-        records = Int(log.endOffset - max(log.startOffset, progress.map(\.passed).min() ?? .zero))
-        bytes = rules?.maxBytes == nil || records <= 0 ? 0 : progress.map { log.byteCount(from: $0.place) }.max() ?? 0
+        rejectedBatches = backlog?.rejectedBatches ?? RejectedBatches()
+        records = Int(log.endOffset - max(log.startOffset, progress.map(\.backlogStart).min() ?? .zero))
+        bytes =
+            rules?.maxBytes == nil || records <= 0
+            ? 0 : progress.map { log.byteCount(from: $0.bytePosition) }.max() ?? 0
     }
 
     func hasCapacity(for header: BatchHeader) -> Bool {
-        guard !refused.isOvertaken(by: header, at: now) else { return false }
+        guard !rejectedBatches.isOvertaken(by: header, at: now) else { return false }
         let count = records + Int(header.recordCount)
         let size = bytes + header.byteCount
         let fits = count <= rules?.maxRecords ?? .max && size <= rules?.maxBytes ?? .max
         let isAdmitted =
             fits || header.recordCount == 0 || (records <= 0 && rules?.maxRecords != 0 && rules?.maxBytes != 0)
-        refused.record(header, isRefused: !isAdmitted, at: now)
+        rejectedBatches.record(header, isRejected: !isAdmitted, at: now)
         if isAdmitted {
             records = count
             bytes = size

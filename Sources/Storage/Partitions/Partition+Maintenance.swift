@@ -1,4 +1,4 @@
-// Maintenance that writes to the end of a log needs the append lane.
+// Maintenance operations that change the end of the log and therefore need the append lane.
 
 import Basics
 package import Environment
@@ -6,41 +6,42 @@ package import Log
 import Synchronization
 
 extension Partition {
-    /// Rolls the active segment, as `changeIfIdle` does.
+    /// Rolls the active segment. Returns false if the lane is busy; see `withLaneIfIdle`.
     package func rollIfIdle(appendingOn loop: any EventLoop) throws(StorageError) -> Bool {
-        try changeIfIdle(appendingOn: loop) { log throws(StorageError) in try log.rollActive() }
+        try withLaneIfIdle(appendingOn: loop) { log throws(StorageError) in try log.rollActive() }
     }
 
-    /// Lets an empty replica without a role go on behind the records in the bucket, as `changeIfIdle` does. Without
-    /// `beginning` it has none.
-    package func beginBehindBucket(_ beginning: LogBeginning?, appendingOn loop: any EventLoop) throws(StorageError)
+    /// Resets an empty replica that has no role to continue after its records in tiered storage. `initialState` is nil
+    /// if there are no such records. Returns false if the lane is busy; see `withLaneIfIdle`.
+    package func resumeAfterRemoteRecords(_ initialState: InitialLogState?, appendingOn loop: any EventLoop)
+        throws(StorageError)
         -> Bool
     {
-        try changeIfIdle(appendingOn: loop) { log throws(StorageError) in
+        try withLaneIfIdle(appendingOn: loop) { log throws(StorageError) in
             guard log.needsBucketCheck, leader == nil, follower == nil else { return }
-            if let beginning, beginning.offset > log.endOffset {
-                try log.restart(at: beginning)
-                raiseHighWatermark(to: beginning.offset)
+            if let initialState, initialState.offset > log.endOffset {
+                try log.reset(at: initialState)
+                raiseHighWatermark(to: initialState.offset)
             }
-            log.markSeen()
-            log.removeUnseenMark()
+            log.markBucketChecked()
+            log.removeBucketCheckMarker()
         }
     }
 
-    /// Runs `body`, which changes the end of the log. Returns false, and does nothing, if the lane is taken. Blocks, so
-    /// only for the pool. `loop` then writes the appends that were queued meanwhile. `body` may truncate the log only
-    /// of a replica without a role.
-    package func changeIfIdle(
+    /// Runs `body` while holding the lane, or returns false if the lane is busy. Blocks, so it must run on the thread
+    /// pool. Appends queued in the meantime are then written on `loop`. `body` may truncate the log only if the replica
+    /// has no role.
+    package func withLaneIfIdle(
         appendingOn loop: any EventLoop, body: (PartitionLog) throws(StorageError) -> Void
     ) throws(StorageError) -> Bool {
-        let isMine = state.withLock { state in
-            guard !state.isWriting else { return false }
-            state.isWriting = true
+        let didAcquire = state.withLock { state in
+            guard !state.isLaneHeld else { return false }
+            state.isLaneHeld = true
             return true
         }
-        guard isMine else { return false }
+        guard didAcquire else { return false }
         defer {
-            committedEnd.min(log.endOffset.rawValue, ordering: .acquiringAndReleasing)
+            atomicHighWatermark.min(log.endOffset.rawValue, ordering: .acquiringAndReleasing)
             releaseLane(on: loop)
         }
         try body(log)

@@ -1,7 +1,7 @@
-// Produce responses that wait for a sync. The lane is free meanwhile; records that are appended during a sync share the
-// next one.
+// Parks produce responses until their records are synced to disk. The append lane stays free during a sync, and records
+// appended in the meantime share the next one.
 //
-// Invariant: every function that parks requests until a sync calls `onSyncDue` afterwards, so that none waits forever.
+// Invariant: every function that parks a request for a sync calls `onSyncDue` afterward, so no request waits forever.
 
 package import Basics
 import Environment
@@ -10,30 +10,30 @@ import Synchronization
 
 extension Partition {
     /// A written request that waits only for a sync.
-    struct Unsynced: Sendable {
+    struct SyncWaiter: Sendable {
         var end: Offset
         var result: AppendResult
         var completion: @Sendable (AppendProgress) -> Void
     }
 
-    /// To be called before the replica gets its first role, and when the topic's configuration changes.
+    /// Call before the replica's first role, and whenever the topic configuration changes.
     package func setSyncPolicy(_ policy: SyncPolicy) { state.withLock { $0.syncPolicy = policy } }
 
-    /// When the oldest unsynced record was to be synced; nil if the policy asks for no sync, or if all records are
-    /// synced.
+    /// The sync deadline of the oldest unsynced record. Nil if the policy sets no deadline or all records are synced.
     package var syncDueAt: Instant? {
         let policy = state.withLock { $0.syncPolicy }
-        guard policy.isStrict || policy.maxAge != nil, let since = log.unsyncedSince else { return nil }
-        return since + (policy.isStrict ? .zero : policy.maxAge ?? .zero)
+        guard policy.syncsEveryRecord || policy.maxAge != nil, let since = log.unsyncedSince else { return nil }
+        return since + (policy.syncsEveryRecord ? .zero : policy.maxAge ?? .zero)
     }
 
-    /// The end of the records that count as written on this replica.
-    func countedEnd(_ policy: SyncPolicy) -> Offset {
-        policy.isStrict ? log.recoveryPoint : log.endOffset
+    /// The end offset that this replica contributes to the high watermark: the recovery point if every record must be
+    /// synced, and otherwise the log end offset.
+    func acknowledgeableEnd(_ policy: SyncPolicy) -> Offset {
+        policy.syncsEveryRecord ? log.recoveryPoint : log.endOffset
     }
 
-    /// Schedules a sync for the time when the published records reach the greatest age of the policy.
-    func syncLater(on loop: any EventLoop) {
+    /// Starts the `flush.ms` timer, if the policy has one and it is not already running.
+    func scheduleSync(on loop: any EventLoop) {
         let age = state.withLock { state -> Duration? in
             guard let age = state.syncPolicy.maxAge, !state.hasSyncTimer else { return nil }
             state.hasSyncTimer = true
@@ -46,29 +46,27 @@ extension Partition {
         }
     }
 
-    /// Completes the requests whose records are below `end`, since these are synced.
+    /// Completes the parked requests covered by a sync up to `end`.
     package func completeSynced(upTo end: Offset) {
-        let (released, committed) = state.withLock { state -> ([Unsynced], Offset?) in
-            // The log may have been truncated since the sync. Other records may have the offsets, and they are not
-            // synced.
+        let (released, committed) = state.withLock { state -> ([SyncWaiter], Offset?) in
+            // If the log was truncated since the sync, these offsets may now hold different, unsynced records.
             let end = min(end, log.recoveryPoint)
             state.leader?.raiseLocalEnd(to: end)
-            let count = state.unsynced.prefix { $0.end <= end }.count
-            let released = Array(state.unsynced.prefix(count))
-            state.unsynced.removeFirst(count)
+            let count = state.syncWaiters.prefix { $0.end <= end }.count
+            let released = Array(state.syncWaiters.prefix(count))
+            state.syncWaiters.removeFirst(count)
             return (released, state.leader?.highWatermark)
         }
         for waiting in released { waiting.completion(.done(waiting.result)) }
         if let committed { raiseHighWatermark(to: committed) }
     }
 
-    /// Rejects the requests that wait for a sync, since it failed. Their records stay in the log, and a later sync may
-    /// cover them.
+    /// Rejects parked requests after a failed sync. Their records stay in the log, and a later sync may cover them.
     package func rejectUnsynced(_ error: StorageError) {
         let waiting = state.withLock { state in
-            let waiting = state.unsynced.map(\.completion) + state.unacknowledged.map(\.completion)
-            state.unsynced = []
-            state.unacknowledged = []
+            let waiting = state.syncWaiters.map(\.completion) + state.commitWaiters.map(\.completion)
+            state.syncWaiters = []
+            state.commitWaiters = []
             return waiting
         }
         for completion in waiting { completion(.done(.rejected(.storage(error)))) }

@@ -1,9 +1,33 @@
-// A replica of a partition on this node: its log, its role, the requests that wait for it, and its append lane.
+// A partition replica on this broker. It wraps a `PartitionLog` and adds the replication role, the high watermark, and
+// the requests that are parked on the partition (Kafka's purgatory).
 //
-// Threads: one `Mutex` guards the state. It is never held during I/O. The append lane allows one writer at a time. An
-// append joins the queue of the lane. The event loop that finds the lane free writes all queued batches with one
-// gathered write, without the lock, and publishes the new log end offset, or removes what a failed write left. Reads
-// never wait for a write.
+// Roles:
+//
+// - None: the initial state, and the state after `resign`. Appends are rejected with `.notLeader`.
+// - Leader (`lead`): accepts appends. `PartitionLeader` tracks the followers and the ISR, and computes the high
+//   watermark.
+// - Follower (`follow`): appends the leader's batches unchanged and truncates where the logs diverge.
+//
+// Append lane: the lane is a non-blocking lock that allows one log writer at a time. Appends join its queue. The event
+// loop that finds the lane free writes all queued batches with one vectored write, then publishes the new log end
+// offset. Role changes, follower appends, truncations and directory moves also acquire the lane, ahead of queued
+// appends. Reads never wait for it.
+//
+// Acknowledgements: after the write, an acks=all request is parked until the high watermark passes its records. An
+// acks=1 request completes immediately, unless the `SyncPolicy` requires a sync first. Parked fetches register one-shot
+// watchers.
+//
+// Threading: the partition is shared by all event loops and pool threads. The `state` mutex is never held during I/O or
+// while calling completions and watchers, which may run on any thread. The high watermark can be read without a lock.
+//
+// Failures:
+//
+// - An offline or full log directory rejects appends before they are queued.
+// - A failed write is rolled back, and its requests are rejected.
+// - Parked appends are rejected if a sync fails or, for acks=all, if the ISR shrinks below `min.insync.replicas`. Their
+//   records stay in the log.
+// - Losing leadership rejects all queued and parked appends and wakes all watchers.
+// - A truncation interrupted by a file error keeps the lane and is retried while the log directory is online.
 
 package import Basics
 package import Log
@@ -15,67 +39,70 @@ package final class Partition: Sendable {
     package let id: TopicPartition
     package let topicId: Uuid
     package let log: PartitionLog
-    /// The health of the log directory that has the log. A folder move changes it.
-    package var directory: DirectoryHealth { location.withLock { $0 } }
-    let location: Mutex<DirectoryHealth>
-    /// The counts of the topic.
+    /// The health of the log's current directory. It changes when the replica moves between log directories.
+    package var directory: DirectoryHealth { directoryHealth.withLock { $0 } }
+    let directoryHealth: Mutex<DirectoryHealth>
+    /// The topic's traffic counters.
     package let traffic: TopicTraffic
 
-    /// Called after a segment was rolled, on the thread that has the append lane. It must not block.
+    /// Called after a segment roll, on the thread that holds the append lane. Must not block.
     let onRoll: @Sendable (PartitionLog) -> Void
     /// Called when records wait for a sync, on any thread. It must not block.
     let onSyncDue: @Sendable (Partition) -> Void
     let state: Mutex<State>
-    /// The first append of a leader epoch makes the filter. No other lock is taken inside this one.
-    let ids = Mutex<(rules: DeduplicationRules?, filter: Deduplicator?)>((nil, nil))
-    /// The high watermark, for reads without a lock. At least the log start offset, and at most the log end offset.
-    let committedEnd: Atomic<Int64>
-    /// `ttlHeadersEnd`. Only the thread that has the append lane changes it, before the records are published.
+    /// Deduplication state. The first append in each leader epoch creates the filter. No other lock is taken inside
+    /// this one.
+    let deduplication = Mutex<(rules: DeduplicationRules?, filter: Deduplicator?)>((nil, nil))
+    /// The high watermark, for lock-free reads. Always between the log start and log end offsets.
+    let atomicHighWatermark: Atomic<Int64>
+    /// Backs `ttlHeadersEnd`. Only the append lane's holder updates it, before publishing the records.
     let ttlEnd = Atomic<Int64>(0)
     /// Whether a producer has sent a record with the header `martlet-ttl` to this process.
     package let hasSeenTtl = Atomic(false)
-    /// Whether this process has appended a batch whose records were all delayed, or all second copies.
+    /// Whether this process has appended a batch that was empty because all its records were delayed or duplicates.
     package let hasEmptyBatches = Atomic(false)
 
     struct State: Sendable {
         var leader: PartitionLeader?
         var follower: PartitionFollower?
-        /// Rises with each change of role. A change that waits for the lane is dropped if a later one has come.
-        var roleNumber: UInt64 = 0
+        /// Incremented on each role change, so that a transition waiting for the lane can detect that it was
+        /// superseded.
+        var roleGeneration: UInt64 = 0
         /// Appends that wait for the lane.
         var queue: [AppendRequest] = []
-        /// The lane is taken, by appends or by another user.
-        var isWriting = false
-        /// Other users of the lane, such as truncations, in order. They come before the queue. Empty unless
-        /// `isWriting`.
+        /// Whether an append or another operation holds the lane.
+        var isLaneHeld = false
+        /// Other operations waiting for the lane, such as truncations, in FIFO order. They take precedence over queued
+        /// appends. Empty unless `isLaneHeld`.
         var laneWaiters: [@Sendable () -> Void] = []
-        /// Appended requests that wait for their records to be committed, in the order of their offsets.
-        var unacknowledged: [Unacknowledged] = []
+        /// Written requests waiting for the high watermark, in offset order.
+        var commitWaiters: [CommitWaiter] = []
         var syncPolicy = SyncPolicy()
-        /// Appended requests that wait only for a sync, in the order of their offsets.
-        var unsynced: [Unsynced] = []
+        /// Written requests waiting only for a sync, in offset order.
+        var syncWaiters: [SyncWaiter] = []
         var hasSyncTimer = false
         var watchers: [Watcher] = []
         /// Parked fetches of followers.
         var replicaWatchers: [ReplicaWatcher] = []
         /// Parked DeleteRecords requests, which wait for the log start offsets of followers.
-        var startWatchers: [Watcher] = []
-        var nextWatcher: UInt64 = 0
+        var lowWatermarkWatchers: [Watcher] = []
+        var lastWatcherId: UInt64 = 0
         var backlog: Backlog?
-        /// Whether the rules of `backlog` have a limit.
-        var limitsAppends = false
-        /// Whether `ids` has rules.
-        var filtersIds = false
+        /// Whether `backlog` has a record or byte limit.
+        var hasQueueLimits = false
+        /// Whether deduplication is enabled in `deduplication`.
+        var isDeduplicating = false
 
-        /// Whether requests or other users wait for the lane.
-        var hasMore: Bool { !queue.isEmpty || !laneWaiters.isEmpty }
+        /// Whether any append or other operation is waiting for the lane.
+        var hasPendingWork: Bool { !queue.isEmpty || !laneWaiters.isEmpty }
     }
 
-    /// Creates a replica without a role. `highWatermark` is that of the checkpoint.
+    /// How much of the disk space reserve this partition's appends may use.
     let spacePriority: SpacePriority
     /// Failed batches whose delayed records may already be stored (`awaitRetry`).
-    let awaitedRetries = RefusedBatches()
+    let awaitedRetries = RejectedBatches()
 
+    /// Creates a replica without a role. `highWatermark` is the checkpointed value.
     package init(
         id: TopicPartition, topicId: Uuid, log: PartitionLog, directory: DirectoryHealth, highWatermark: Offset,
         traffic: TopicTraffic = TopicTraffic(), spacePriority: SpacePriority = .producer,
@@ -88,21 +115,21 @@ package final class Partition: Sendable {
         self.spacePriority = spacePriority
         self.topicId = topicId
         self.log = log
-        location = Mutex(directory)
+        directoryHealth = Mutex(directory)
         state = Mutex(State())
-        // Only committed records are deleted, so the first one here is committed even if the checkpoint is older or
-        // lost.
+        // Only committed records are deleted, so everything below the local start offset is committed even if the
+        // checkpoint is stale or lost.
         let committed = max(log.localStartOffset, min(highWatermark, log.endOffset))
-        committedEnd = Atomic(committed.rawValue)
+        atomicHighWatermark = Atomic(committed.rawValue)
         log.dropCommittedTransactions(below: committed)
     }
 
     /// All in-sync replicas have the records below this offset. Consumers see only these.
-    package var highWatermark: Offset { Offset(committedEnd.load(ordering: .acquiring)) }
+    package var highWatermark: Offset { Offset(atomicHighWatermark.load(ordering: .acquiring)) }
 
     /// No open transaction has records below this offset.
     package var lastStableOffset: Offset {
-        // The high watermark is read first: a transaction that begins meanwhile does not begin below it.
+        // Read the high watermark first: a transaction that starts concurrently cannot start below it.
         let committed = highWatermark
         guard let unstable = log.firstUnstableOffset else { return committed }
         return max(min(committed, unstable), min(committed, log.startOffset))
@@ -127,18 +154,18 @@ package final class Partition: Sendable {
         let id: UInt64
     }
 
-    /// Calls `notify` once, on any thread, when the high watermark rises above `offset`. Returns nil, and does not call
-    /// it, if it is above already.
+    /// Calls `notify` once, on any thread, when the high watermark exceeds `offset`. Returns nil without calling
+    /// `notify` if it already does.
     package func watch(above offset: Offset, notify: @escaping @Sendable () -> Void) -> WatchToken? {
         state.withLock { state in
             guard highWatermark <= offset else { return nil }
-            state.nextWatcher += 1
-            state.watchers.append(Watcher(id: state.nextWatcher, notify: notify))
-            return WatchToken(id: state.nextWatcher)
+            state.lastWatcherId += 1
+            state.watchers.append(Watcher(id: state.lastWatcherId, notify: notify))
+            return WatchToken(id: state.lastWatcherId)
         }
     }
 
-    /// Notifies the watchers of `watch`, since records have come from the bucket.
+    /// Wakes all watchers registered with `watch`, after records have been downloaded from tiered storage.
     package func wakeReaders() {
         for watcher in state.withLock({ exchange(&$0.watchers, with: []) }) { watcher.notify() }
     }
@@ -148,7 +175,7 @@ package final class Partition: Sendable {
         state.withLock { state in
             if !state.watchers.isEmpty { state.watchers.removeAll { $0.id == token.id } }
             if !state.replicaWatchers.isEmpty { state.replicaWatchers.removeAll { $0.id == token.id } }
-            if !state.startWatchers.isEmpty { state.startWatchers.removeAll { $0.id == token.id } }
+            if !state.lowWatermarkWatchers.isEmpty { state.lowWatermarkWatchers.removeAll { $0.id == token.id } }
         }
     }
 }

@@ -1,8 +1,8 @@
-// Truncation of a follower's log that diverges from its leader's.
+// Follower state, and the choice of truncation offset when a follower's log diverges from the leader's.
 //
-// Rule: leader epochs decide where a log is truncated, never the high watermark, which lags (KIP-101). If a follower's
-// log diverges, the leader's fetch response has the greatest epoch that both may have, and its end offset in the
-// leader's log. The follower truncates, and fetches again, until the logs match (KIP-279, KIP-595).
+// Truncation is based on leader epochs, never on the high watermark, which lags (KIP-101). When the logs diverge, the
+// fetch response carries the highest epoch they may share and its end offset in the leader's log. The follower
+// truncates and fetches again until the logs match (KIP-279, KIP-595).
 
 package import Basics
 package import Log
@@ -22,11 +22,11 @@ package struct PartitionFollower: Hashable, Sendable {
     package static func truncationOffset(
         _ epochs: LeaderEpochs, end: Offset, diverging: (epoch: LeaderEpoch, end: Offset)
     ) -> Offset {
-        // All epochs of this log are later: the leader has none of its records.
-        guard let mine = epochs.endOffset(for: diverging.epoch, end: end) else { return min(diverging.end, end) }
-        // This log does not have the epoch. The next response tells where the one before it ends.
-        guard mine.epoch == diverging.epoch else { return min(mine.end, end) }
-        return min(mine.end, diverging.end, end)
+        // This log has no epoch information, so use the leader's end offset.
+        guard let local = epochs.endOffset(for: diverging.epoch, end: end) else { return min(diverging.end, end) }
+        // This log does not contain the epoch. The next fetch response reports where the preceding epoch ends.
+        guard local.epoch == diverging.epoch else { return min(local.end, end) }
+        return min(local.end, diverging.end, end)
     }
 }
 

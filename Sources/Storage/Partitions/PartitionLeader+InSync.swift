@@ -1,12 +1,12 @@
-// Changes of the in-sync replicas: the leader proposes one, the controller commits or rejects it, and the leader learns
-// the result from the response or from the metadata image (KIP-497).
+// ISR changes (AlterPartition, KIP-497). The leader proposes a change, the controller commits or rejects it, and the
+// leader learns the result from the response or the metadata image.
 //
-// One proposal is in flight at a time. The partition epoch rises with every change of the partition, so the leader
-// ignores a state whose epoch is not higher than its own.
+// At most one proposal is in flight. Every partition change increments the partition epoch, so the leader ignores any
+// state whose epoch is not newer than its own.
 
 package import Basics
 
-/// A proposed change of the in-sync replicas. A repeated request has the same content.
+/// A proposed ISR change. Retries send identical content.
 package struct InSyncProposal: Hashable, Sendable {
     package struct Member: Hashable, Sendable {
         package var id: NodeId
@@ -24,9 +24,9 @@ package struct InSyncProposal: Hashable, Sendable {
 package enum InSyncResponse: Hashable, Sendable {
     /// The new state of the partition.
     case decided(InSyncDecision)
-    /// The proposal was rejected for good. The leader may make another one.
+    /// The proposal was definitively rejected. The leader may make a new one.
     case rejected
-    /// The leader has an old state of the partition. It waits for the metadata image.
+    /// The leader's partition state is stale, so it waits for the metadata image.
     case outdated
     /// There was no response, or one with a retriable error.
     case unknown
@@ -55,46 +55,47 @@ package struct InSyncDecision: Hashable, Sendable {
 package enum InSyncStep: Hashable, Sendable {
     case done
     /// Send the same proposal again.
-    case again(InSyncProposal)
+    case retry(InSyncProposal)
 }
 
 extension PartitionLeader {
     /// Whether a follower may join the ISR. Its log must reach the high watermark and the start of this epoch, below
     /// which it may diverge (KIP-320), and its broker must be eligible (KIP-841, KIP-903).
     func mayJoin(_ follower: FollowerProgress) -> Bool {
-        !isInMaximalInSyncSet(follower.id) && hasEnough(follower)
+        !isInMaximalInSyncSet(follower.id) && meetsJoinConditions(follower)
     }
 
-    private func hasEnough(_ follower: FollowerProgress) -> Bool {
+    private func meetsJoinConditions(_ follower: FollowerProgress) -> Bool {
         guard follower.isEligible, let end = follower.end else { return false }
         return end >= highWatermark && end >= epochStart
     }
 
-    /// Returns the next proposal, unless one is in flight: the removal of lagging followers, or else the addition of
-    /// those that may join. `eligible` has the broker epochs of the brokers that may be in sync.
+    /// Returns the next proposal, unless one is in flight. Removing lagging followers takes precedence over adding
+    /// caught-up ones. `eligible` maps ISR-eligible brokers to their broker epochs.
     package mutating func proposal(
         logEnd: Offset, at now: Instant, maxLag: Duration, eligible: [NodeId: Int64]
     ) -> InSyncProposal? {
         for index in followers.indices {
             let registered = eligible[followers[index].id]
-            let known = followers[index].brokerEpoch
-            followers[index].isEligible = registered != nil && (known < 0 || known == registered)
+            let knownEpoch = followers[index].brokerEpoch
+            followers[index].isEligible = registered != nil && (knownEpoch < 0 || knownEpoch == registered)
             updateJoining(at: index, logEnd: logEnd, now: now, maxLag: maxLag)
         }
         defer { advanceHighWatermark() }
         guard pending == nil else { return nil }
         let lagging = followers.filter { !$0.isCaughtUp(leaderEnd: logEnd, at: now, maxLag: maxLag) }.map(\.id)
-        // A proposal from before the lag began is not in flight any more.
+        // Any proposal made before these followers started lagging is no longer in flight.
         proposed.removeAll { lagging.contains($0) }
         let members = inSync.filter { !lagging.contains($0) }
         if members != inSync { return propose(members, eligible: eligible) }
-        return join(eligible)
+        return proposeExpansion(eligible)
     }
 
     /// Returns a proposal that adds the followers that may join; nil if there is none.
-    package mutating func join(_ eligible: [NodeId: Int64]) -> InSyncProposal? {
+    package mutating func proposeExpansion(_ eligible: [NodeId: Int64]) -> InSyncProposal? {
         guard pending == nil else { return nil }
-        let joining = followers.filter { mayJoin($0) || (proposed.contains($0.id) && hasEnough($0)) }.map(\.id)
+        let joining = followers.filter { mayJoin($0) || (proposed.contains($0.id) && meetsJoinConditions($0)) }.map(
+            \.id)
         guard !joining.isEmpty || isRecovering else { return nil }
         return propose(inSync + joining, eligible: eligible)
     }
@@ -108,8 +109,8 @@ extension PartitionLeader {
         let proposal = InSyncProposal(
             leaderEpoch: epoch, partitionEpoch: partitionEpoch,
             members: members.map { id in
-                let known = id == localId ? eligible[id] : follower(id)?.brokerEpoch
-                return InSyncProposal.Member(id: id, brokerEpoch: known ?? -1)
+                let knownEpoch = id == localId ? eligible[id] : follower(id)?.brokerEpoch
+                return InSyncProposal.Member(id: id, brokerEpoch: knownEpoch ?? -1)
             })
         pending = proposal
         return proposal
@@ -117,17 +118,18 @@ extension PartitionLeader {
 
     /// Handles the controller's response to `proposal`.
     package mutating func handleResponse(_ response: InSyncResponse, to proposal: InSyncProposal) -> InSyncStep {
-        // The metadata image had the result before, or the response is to an older proposal.
+        // Ignore the response if the metadata image already delivered the result, or if it belongs to an older
+        // proposal.
         guard pending == proposal else { return .done }
         switch response {
         case .decided(let decision):
             guard decision.leader == localId, decision.leaderEpoch == epoch else { return .done }
             clearProposal()
             if decision.partitionEpoch > partitionEpoch {
-                let gone = Set(inSync + leaving).subtracting(decision.inSync).sorted()
+                let removed = Set(inSync + leaving).subtracting(decision.inSync).sorted()
                 applyPartitionState(
                     decision.partitionEpoch, inSync: decision.inSync, isRecovering: decision.isRecovering)
-                leaving = gone
+                leaving = removed
             }
             advanceHighWatermark()
             return .done
@@ -137,13 +139,13 @@ extension PartitionLeader {
             return .done
         case .outdated: return .done
         case .unknown:
-            isAmbiguous = true
-            return .again(proposal)
+            mayHaveCommitted = true
+            return .retry(proposal)
         }
     }
 
     /// Applies the state of the metadata image in this leader epoch. Ignores it if it is older.
-    package mutating func follow(_ state: LeaderState, at now: Instant) {
+    package mutating func applyMetadata(_ state: LeaderState, at now: Instant) {
         if state.partitionEpoch >= partitionEpoch { leaving = [] }
         guard state.partitionEpoch > partitionEpoch else { return advanceHighWatermark() }
         pending = nil
@@ -155,10 +157,11 @@ extension PartitionLeader {
         advanceHighWatermark()
     }
 
-    /// Ends the proposal. If a response was lost, an earlier copy of the request may still reach the controller.
+    /// Clears the in-flight proposal. If a response was lost, keeps `proposed`, because an earlier attempt may still
+    /// reach the controller.
     private mutating func clearProposal() {
         pending = nil
-        if !isAmbiguous { proposed = [] }
+        if !mayHaveCommitted { proposed = [] }
     }
 
     /// Applies a new partition epoch. The controller rejects all proposals with an older one.
@@ -171,13 +174,12 @@ extension PartitionLeader {
         self.inSync = inSync
         self.isRecovering = isRecovering
         proposed = []
-        isAmbiguous = false
+        mayHaveCommitted = false
     }
 }
 
 extension PartitionLeader {
-    /// The in-sync followers that have the record at `offset`, or end there. Those with the greatest log end offset
-    /// come first (KIP-392).
+    /// The in-sync followers that can serve a fetch at `offset`, sorted by descending log end offset (KIP-392).
     package func followersHolding(_ offset: Offset) -> [NodeId] {
         followers.filter { follower in
             guard inSync.contains(follower.id), let end = follower.end else { return false }

@@ -1,10 +1,11 @@
-// The state of a partition's leader: the progress of its followers, the in-sync replicas, and the high watermark. A
-// plain value.
+// A partition leader's state machine: follower progress, the ISR and the high watermark. Performs no I/O.
 //
-// The high watermark is the least log end offset of the maximal ISR: the in-sync replicas and all whose addition is
-// proposed, since the controller may have committed it already (KIP-497, KIP-966). A removal counts after the metadata
-// image has it. The high watermark never falls within an epoch. It does not rise while fewer than `min.insync.replicas`
-// replicas are in sync, nor before all in-sync replicas have fetched in this epoch (KIP-320).
+// The high watermark is the minimum log end offset of the maximal ISR. That set includes replicas whose addition is
+// only proposed, because the controller may already have committed it (KIP-497, KIP-966). A removal takes effect once
+// it appears in the metadata image.
+//
+// The high watermark never decreases within an epoch. It does not advance while the ISR is smaller than
+// `min.insync.replicas`, or before every in-sync replica has fetched in this epoch (KIP-320).
 
 package import Basics
 
@@ -12,25 +13,24 @@ package import Basics
 package struct PartitionLeader: Hashable, Sendable {
     package let localId: NodeId
     package let epoch: LeaderEpoch
-    /// The log end offset at the start of this epoch. The log of a follower below it may still diverge.
+    /// The log end offset at the start of this epoch. A follower that has not reached it may still diverge.
     package let epochStart: Offset
     package internal(set) var partitionEpoch: Int32 {
         didSet { precondition(partitionEpoch > oldValue, "the partition epoch only rises") }
     }
-    /// The in-sync replicas in the metadata, with this node.
+    /// The committed ISR, including this node.
     package internal(set) var inSync: [NodeId]
-    /// The leader was elected by an unclean election, and the controller has not recorded yet that it has recovered
-    /// (KIP-704).
+    /// The leader won an unclean election, and the controller has not yet recorded its recovery (KIP-704).
     package internal(set) var isRecovering: Bool
     /// Replicas whose addition to the ISR was proposed. The controller may have committed it.
     package internal(set) var proposed: [NodeId] = []
-    /// Replicas that the controller has removed from the ISR in a response, but the metadata image has not. The
-    /// controller may know a greater `min.insync.replicas`, and count them as eligible leaders (KIP-966).
+    /// Replicas removed from the ISR by a controller response that the metadata image does not reflect yet. The
+    /// controller may know of a higher `min.insync.replicas` and treat them as eligible leader replicas (KIP-966).
     package internal(set) var leaving: [NodeId] = []
     /// The proposal in flight. There is one at a time.
     var pending: InSyncProposal?
-    /// A response was lost: the controller may have committed the proposal, even if it rejects a repetition.
-    var isAmbiguous = false
+    /// A response was lost, so the controller may have committed the proposal even if it rejects a retry.
+    var mayHaveCommitted = false
     /// `highWatermark <= max(localEnd, epochStart)`.
     package private(set) var highWatermark: Offset {
         didSet {
@@ -38,16 +38,17 @@ package struct PartitionLeader: Hashable, Sendable {
             precondition(highWatermark <= max(localEnd, epochStart), "the high watermark is at most the log end offset")
         }
     }
-    /// The other assigned replicas, by id.
+    /// The other assigned replicas, sorted by ID.
     package internal(set) var followers: [FollowerProgress]
-    /// The end of the records that count as written here: all, or only the synced ones.
+    /// The leader's own contribution to the high watermark: its log end offset, or its synced offset if the sync policy
+    /// requires that.
     private(set) var localEnd: Offset
     package var minimumInSync: Int
 
     /// The state at the start of an epoch. Records below `highWatermark` are committed.
     package init(
         localId: NodeId, epoch: LeaderEpoch, state: LeaderState, minimumInSync: Int, epochStart: Offset,
-        countedEnd: Offset, highWatermark: Offset, at now: Instant
+        acknowledgeableEnd: Offset, highWatermark: Offset, at now: Instant
     ) {
         self.localId = localId
         self.epoch = epoch
@@ -59,7 +60,7 @@ package struct PartitionLeader: Hashable, Sendable {
         followers = state.replicas.filter { $0 != localId }.sorted().map {
             FollowerProgress($0, isInSync: state.inSync.contains($0), at: now)
         }
-        localEnd = countedEnd
+        localEnd = acknowledgeableEnd
         self.highWatermark = min(highWatermark, epochStart)
         advanceHighWatermark()
     }
@@ -67,7 +68,7 @@ package struct PartitionLeader: Hashable, Sendable {
     /// Whether a write with acks=all may be accepted now.
     package var hasEnoughInSync: Bool { inSync.count >= minimumInSync }
 
-    /// Raises the end of the records that count as written here, and returns the high watermark.
+    /// Advances `localEnd` and returns the resulting high watermark.
     @discardableResult
     package mutating func raiseLocalEnd(to end: Offset) -> Offset {
         localEnd = max(localEnd, end)
@@ -76,21 +77,21 @@ package struct PartitionLeader: Hashable, Sendable {
     }
 
     /// The effect of a follower's fetch.
-    package enum FetchVerdict: Hashable, Sendable {
+    package enum FollowerFetchOutcome: Hashable, Sendable {
         case recorded
         /// The follower is not in the ISR, and may join.
         case mayJoin
-        /// In the metadata image of this node the replica is not assigned to the partition.
+        /// This node's metadata image does not assign the replica to the partition.
         case unknownReplica
         /// The fetch is from an earlier incarnation of the broker.
         case stale
     }
 
-    /// Records a follower's fetch in this epoch. The follower's log does not diverge from this one. `logEnd` is the log
-    /// end offset here, `maxLag` is `replica.lag.time.max.ms`.
+    /// Records a fetch from a follower whose log has been checked for divergence. `logEnd` is the leader's log end
+    /// offset, and `maxLag` is `replica.lag.time.max.ms`.
     package mutating func recordFetch(
         _ fetch: ReplicaFetch, logEnd: Offset, at now: Instant, maxLag: Duration
-    ) -> FetchVerdict {
+    ) -> FollowerFetchOutcome {
         guard let index = followers.firstIndex(where: { $0.id == fetch.replica }) else { return .unknownReplica }
         guard followers[index].recordFetch(fetch, leaderEnd: logEnd, at: now) else { return .stale }
         updateJoining(at: index, logEnd: logEnd, now: now, maxLag: maxLag)
@@ -98,13 +99,14 @@ package struct PartitionLeader: Hashable, Sendable {
         return pending == nil && mayJoin(followers[index]) ? .mayJoin : .recorded
     }
 
-    /// The low watermark: the least log start offset of this replica and the live followers (KIP-107). It is -1 until
+    /// The low watermark: the minimum log start offset of this replica and its live followers (KIP-107). It is -1 until
     /// all of them have fetched in this epoch.
     package func lowWatermark(localStart: Offset, isLive: (NodeId) -> Bool) -> Offset {
-        followers.reduce(localStart) { least, follower in isLive(follower.id) ? min(least, follower.start) : least }
+        followers.reduce(localStart) { minimum, follower in isLive(follower.id) ? min(minimum, follower.start) : minimum
+        }
     }
 
-    /// The least log start offset of the maximal ISR: no replica that can lead next has records below it.
+    /// The minimum log start offset of the maximal ISR. No possible next leader has records below it.
     package func confirmedStart(localStart: Offset) -> Offset {
         lowWatermark(localStart: localStart) { isInMaximalInSyncSet($0) || leaving.contains($0) }
     }
@@ -117,35 +119,35 @@ package struct PartitionLeader: Hashable, Sendable {
             && follower.isCaughtUp(leaderEnd: logEnd, at: now, maxLag: maxLag)
     }
 
-    // MARK: The high watermark
+    // MARK: High watermark
 
-    /// Raises the high watermark to the least log end offset of the maximal ISR and of the joining followers. Without
-    /// the latter, a follower that is always slightly behind would never reach the high watermark, and could not join.
+    /// Advances the high watermark to the minimum log end offset of the maximal ISR and the joining followers. Without
+    /// the latter, a follower that is always slightly behind would never reach the high watermark and could not join.
     mutating func advanceHighWatermark() {
-        guard hasEnoughInSync, var least = leastEnd(of: inSync), let joining = leastEnd(of: proposed),
-            let left = leastEnd(of: leaving)
+        guard hasEnoughInSync, var minimum = minEndOffset(of: inSync), let joining = minEndOffset(of: proposed),
+            let leavingEnd = minEndOffset(of: leaving)
         else { return }
-        least = min(least, joining, left)
-        for follower in followers where follower.isJoining { least = min(least, follower.end ?? least) }
-        highWatermark = max(highWatermark, least)
+        minimum = min(minimum, joining, leavingEnd)
+        for follower in followers where follower.isJoining { minimum = min(minimum, follower.end ?? minimum) }
+        highWatermark = max(highWatermark, minimum)
     }
 
     func isInMaximalInSyncSet(_ id: NodeId) -> Bool { inSync.contains(id) || proposed.contains(id) }
 
     func follower(_ id: NodeId) -> FollowerProgress? { followers.first { $0.id == id } }
 
-    /// The least end of this node and `ids`; nil if one of them has not fetched in this epoch.
-    private func leastEnd(of ids: [NodeId]) -> Offset? {
-        var least = localEnd
+    /// The minimum end offset of this node and `ids`, or nil if any of them has not fetched in this epoch.
+    private func minEndOffset(of ids: [NodeId]) -> Offset? {
+        var minimum = localEnd
         for id in ids where id != localId {
             guard let end = follower(id)?.end else { return nil }
-            least = min(least, end)
+            minimum = min(minimum, end)
         }
-        return least
+        return minimum
     }
 }
 
-/// The state of a led partition in the metadata image.
+/// The metadata image's state for a partition that this node leads.
 package struct LeaderState: Hashable, Sendable {
     package var partitionEpoch: Int32
     package var replicas: [NodeId]

@@ -1,9 +1,9 @@
-// When a replica syncs its records to disk, in addition to replication.
+// Controls when a replica syncs its records to disk, as a safeguard in addition to replication.
 
-/// From the topic keys `durability`, `flush.messages` and `flush.ms`.
+/// Derived from the topic settings `durability`, `flush.messages` and `flush.ms`.
 package struct SyncPolicy: Hashable, Sendable {
-    /// When this number of records is unsynced, an append is acknowledged and committed only after a sync. With 1 a
-    /// power failure loses no record that was acknowledged or read. Appends that wait share a sync.
+    /// Once this many records are unsynced, an append is acknowledged and committed only after a sync. With a value of
+    /// 1, a power failure loses no acknowledged or consumed record. Waiting appends share one sync.
     package var maxRecords: Int64
     /// Records are synced when they reach this age. No request waits for it.
     package var maxAge: Duration?
@@ -13,6 +13,6 @@ package struct SyncPolicy: Hashable, Sendable {
         self.maxAge = maxAge
     }
 
-    /// Whether every record is synced before it counts.
-    package var isStrict: Bool { maxRecords <= 1 }
+    /// Whether every record must be synced before it is acknowledged or committed.
+    package var syncsEveryRecord: Bool { maxRecords <= 1 }
 }

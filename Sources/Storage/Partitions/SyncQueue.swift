@@ -1,26 +1,25 @@
-// Group commit: the queue of partitions in one log directory that wait for a sync. One round at a time syncs all queued
-// partitions; those that are added meanwhile wait for the next. Many partitions share one sync of the whole disk, a few
-// are synced one by one.
+// Group commit for one log directory. Each round syncs all queued partitions, and partitions queued during a round wait
+// for the next. A large group shares one whole-disk sync; a small group is synced one partition at a time.
 
 package import Basics
 package import Environment
 package import Log
 package import Synchronization
 
-/// The syncs of one log directory. Any thread may call.
+/// The partitions of one log directory that are waiting for a sync. Thread-safe.
 package final class SyncQueue: Sendable {
     private struct State {
-        var due: [Partition] = []
+        var pending: [Partition] = []
         var isRunning = false
     }
 
     private let state = Mutex(State())
     private let pool: any Pool
-    /// Nil if the kernel does not report every failed sync of the whole disk.
+    /// Nil if the kernel does not reliably report failures of a whole-disk sync.
     private let disk: (any Disk)?
     private let clock: (any Clock)?
     private let onFailure: @Sendable (Partition, StorageError) -> Void
-    /// Syncs so far, for the metrics.
+    /// The number of syncs, for metrics.
     package let count = Atomic(0)
     private let durations = Mutex(Histogram())
 
@@ -34,8 +33,8 @@ package final class SyncQueue: Sendable {
         self.onFailure = onFailure
     }
 
-    /// How long the syncs took.
-    package var times: Histogram { durations.withLock { $0 } }
+    /// A histogram of sync durations.
+    package var latencies: Histogram { durations.withLock { $0 } }
 
     /// Runs a sync, counts it and records its time.
     private func timed<Failure: Error>(_ sync: () throws(Failure) -> Void) throws(Failure) {
@@ -47,42 +46,42 @@ package final class SyncQueue: Sendable {
 
     /// Queues `partition` for the next round.
     package func add(_ partition: Partition) {
-        let starts = state.withLock { state in
-            if !state.due.contains(where: { $0 === partition }) { state.due.append(partition) }
+        let shouldStart = state.withLock { state in
+            if !state.pending.contains(where: { $0 === partition }) { state.pending.append(partition) }
             defer { state.isRunning = true }
             return !state.isRunning
         }
-        if starts { pool.run { self.round() } }
+        if shouldStart { pool.run { self.runRound() } }
     }
 
-    private func round() {
+    private func runRound() {
         let group = state.withLock { state in
-            assert(state.isRunning && !state.due.isEmpty, "one round of syncs runs at a time")
-            let due = state.due
-            state.due = []
-            return due
+            assert(state.isRunning && !state.pending.isEmpty, "one round of syncs runs at a time")
+            let pending = state.pending
+            state.pending = []
+            return pending
         }
         sync(group)
-        let isOver = state.withLock { state in
-            state.isRunning = !state.due.isEmpty
-            return state.due.isEmpty
+        let isIdle = state.withLock { state in
+            state.isRunning = !state.pending.isEmpty
+            return state.pending.isEmpty
         }
-        if !isOver { pool.run { self.round() } }
+        if !isIdle { pool.run { self.runRound() } }
     }
 
     private func sync(_ group: [Partition]) {
-        var begun: [(partition: Partition, mark: PartitionLog.SyncMark)] = []
+        var started: [(partition: Partition, mark: PartitionLog.SyncTarget)] = []
         for partition in group {
             attempt(partition) { () throws(StorageError) in
                 if let mark = try partition.log.beginSync() {
-                    begun.append((partition, mark))
+                    started.append((partition, mark))
                 } else {
                     partition.completeSynced(upTo: partition.log.recoveryPoint)
                 }
             }
         }
-        if begun.count >= LogDirectory.minSharedSync, let disk { return sync(begun, disk: disk) }
-        for (partition, mark) in begun {
+        if started.count >= LogDirectory.minFilesForDiskSync, let disk { return sync(started, disk: disk) }
+        for (partition, mark) in started {
             attempt(partition) { () throws(StorageError) in
                 try timed { () throws(StorageError) in
                     if try partition.log.sync(mark) { partition.completeSynced(upTo: mark.end) }
@@ -91,17 +90,18 @@ package final class SyncQueue: Sendable {
         }
     }
 
-    private func sync(_ begun: [(partition: Partition, mark: PartitionLog.SyncMark)], disk: any Disk) {
+    private func sync(_ started: [(partition: Partition, mark: PartitionLog.SyncTarget)], disk: any Disk) {
         do throws(FileError) {
             try timed { () throws(FileError) in try disk.sync() }
-            for (partition, mark) in begun {
+            for (partition, mark) in started {
                 if partition.log.endSync(mark) { partition.completeSynced(upTo: mark.end) }
             }
         } catch {
-            for (partition, _) in begun { attempt(partition) { () throws(StorageError) in throw .file(error) } }
+            for (partition, _) in started { attempt(partition) { () throws(StorageError) in throw .file(error) } }
         }
     }
 
+    /// Runs `body`. On failure, rejects the partition's parked requests and reports the error.
     private func attempt(_ partition: Partition, body: () throws(StorageError) -> Void) {
         do throws(StorageError) {
             try body()

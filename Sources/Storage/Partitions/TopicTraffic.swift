@@ -1,9 +1,9 @@
-// What clients write to and read from the topics of a node. Names come from clients, so the number of topics with
-// counts of their own has a limit.
+// Per-topic produce and fetch counters. Clients choose topic names, so the number of individually tracked topics is
+// capped.
 
 import Synchronization
 
-/// Counts of one topic since the start of the node. Any thread may call.
+/// One topic's counters since the node started. Thread-safe.
 package final class TopicTraffic: Sendable {
     private let receivedBytes = Atomic(0)
     private let receivedRecords = Atomic(0)
@@ -13,7 +13,7 @@ package final class TopicTraffic: Sendable {
     private let fetches = Atomic(0)
     private let failedFetches = Atomic(0)
     private let droppedDuplicates = Atomic(0)
-    private let forgottenIds = Atomic(0)
+    private let evictedIds = Atomic(0)
 
     package init() {}
 
@@ -21,14 +21,14 @@ package final class TopicTraffic: Sendable {
         package var receivedBytes: Int
         package var receivedRecords: Int
         package var sentBytes: Int
-        /// Partitions in requests of producers and consumers, and those that got an error.
+        /// Produce and fetch requests, counted per partition, and how many of them failed.
         package var appends: Int
         package var failedAppends: Int
         package var fetches: Int
         package var failedFetches: Int
-        /// Records that were not stored since their ids were known, and ids that were forgotten within their window.
+        /// Records dropped by deduplication, and deduplication IDs evicted before their window expired.
         package var droppedDuplicates: Int
-        package var forgottenIds: Int
+        package var evictedIds: Int
     }
 
     package var counts: Counts {
@@ -39,35 +39,35 @@ package final class TopicTraffic: Sendable {
             failedAppends: failedAppends.load(ordering: .relaxed), fetches: fetches.load(ordering: .relaxed),
             failedFetches: failedFetches.load(ordering: .relaxed),
             droppedDuplicates: droppedDuplicates.load(ordering: .relaxed),
-            forgottenIds: forgottenIds.load(ordering: .relaxed))
+            evictedIds: evictedIds.load(ordering: .relaxed))
     }
 
-    func received(_ byteCount: Int, records: Int, appends count: Int) {
+    func recordAppend(_ byteCount: Int, records: Int, appends count: Int) {
         appends.add(count, ordering: .relaxed)
         receivedBytes.add(byteCount, ordering: .relaxed)
         receivedRecords.add(records, ordering: .relaxed)
     }
 
-    func dropped(copies count: Int) { droppedDuplicates.add(count, ordering: .relaxed) }
+    func recordDropped(duplicates count: Int) { droppedDuplicates.add(count, ordering: .relaxed) }
 
-    func forgot(ids count: Int) { forgottenIds.add(count, ordering: .relaxed) }
+    func recordEvicted(ids count: Int) { evictedIds.add(count, ordering: .relaxed) }
 
-    /// Counts an append for which a producer gets an error.
-    package func failedAppend() { failedAppends.add(1, ordering: .relaxed) }
+    /// Counts an append that returned an error to the producer.
+    package func recordFailedAppend() { failedAppends.add(1, ordering: .relaxed) }
 
-    /// Counts a read of a partition for a consumer, with its bytes, or with an error.
-    package func fetched(_ byteCount: Int, hasFailed: Bool) {
+    /// Counts a consumer's fetch from one partition.
+    package func recordFetch(_ byteCount: Int, hasFailed: Bool) {
         fetches.add(1, ordering: .relaxed)
         if byteCount > 0 { sentBytes.add(byteCount, ordering: .relaxed) }
         if hasFailed { failedFetches.add(1, ordering: .relaxed) }
     }
 }
 
-/// The traffic of all topics of a node. The counts of a topic stay when it is deleted, so that no sum falls.
+/// The counters of all topics on a node. They outlive topic deletion, so that totals never decrease.
 package final class TrafficTable: Sendable {
-    /// Topics that come later share one count.
+    /// Topics beyond this limit share one set of counters.
     private static let maxTopics = 1000
-    private static let others = "other"
+    private static let overflowName = "other"
 
     private let topics = Mutex<[String: TopicTraffic]>([:])
 
@@ -75,8 +75,8 @@ package final class TrafficTable: Sendable {
 
     package func traffic(of topic: String) -> TopicTraffic {
         topics.withLock { topics in
-            let name = topics[topic] != nil || topics.count < TrafficTable.maxTopics ? topic : TrafficTable.others
-            if let known = topics[name] { return known }
+            let name = topics[topic] != nil || topics.count < TrafficTable.maxTopics ? topic : TrafficTable.overflowName
+            if let existing = topics[name] { return existing }
             let created = TopicTraffic()
             topics[name] = created
             return created

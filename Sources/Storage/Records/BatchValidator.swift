@@ -1,20 +1,19 @@
-// Validation of a batch from a producer, before the leader appends it: the header, the checksum, and each record. A
-// valid batch is appended unchanged. The rules are those of Kafka's LogValidator.
+// Validates a producer's batch before the leader appends it: the header, the checksum and every record. The rules match
+// Kafka's LogValidator. A valid batch is appended unchanged.
 //
-// An error of the whole batch ends the validation. Errors of single records are collected, since the response lists
-// them (KIP-467).
+// A batch-level error stops validation. Record-level errors are collected, because the response lists them (KIP-467).
 
 package import Basics
 import Bytes
 
-/// The rules of a topic for its records.
+/// A topic's record validation settings.
 package struct BatchRules: Sendable {
     /// Every record needs a key, since the topic is compacted.
     package var requiresKeys = false
     /// The allowed timestamps; nil with LogAppendTime. A record without a timestamp is always valid.
     package var timestamps: ClosedRange<Int64>?
-    /// The greatest decompressed size of a batch.
-    package var expansionLimit = 1 << 30
+    /// The maximum decompressed size of a batch, in bytes.
+    package var maxDecompressedBytes = 1 << 30
 
     package init() {}
 }
@@ -58,45 +57,47 @@ package enum BatchError: Error, Equatable, Sendable {
     /// The header is inconsistent, or has values that producers must not use.
     case invalidHeader(String)
     case unreadable(RecordError)
-    /// `faults` has the first of the `count` invalid records.
+    /// The first invalid records, up to `maxReportedInvalidRecords`, and the total number of them.
     case invalidRecords([InvalidRecord], count: Int)
 }
 
 /// The properties of a valid batch.
 package struct ValidatedBatch: Sendable {
-    /// The greatest timestamp of the records, and the first record that has it. The header may have another one; Kafka
-    /// corrects it, with the checksum, before it appends the batch.
+    /// The largest record timestamp, and below, the offset delta of the first record that has it. The header may
+    /// disagree; Kafka corrects the header and checksum before appending.
     package var maxTimestamp = Timestamp.none
     package var maxTimestampOffsetDelta: Int32 = -1
     /// The decompressed size of the records.
-    package var expandedCount = 0
+    package var decompressedBytes = 0
     /// Whether a record has the header `martlet-ttl`.
     package var hasTtl = false
-    /// Whether one has a header of `RecordDelay`.
+    /// Whether any record has a delay header; see `RecordDelay`.
     package var hasDelay = false
 
     package init() {}
 }
 
 extension RecordBatch {
-    /// The greatest number of invalid records that the response lists.
-    package static let maxFaults = 1000
+    /// The maximum number of invalid records listed in a response.
+    package static let maxReportedInvalidRecords = 1000
 
     /// Validates a batch from a producer.
     package func validate(_ rules: BatchRules) throws(BatchError) -> ValidatedBatch {
         try checkHeader()
         guard hasValidChecksum else { throw .wrongChecksum }
-        var walk = BatchWalk()
+        var validator = BatchRecordValidator()
         do throws(RecordError) {
-            if !walk.readShortRecords(self, rules: rules) {
-                walk = BatchWalk()
-                try walk.read(self, rules: rules)
+            if !validator.readShortRecords(self, rules: rules) {
+                validator = BatchRecordValidator()
+                try validator.read(self, rules: rules)
             }
         } catch {
             throw .unreadable(error)
         }
-        guard walk.faultCount == 0 else { throw .invalidRecords(walk.faults, count: walk.faultCount) }
-        return walk.found
+        guard validator.invalidRecordCount == 0 else {
+            throw .invalidRecords(validator.invalidRecords, count: validator.invalidRecordCount)
+        }
+        return validator.result
     }
 
     private func checkHeader() throws(BatchError) {
@@ -113,43 +114,43 @@ extension RecordBatch {
     }
 }
 
-/// The validation of the records of one batch.
-private struct BatchWalk {
-    var found = ValidatedBatch()
-    var faults: [InvalidRecord] = []
-    var faultCount = 0
+/// Validates the records of one batch and accumulates the results.
+private struct BatchRecordValidator {
+    var result = ValidatedBatch()
+    var invalidRecords: [InvalidRecord] = []
+    var invalidRecordCount = 0
 
-    /// Reads an uncompressed batch of short records without a `RecordReader`, which costs more than one of them.
-    /// Returns false for any other batch, and for a malformed one.
+    /// Fast path for an uncompressed batch of short records, where creating a `RecordReader` would cost more than
+    /// reading a record. Returns false for any other batch, including a malformed one.
     mutating func readShortRecords(_ batch: RecordBatch, rules: BatchRules) -> Bool {
         let header = batch.header
         guard header.compressionId == 0, header.hasPossibleOffsets else { return false }
         var cursor = ByteReader(batch.payload)
-        var seen = OwnHeaders()
+        var headerFlags = BrokerHeaderFlags()
         for index in 0..<header.recordCount {
-            guard let record = cursor.readShortRecord(&seen) else { return false }
+            guard let record = cursor.readShortRecord(&headerFlags) else { return false }
             check(record, at: index, header: header, rules: rules)
         }
-        found.expandedCount = cursor.position
-        found.hasTtl = seen.hasTtl
-        found.hasDelay = seen.hasDelay
+        result.decompressedBytes = cursor.position
+        result.hasTtl = headerFlags.hasTtl
+        result.hasDelay = headerFlags.hasDelay
         return cursor.remaining == 0
     }
 
     @inline(never)
     mutating func read(_ batch: RecordBatch, rules: BatchRules) throws(RecordError) {
-        var reader = try RecordReader(batch, expansionLimit: rules.expansionLimit)
+        var reader = try RecordReader(batch, maxDecompressedBytes: rules.maxDecompressedBytes)
         let header = batch.header
         var index: Int32 = 0
         while true {
             let short = reader.nextSummary()
-            guard let record = try short == nil ? reader.nextSummaryOfAny() : short else { break }
+            guard let record = try short == nil ? reader.nextSummarySlowPath() : short else { break }
             check(record, at: index, header: header, rules: rules)
             index += 1
         }
-        found.expandedCount = reader.expandedCount
-        found.hasTtl = reader.seen.hasTtl
-        found.hasDelay = reader.seen.hasDelay
+        result.decompressedBytes = reader.decompressedBytes
+        result.hasTtl = reader.headerFlags.hasTtl
+        result.hasDelay = reader.headerFlags.hasDelay
     }
 
     @inline(__always)
@@ -165,15 +166,17 @@ private struct BatchWalk {
             let offset = header.baseOffset + Int64(record.offsetDelta)
             add(.timestampOutOfRange(timestamp, offset: offset, allowed: allowed), at: index)
         }
-        if timestamp > found.maxTimestamp {
-            found.maxTimestamp = timestamp
-            found.maxTimestampOffsetDelta = index
+        if timestamp > result.maxTimestamp {
+            result.maxTimestamp = timestamp
+            result.maxTimestampOffsetDelta = index
         }
     }
 
     @inline(never)
     private mutating func add(_ kind: InvalidRecord.Kind, at index: Int32) {
-        faultCount += 1
-        if faults.count < RecordBatch.maxFaults { faults.append(InvalidRecord(batchIndex: index, kind: kind)) }
+        invalidRecordCount += 1
+        if invalidRecords.count < RecordBatch.maxReportedInvalidRecords {
+            invalidRecords.append(InvalidRecord(batchIndex: index, kind: kind))
+        }
     }
 }

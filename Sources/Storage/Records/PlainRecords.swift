@@ -1,9 +1,10 @@
-// Batches of small records without headers, as in the metadata log and the logs of coordinators.
+// Encodes and decodes batches of small key-value records without headers, as used by the metadata log and coordinator
+// logs.
 
 package import Basics
 import Bytes
 
-/// A key and a value; null is nil.
+/// A record's key and value. Either may be null.
 @usableFromInline
 package struct PlainRecord: Hashable, Sendable {
     @usableFromInline package var key: [UInt8]?
@@ -16,8 +17,8 @@ package struct PlainRecord: Hashable, Sendable {
 }
 
 extension RecordBatch {
-    /// Encodes `records`, of which there is at least one, as an uncompressed batch that begins at `baseOffset`.
-    /// `transaction` has the producer whose transaction they belong to.
+    /// Encodes `records`, which must not be empty, as an uncompressed batch starting at `baseOffset`. If `transaction`
+    /// is given, the batch is part of that producer's transaction.
     package init(
         plain records: [PlainRecord], at baseOffset: Offset, epoch: LeaderEpoch, timestamp: Timestamp, isControl: Bool,
         transaction: (producerId: Int64, epoch: Int16)? = nil
@@ -36,15 +37,15 @@ extension RecordBatch {
             builder.append(
                 timestamp: timestamp, key: record.key.map { ByteSlice($0) }, value: record.value.map { ByteSlice($0) })
         }
-        self = builder.finishPlain()
+        self = builder.finishUncompressed()
     }
 
-    /// Decodes all records with their offsets, without headers. Only for batches that the broker has written, which are
-    /// small. `expansionLimit` is the greatest decompressed size.
+    /// Decodes all records with their offsets, ignoring headers. This copies every record, so use it only for the small
+    /// batches that the broker itself writes.
     package func plainRecords(
-        expansionLimit: Int = 1 << 26
+        maxDecompressedBytes: Int = 1 << 26
     ) throws(RecordError) -> [(offset: Offset, record: PlainRecord)] {
-        var reader = try RecordReader(self, expansionLimit: expansionLimit)
+        var reader = try RecordReader(self, maxDecompressedBytes: maxDecompressedBytes)
         var records: [(offset: Offset, record: PlainRecord)] = []
         while let record = try reader.next() {
             records.append((record.offset, PlainRecord(key: record.key?.array, value: record.value?.array)))

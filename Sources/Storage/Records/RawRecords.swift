@@ -1,29 +1,29 @@
-// Records without compression as they lie one after the other, for who copies some of them without decoding. Only for
-// bytes that a broker has written.
+// Finds record boundaries in uncompressed data, so that records can be copied without being decoded. Use it only for
+// data that a broker has written.
 
 package import Bytes
 
-/// The positions of one record.
+/// The deltas and byte ranges of one encoded record.
 package struct RawRecord {
     package let timestampDelta: Int64
     package let offsetDelta: Int32
-    /// All of it, from its length on.
+    /// The whole record, including its length prefix.
     package let range: Range<Int>
-    /// Its key, value and headers.
+    /// The encoded key, value and headers.
     package let body: Range<Int>
 
-    /// Returns key and value; nil if they are not there. `bytes` has the record.
-    package func parts(in bytes: ByteSlice) -> (key: ByteSlice?, value: ByteSlice?)? {
+    /// Returns the key and value, or nil if they are malformed. `bytes` is the buffer that the record was read from.
+    package func keyAndValue(in bytes: ByteSlice) -> (key: ByteSlice?, value: ByteSlice?)? {
         var reader = ByteReader(bytes[body])
         do throws(DecodeError) {
-            return (try reader.readPart("key"), try reader.readPart("value"))
+            return (try reader.readLengthPrefixed("key"), try reader.readLengthPrefixed("value"))
         } catch {
             return nil
         }
     }
 }
 
-/// It ends before a record that is not whole.
+/// Iterates over encoded records, stopping at the first incomplete one.
 package struct RawRecords: Sequence, IteratorProtocol {
     private var reader: ByteReader
 

@@ -1,4 +1,4 @@
-// One record of a batch, as views of the batch's bytes or of a decompressed block.
+// Decodes a single record. Its key, value and headers are zero-copy slices of the batch or of a decompressed block.
 //
 //     length           varint   bytes after this field
 //     attributes       int8     none defined
@@ -16,18 +16,19 @@ package import Bytes
 package struct Record: Sendable {
     package let offset: Offset
     package let offsetDelta: Int32
-    /// Whether `timestamp` is the time at which the broker got the batch, and not that of the producer.
+    /// Whether `timestamp` is the broker's append time rather than the producer's create time.
     package let isLogAppendTime: Bool
     package let timestamp: Timestamp
     package let key: ByteSlice?
     package let value: ByteSlice?
     package let headerCount: Int
-    /// The encoded headers, which were validated.
+    /// The encoded headers, already validated.
     package let headerBytes: ByteSlice
 
-    /// A copy with its own bytes, so that the batch need not stay in memory. Keys and values end after `maxPart` bytes.
-    package func copied(maxPart: Int = .max) -> Record {
-        func copy(_ bytes: ByteSlice) -> ByteSlice { ByteSlice(bytes.prefix(maxPart).array) }
+    /// Returns a deep copy that does not keep the batch in memory. The key and value are truncated to `maxFieldBytes`
+    /// bytes.
+    package func copied(maxFieldBytes: Int = .max) -> Record {
+        func copy(_ bytes: ByteSlice) -> ByteSlice { ByteSlice(bytes.prefix(maxFieldBytes).array) }
         return Record(
             offset: offset, offsetDelta: offsetDelta, isLogAppendTime: isLogAppendTime, timestamp: timestamp,
             key: key.map(copy),
@@ -40,8 +41,8 @@ package struct Record: Sendable {
         var found: ByteSlice?
         do throws(DecodeError) {
             for _ in 0..<headerCount {
-                let name = try reader.readPart("headerKey")
-                let value = try reader.readPart("headerValue")
+                let name = try reader.readLengthPrefixed("headerKey")
+                let value = try reader.readLengthPrefixed("headerValue")
                 if name?.isText(key) ?? false { found = value }
             }
         } catch {
@@ -57,8 +58,8 @@ package struct Record: Sendable {
         found.reserveCapacity(headerCount)
         do throws(DecodeError) {
             for _ in 0..<headerCount {
-                let key = try reader.readPart("headerKey") ?? .empty
-                found.append(RecordHeader(key: key.string, value: try reader.readPart("headerValue")))
+                let key = try reader.readLengthPrefixed("headerKey") ?? .empty
+                found.append(RecordHeader(key: key.string, value: try reader.readLengthPrefixed("headerValue")))
             }
         } catch {
             preconditionFailure("the headers were checked when the record was read")
@@ -78,22 +79,22 @@ package struct RecordHeader: Equatable, Sendable {
     }
 }
 
-/// The positions of the parts of a record. Without slices, so that validation needs no reference counting. Positions
-/// count from the start of the reader's bytes.
-struct RecordShape {
+/// The positions of a record's fields, relative to the start of the reader's buffer. It holds no slices, so validation
+/// avoids reference counting.
+struct RecordFieldLayout {
     /// The position of the attributes, after the length.
     var start: Int
     var timestampDelta: Int64
     /// The position of the offset delta, after the timestamp delta.
     var offsetStart: Int
     var offsetDelta: Int32
-    var key: Part
-    var value: Part
+    var key: FieldExtent
+    var value: FieldExtent
     var headerCount: Int
     var headers: Range<Int>
 
-    /// The position and size of a part; the size is -1 for null.
-    struct Part {
+    /// The position and size of a key or value. The size is -1 for null.
+    struct FieldExtent {
         var position: Int
         var count: Int
 
@@ -102,7 +103,8 @@ struct RecordShape {
         func view(of bytes: ByteSlice) -> ByteSlice? { isNull ? nil : bytes[position..<position + count] }
     }
 
-    /// Reads the fields after the length. They must have exactly `length` bytes, which `reader` has.
+    /// Reads the fields after the length prefix, which must total exactly `length` bytes. `reader` must have that many
+    /// bytes remaining.
     init(_ reader: inout ByteReader, length: Int) throws(DecodeError) {
         start = reader.position
         let end = start + length
@@ -110,8 +112,8 @@ struct RecordShape {
         timestampDelta = try reader.readVarlong("timestampDelta")
         offsetStart = reader.position
         offsetDelta = try reader.readVarint("offsetDelta")
-        key = try reader.skipPart(end, field: "key")
-        value = try reader.skipPart(end, field: "value")
+        key = try reader.skipLengthPrefixed(end, field: "key")
+        value = try reader.skipLengthPrefixed(end, field: "value")
         headerCount = Int(try reader.readVarint("headerCount"))
         guard headerCount >= 0 else { throw reader.failure(.negativeLength(headerCount), "headerCount") }
         // The shortest header takes two bytes.
@@ -120,33 +122,33 @@ struct RecordShape {
         }
         let headersStart = reader.position
         for _ in 0..<headerCount {
-            if try reader.skipPart(end, field: "headerKey").isNull {
+            if try reader.skipLengthPrefixed(end, field: "headerKey").isNull {
                 throw reader.failure(.unexpectedNull, "headerKey")
             }
-            _ = try reader.skipPart(end, field: "headerValue")
+            _ = try reader.skipLengthPrefixed(end, field: "headerValue")
         }
-        // The last field may end after the record.
+        // In a malformed record, the last field can run past the declared length.
         guard reader.position == end else { throw reader.failure(.lengthTooLarge(length), "length") }
         headers = headersStart..<end
     }
 }
 
 extension Record {
-    /// Decodes the record at the positions of `shape` in `bytes`.
-    init(_ shape: RecordShape, bytes: ByteSlice, in batch: BatchHeader) {
-        offsetDelta = shape.offsetDelta
-        offset = batch.baseOffset + Int64(shape.offsetDelta)
+    /// Decodes the record at the positions of `layout` in `bytes`.
+    init(_ layout: RecordFieldLayout, bytes: ByteSlice, in batch: BatchHeader) {
+        offsetDelta = layout.offsetDelta
+        offset = batch.baseOffset + Int64(layout.offsetDelta)
         isLogAppendTime = batch.isLogAppendTime
-        timestamp = batch.timestamp(shape.timestampDelta)
-        key = shape.key.view(of: bytes)
-        value = shape.value.view(of: bytes)
-        headerCount = shape.headerCount
-        headerBytes = bytes[shape.headers]
+        timestamp = batch.timestamp(layout.timestampDelta)
+        key = layout.key.view(of: bytes)
+        value = layout.value.view(of: bytes)
+        headerCount = layout.headerCount
+        headerBytes = bytes[layout.headers]
     }
 }
 
 extension BatchHeader {
-    /// The timestamp of a record with this delta: that of the batch with LogAppendTime.
+    /// Returns the timestamp of a record with this delta. With LogAppendTime, all records have the batch's timestamp.
     func timestamp(_ delta: Int64) -> Timestamp {
         isLogAppendTime ? maxTimestamp : Timestamp(milliseconds: baseTimestamp.milliseconds &+ delta)
     }
@@ -154,19 +156,21 @@ extension BatchHeader {
 
 extension ByteReader {
     /// Reads bytes with a varint length. Any negative length is null, as in Kafka.
-    mutating func readPart(_ field: StaticString) throws(DecodeError) -> ByteSlice? {
+    mutating func readLengthPrefixed(_ field: StaticString) throws(DecodeError) -> ByteSlice? {
         let length = try readVarint(field)
         return length < 0 ? nil : try readSlice(Int(length), field: field)
     }
 
     /// Skips bytes with a varint length, which must end at or before `end`.
-    fileprivate mutating func skipPart(_ end: Int, field: StaticString) throws(DecodeError) -> RecordShape.Part {
+    fileprivate mutating func skipLengthPrefixed(_ end: Int, field: StaticString) throws(DecodeError)
+        -> RecordFieldLayout.FieldExtent
+    {
         let length = Int(try readVarint(field))
-        guard length >= 0 else { return RecordShape.Part(position: position, count: -1) }
+        guard length >= 0 else { return RecordFieldLayout.FieldExtent(position: position, count: -1) }
         guard length <= end - position else {
             throw failure(.truncated(needed: length, remaining: max(0, end - position)), field)
         }
         try skip(length, field: field)
-        return RecordShape.Part(position: position - length, count: length)
+        return RecordFieldLayout.FieldExtent(position: position - length, count: length)
     }
 }

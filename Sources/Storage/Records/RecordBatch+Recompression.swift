@@ -1,19 +1,19 @@
-// Recompression of a batch, for topics whose `compression.type` is not that of the producer.
+// Recompresses a batch when the topic's `compression.type` differs from the producer's.
 
 import Basics
 package import Bytes
 
 extension RecordBatch {
-    /// Returns a batch with the same records and header, compressed with `target`. The decompressed records are in
-    /// memory, at most `expansionLimit` bytes.
+    /// Returns the batch recompressed with `target`. All records are decompressed into memory at once, up to
+    /// `maxDecompressedBytes` bytes.
     package func recompressed(
-        _ target: CompressionType, level: Int?, expansionLimit: Int
+        _ target: CompressionType, level: Int?, maxDecompressedBytes: Int
     ) throws(RecordError) -> ByteSlice {
         guard let source = CompressionType(rawValue: header.compressionId) else {
             throw .unknownCompression(header.compressionId)
         }
         do throws(CompressionError) {
-            let records = try target.compress(try source.decompress(payload, limit: expansionLimit), level: level)
+            let records = try target.compress(try source.decompress(payload, limit: maxDecompressedBytes), level: level)
             var writer = ByteWriter(capacity: BatchHeader.size + records.count)
             writer.write(bytes.prefix(BatchHeader.size))
             writer.write(records)

@@ -1,9 +1,9 @@
-// Batches with a part of their records, as compaction writes them, and as a leader stores them without delayed records
-// and without second copies.
+// Rewrites a batch with a subset of its records. Used by compaction, and by the leader to remove delayed and duplicate
+// records before appending.
 //
-// The remaining records are copied without decoding keys, values and headers. The header keeps base offset, last
-// offset, producer, sequence number and leader epoch, so that the batch covers the same offsets as before. Only a
-// delete horizon (KIP-534) changes the timestamp deltas, since it replaces the base timestamp.
+// Retained records are copied without decoding their keys, values or headers. The base offset, last offset, producer,
+// sequence number and leader epoch are preserved, so the batch covers the same offset range. Timestamp deltas change
+// only when a delete horizon (KIP-534) replaces the base timestamp.
 
 package import Basics
 package import Bytes
@@ -13,81 +13,88 @@ package struct RecordSelection: Sendable {
     /// Whether each record is kept, in order.
     package fileprivate(set) var kept: [Bool] = []
     package fileprivate(set) var keptCount = 0
-    /// A kept record has no value.
+    /// Whether any kept record has a null value.
     package fileprivate(set) var hasTombstone = false
     /// The greatest timestamp of the kept records.
     package fileprivate(set) var maxTimestamp = Timestamp.none
 
-    package var isWhole: Bool { keptCount == kept.count }
+    package var keepsAll: Bool { keptCount == kept.count }
     package var isEmpty: Bool { keptCount == 0 }
 }
 
 extension RecordBatch {
-    /// Calls `stays` for each record, with its offset, its key, and whether it has a value.
+    /// Selects records by offset, key, and whether they have a value.
     package func select(
-        _ stays: (_ offset: Offset, _ key: ByteSlice?, _ hasValue: Bool) -> Bool
+        _ shouldKeep: (_ offset: Offset, _ key: ByteSlice?, _ hasValue: Bool) -> Bool
     ) throws(RecordError) -> RecordSelection {
-        try selectShapes { shape, content in
-            stays(header.baseOffset + Int64(shape.offsetDelta), shape.key.view(of: content), !shape.value.isNull)
+        try selectByLayout { layout, content in
+            shouldKeep(
+                header.baseOffset + Int64(layout.offsetDelta), layout.key.view(of: content), !layout.value.isNull)
         }
     }
 
-    /// Calls `stays` for each record, with the timestamp that its producer has given it.
-    package func selectRecords(_ stays: (Record, _ sent: Timestamp) -> Bool) throws(RecordError) -> RecordSelection {
-        try selectShapes { shape, content in
-            stays(
-                Record(shape, bytes: content, in: header),
-                Timestamp(milliseconds: header.baseTimestamp.milliseconds &+ shape.timestampDelta))
+    /// Selects records by their decoded content and the timestamp that the producer assigned.
+    package func selectRecords(_ shouldKeep: (Record, _ sent: Timestamp) -> Bool) throws(RecordError) -> RecordSelection
+    {
+        try selectByLayout { layout, content in
+            shouldKeep(
+                Record(layout, bytes: content, in: header),
+                Timestamp(milliseconds: header.baseTimestamp.milliseconds &+ layout.timestampDelta))
         }
     }
 
-    private func selectShapes(_ stays: (RecordShape, ByteSlice) -> Bool) throws(RecordError) -> RecordSelection {
+    private func selectByLayout(_ shouldKeep: (RecordFieldLayout, ByteSlice) -> Bool) throws(RecordError)
+        -> RecordSelection
+    {
         // The reader decompresses block by block, so the size needs no limit.
-        var reader = try RecordReader(self, expansionLimit: .max)
+        var reader = try RecordReader(self, maxDecompressedBytes: .max)
         var selection = RecordSelection()
         selection.kept.reserveCapacity(Int(min(header.recordCount, 1 << 16)))
-        while let shape = try reader.nextShape() {
-            let keeps = stays(shape, reader.content)
+        while let layout = try reader.nextLayout() {
+            let keeps = shouldKeep(layout, reader.content)
             selection.kept.append(keeps)
             guard keeps else { continue }
             selection.keptCount += 1
-            selection.hasTombstone = selection.hasTombstone || shape.value.isNull
-            selection.maxTimestamp = max(selection.maxTimestamp, header.timestamp(shape.timestampDelta))
+            selection.hasTombstone = selection.hasTombstone || layout.value.isNull
+            selection.maxTimestamp = max(selection.maxTimestamp, header.timestamp(layout.timestampDelta))
         }
         return selection
     }
 
-    /// Returns a produced batch with the selected records alone. Each of them gets the header that `added` returns for
-    /// its index.
-    package func reduced(
-        to selection: RecordSelection, adding added: (Int) -> RecordHeader? = { _ in nil }
+    /// Returns a produced batch with only the selected records. `extraHeader` may return an extra header for the record
+    /// at each index.
+    package func filtered(
+        to selection: RecordSelection, adding extraHeader: (Int) -> RecordHeader? = { _ in nil }
     ) throws(RecordError) -> RecordBatch {
         let bytes =
             selection.isEmpty
-            ? emptied() : try encoded(keeping: selection, deleteHorizon: nil, expansionLimit: .max, adding: added)
+            ? emptied()
+            : try encoded(keeping: selection, deleteHorizon: nil, maxDecompressedBytes: .max, adding: extraHeader)
         guard var created = RecordBatch(bytes) else { preconditionFailure("a batch that was just encoded is one") }
         created.hasTtl = hasTtl
         return created
     }
 
-    /// Encodes a batch with the selected records and the same compression. `deleteHorizon` is the time when its
-    /// tombstones may be removed; nil keeps the present one. Throws if the kept records have more than `expansionLimit`
+    /// Encodes the selected records as a batch with the same compression. `deleteHorizon` is the time after which its
+    /// tombstones may be removed; nil leaves it unchanged. Throws if the kept records exceed `maxDecompressedBytes`
     /// bytes.
     package func encoded(
-        keeping selection: RecordSelection, deleteHorizon: Timestamp?, expansionLimit: Int,
-        adding added: (Int) -> RecordHeader? = { _ in nil }
+        keeping selection: RecordSelection, deleteHorizon: Timestamp?, maxDecompressedBytes: Int,
+        adding extraHeader: (Int) -> RecordHeader? = { _ in nil }
     ) throws(RecordError) -> ByteSlice {
         let base = deleteHorizon ?? header.baseTimestamp
         let shift = header.baseTimestamp.milliseconds &- base.milliseconds
-        var reader = try RecordReader(self, expansionLimit: .max)
+        var reader = try RecordReader(self, maxDecompressedBytes: .max)
         var records = ByteWriter(capacity: max(0, header.byteCount - BatchHeader.size))
-        while let shape = try reader.nextShape() {
+        while let layout = try reader.nextLayout() {
             guard selection.kept[reader.index - 1] else { continue }
-            guard records.count <= expansionLimit else { throw .compression(.tooLarge(limit: expansionLimit)) }
-            if let header = added(reader.index - 1) {
-                records.copy(shape, of: reader.content, adding: header)
+            guard records.count <= maxDecompressedBytes else {
+                throw .compression(.tooLarge(limit: maxDecompressedBytes))
+            }
+            if let header = extraHeader(reader.index - 1) {
+                records.copy(layout, of: reader.content, adding: header)
             } else {
-                records.copy(shape, of: reader.content, shift: shift)
+                records.copy(layout, of: reader.content, shift: shift)
             }
         }
         let type = CompressionType(rawValue: header.compressionId) ?? .none
@@ -127,12 +134,12 @@ extension RecordBatch {
 }
 
 extension ByteWriter {
-    /// Copies a record of `content`, with one more header.
-    fileprivate mutating func copy(_ shape: RecordShape, of content: ByteSlice, adding header: RecordHeader) {
-        let head = content[shape.start..<shape.value.position + max(0, shape.value.count)]
-        var headers = ByteWriter(capacity: 64 + shape.headers.count)
-        headers.writeVarint(Int32(truncatingIfNeeded: shape.headerCount + 1))
-        headers.write(content[shape.headers])
+    /// Copies a record from `content`, appending one header.
+    fileprivate mutating func copy(_ layout: RecordFieldLayout, of content: ByteSlice, adding header: RecordHeader) {
+        let head = content[layout.start..<layout.value.position + max(0, layout.value.count)]
+        var headers = ByteWriter(capacity: 64 + layout.headers.count)
+        headers.writeVarint(Int32(truncatingIfNeeded: layout.headerCount + 1))
+        headers.write(content[layout.headers])
         headers.write(header)
         writeVarint(Int32(truncatingIfNeeded: head.count + headers.count))
         write(head)
@@ -140,16 +147,16 @@ extension ByteWriter {
     }
 
     /// Copies a record of `content`, with `shift` added to its timestamp delta.
-    fileprivate mutating func copy(_ shape: RecordShape, of content: ByteSlice, shift: Int64) {
-        let end = shape.headers.upperBound
+    fileprivate mutating func copy(_ layout: RecordFieldLayout, of content: ByteSlice, shift: Int64) {
+        let end = layout.headers.upperBound
         guard shift != 0 else {
-            writeVarint(Int32(truncatingIfNeeded: end - shape.start))
-            return write(content[shape.start..<end])
+            writeVarint(Int32(truncatingIfNeeded: end - layout.start))
+            return write(content[layout.start..<end])
         }
-        let delta = shape.timestampDelta &+ shift
-        writeVarint(Int32(truncatingIfNeeded: 1 + sizeOfVarlong(delta) + end - shape.offsetStart))
-        write(content[shape.start..<shape.start + 1])
+        let delta = layout.timestampDelta &+ shift
+        writeVarint(Int32(truncatingIfNeeded: 1 + sizeOfVarlong(delta) + end - layout.offsetStart))
+        write(content[layout.start..<layout.start + 1])
         writeVarlong(delta)
-        write(content[shape.offsetStart..<end])
+        write(content[layout.offsetStart..<end])
     }
 }

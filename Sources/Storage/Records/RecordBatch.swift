@@ -27,16 +27,16 @@ public import Bytes
 package struct BatchHeader: Hashable, Sendable {
     /// The size of the header, and of the smallest batch.
     @inlinable package static var size: Int { 61 }
-    /// The size of base offset and length field, which the length does not include.
+    /// The size of the base offset and length fields, which the batch length excludes.
     @inlinable package static var logOverhead: Int { 12 }
     @inlinable package static var currentMagic: Int8 { 2 }
-    /// The length field of a batch without records: `size` without `logOverhead`.
+    /// The length field of an empty batch: `size` minus `logOverhead`.
     static let lengthWithoutRecords: Int32 = 49
-    /// The greatest size of the records, since the length field has 32 bits.
-    package static let maxPayload = Int(Int32.max - lengthWithoutRecords)
+    /// The maximum size of the records, imposed by the 32-bit length field.
+    package static let maxPayloadBytes = Int(Int32.max - lengthWithoutRecords)
 
     @usableFromInline package var baseOffset: Offset
-    /// The size of the whole batch, from the base offset on.
+    /// The size of the whole batch, including `logOverhead`.
     @usableFromInline package var byteCount: Int
     @usableFromInline package var leaderEpoch: LeaderEpoch
     @usableFromInline package var magic: Int8
@@ -60,12 +60,12 @@ package struct BatchHeader: Hashable, Sendable {
     @inlinable package var hasDeleteHorizon: Bool { attributes & 64 != 0 }
     @inlinable package var hasProducerId: Bool { producerId >= 0 }
 
-    /// The sequence number of the last record; it wraps from the greatest Int32 to 0 (KIP-98).
+    /// The sequence number of the last record. Sequence numbers wrap from `Int32.max` to 0 (KIP-98).
     package var lastSequence: Int32 { BatchHeader.sequence(baseSequence, advancedBy: lastOffsetDelta) }
 
     /// Returns the length field of a batch with `payload`. Throws `tooLarge` if it does not fit into 32 bits.
     static func length(of payload: ByteSlice) throws(CompressionError) -> Int32 {
-        guard payload.count <= maxPayload else { throw .tooLarge(limit: maxPayload) }
+        guard payload.count <= maxPayloadBytes else { throw .tooLarge(limit: maxPayloadBytes) }
         return lengthWithoutRecords + Int32(truncatingIfNeeded: payload.count)
     }
 
@@ -74,7 +74,7 @@ package struct BatchHeader: Hashable, Sendable {
         return (base &+ delta) & 0x7fff_ffff
     }
 
-    /// Reads the header at `position`; nil if `bytes` has fewer than `size` bytes from there on.
+    /// Reads the header at `position`. Returns nil if fewer than `size` bytes remain.
     package init?(_ bytes: ByteSlice, at position: Int = 0) {
         guard position >= 0, bytes.count - position >= BatchHeader.size else { return nil }
         self.init(in: bytes.memory, at: bytes.offset + position)
@@ -82,7 +82,7 @@ package struct BatchHeader: Hashable, Sendable {
 
     @inlinable @inline(__always)
     init(in memory: Memory, at position: Int) {
-        // With a constant size the compiler drops the check of each load.
+        // A slice of constant size lets the compiler eliminate the bounds check on each load.
         let head = ByteSlice(memory, offset: position, count: BatchHeader.size)
         baseOffset = Offset(head.load(Int64.self, at: 0))
         byteCount = BatchHeader.logOverhead + Int(head.load(Int32.self, at: 8))
@@ -99,29 +99,32 @@ package struct BatchHeader: Hashable, Sendable {
         recordCount = head.load(Int32.self, at: 57)
     }
 
-    /// Whether length, magic and offsets are possible. Does not check the content.
+    /// Whether the length, magic and offsets are in range. Does not check the records.
     @inlinable package var isPlausible: Bool {
         byteCount >= BatchHeader.size && magic == BatchHeader.currentMagic && hasPossibleOffsets
     }
 
-    /// Whether all offsets of the batch, and the next one, are possible. The checksum does not cover the base offset.
+    /// Whether the batch's offsets, including `nextOffset`, are non-negative and cannot overflow. This needs a separate
+    /// check because the checksum does not cover the base offset.
     @inlinable package var hasPossibleOffsets: Bool {
         baseOffset.rawValue >= 0 && lastOffsetDelta >= 0 && baseOffset.rawValue < .max - Int64(Int32.max)
     }
 }
 
-/// A complete batch. Copies share its bytes, and so see the offset and the times that an append writes into them.
+/// A complete record batch. Copies share the underlying bytes, so they all see the offset and timestamps that an append
+/// writes into the header.
 @frozen
 @usableFromInline
 package struct RecordBatch: Sendable {
     /// `bytes.count == header.byteCount >= BatchHeader.size`.
     @usableFromInline package let bytes: ByteSlice
-    /// Whether a record has the header `martlet-ttl`. Only the validation of a produced batch sets it.
+    /// Whether any record has a `martlet-ttl` header. Set only when a produced batch is validated.
     package var hasTtl = false
-    /// Whether one has a header of `RecordDelay`; likewise.
+    /// Whether any record has a delay header; see `RecordDelay`. Set only when a produced batch is validated.
     package var hasDelay = false
 
-    /// Read in place, so that a batch fits into registers. The compiler loads only the fields that are used.
+    /// Decoded on access rather than stored, so that a batch fits in registers. The compiler loads only the fields that
+    /// are used.
     @inlinable @inline(__always) package var header: BatchHeader { BatchHeader(in: bytes.memory, at: bytes.offset) }
 
     /// The batch at the start of `bytes`; nil if it is incomplete or its length is impossible.
@@ -137,7 +140,8 @@ package struct RecordBatch: Sendable {
 
     package var hasValidChecksum: Bool { bytes.dropFirst(21).crc32c() == header.crc }
 
-    /// Sets base offset and leader epoch. The writer of the partition calls this once, before it publishes the batch.
+    /// Sets the base offset and leader epoch. The partition's writer calls this once, before the batch becomes visible
+    /// to readers.
     package mutating func assignOffset(_ offset: Offset, epoch: LeaderEpoch) {
         bytes.patch(offset.rawValue, at: 0)
         bytes.patch(epoch.rawValue, at: 12)
@@ -145,11 +149,11 @@ package struct RecordBatch: Sendable {
 
     /// Changes the batch to LogAppendTime (KIP-32): sets attribute bit 3 and the max timestamp, and computes the
     /// checksum.
-    package mutating func stampAppendTime(_ time: Timestamp) { setTimes(isLogAppendTime: true, max: time) }
+    package mutating func stampAppendTime(_ time: Timestamp) { setTimestamps(isLogAppendTime: true, max: time) }
 
-    /// Corrects the timestamp type and the max timestamp in the header if a client has set them wrongly. Computes the
-    /// checksum only then.
-    package mutating func setTimes(isLogAppendTime: Bool, max time: Timestamp) {
+    /// Sets the timestamp type and max timestamp in the header, which a client may have set incorrectly. Recomputes the
+    /// checksum only if either changes.
+    package mutating func setTimestamps(isLogAppendTime: Bool, max time: Timestamp) {
         guard header.isLogAppendTime != isLogAppendTime || header.maxTimestamp != time else { return }
         bytes.patch(isLogAppendTime ? header.attributes | 8 : header.attributes & ~8, at: 21)
         bytes.patch(time.milliseconds, at: 35)
@@ -157,7 +161,7 @@ package struct RecordBatch: Sendable {
     }
 }
 
-/// Iterates over the batches in some bytes.
+/// Iterates over the complete batches in a buffer.
 package struct RecordBatchSequence: Sequence, IteratorProtocol {
     private var rest: ByteSlice
 

@@ -1,7 +1,7 @@
-// Encoding of record batches, for clients and for records of the broker itself. Compaction and recompression change
-// existing batches (`RecordBatch+Selection`, `RecordBatch+Recompression`).
+// Encodes new record batches, for clients and for the broker's own records. Compaction and recompression rewrite an
+// existing `RecordBatch` instead.
 //
-// Records are appended in the order of their offsets. `finish` writes the header and computes the checksum.
+// Records are appended in offset order. `finish` writes the header and computes the checksum.
 
 package import Basics
 package import Bytes
@@ -15,8 +15,7 @@ package struct RecordBatchBuilder: ~Copyable {
     package var baseSequence: Int32 = -1
     package var isTransactional = false
     package var isControl = false
-    /// The delta of the batch's last offset, if that is not the last record's, as in a batch without records that fills
-    /// a gap.
+    /// Overrides the last offset delta, for example in an empty batch that covers an offset gap.
     package var lastOffsetDelta: Int32?
 
     package private(set) var recordCount: Int32 = 0
@@ -24,7 +23,7 @@ package struct RecordBatchBuilder: ~Copyable {
     private var maxTimestamp = Timestamp.none
     private var records: ByteWriter
 
-    /// A builder for records from `baseOffset` on. It does not grow for up to `capacity` bytes of records.
+    /// Creates a builder for records starting at `baseOffset`, preallocating `capacity` bytes for them.
     package init(baseOffset: Offset = .zero, capacity: Int = 1024) {
         self.baseOffset = baseOffset
         records = ByteWriter(capacity: capacity)
@@ -33,7 +32,7 @@ package struct RecordBatchBuilder: ~Copyable {
     /// The size of the batch so far, without compression.
     package var byteCount: Int { BatchHeader.size + records.count }
 
-    /// The greatest possible size of a record with these parts.
+    /// Returns an upper bound on the encoded size of a record.
     package static func maxSize(key: ByteSlice?, value: ByteSlice?, headers: [RecordHeader] = []) -> Int {
         let headerBytes = headers.reduce(0) { $0 + 10 + $1.key.utf8.count + ($1.value?.count ?? 0) }
         return 36 + (key?.count ?? 0) + (value?.count ?? 0) + headerBytes
@@ -43,8 +42,8 @@ package struct RecordBatchBuilder: ~Copyable {
     package mutating func append(timestamp: Timestamp, key: ByteSlice?, value: ByteSlice?, headers: [RecordHeader] = [])
     {
         beginRecord(timestamp, bodySize: RecordBatchBuilder.bodySize(key, value: value, headers: headers))
-        records.writePart(key)
-        records.writePart(value)
+        records.writeLengthPrefixed(key)
+        records.writeLengthPrefixed(value)
         records.writeVarint(Int32(truncatingIfNeeded: headers.count))
         for header in headers { records.write(header) }
     }
@@ -69,20 +68,20 @@ package struct RecordBatchBuilder: ~Copyable {
     }
 
     private static func bodySize(_ key: ByteSlice?, value: ByteSlice?, headers: [RecordHeader]) -> Int {
-        func sizeOfPart(_ part: ByteSlice?) -> Int {
+        func sizeOfField(_ part: ByteSlice?) -> Int {
             guard let part else { return 1 }
             return sizeOfVarint(Int32(truncatingIfNeeded: part.count)) + part.count
         }
-        var size = sizeOfPart(key) + sizeOfPart(value) + sizeOfVarint(Int32(truncatingIfNeeded: headers.count))
+        var size = sizeOfField(key) + sizeOfField(value) + sizeOfVarint(Int32(truncatingIfNeeded: headers.count))
         for header in headers {
             let length = header.key.utf8.count
-            size += sizeOfVarint(Int32(truncatingIfNeeded: length)) + length + sizeOfPart(header.value)
+            size += sizeOfVarint(Int32(truncatingIfNeeded: length)) + length + sizeOfField(header.value)
         }
         return size
     }
 
-    /// Returns the batch without compression. The caller has limited its size.
-    package consuming func finishPlain() -> RecordBatch {
+    /// Returns the batch uncompressed. The caller must have kept its size within the limit.
+    package consuming func finishUncompressed() -> RecordBatch {
         guard let bytes = try? finish(), let batch = RecordBatch(bytes) else {
             preconditionFailure("an uncompressed batch that was just built is one")
         }
@@ -123,11 +122,11 @@ extension ByteWriter {
     mutating func write(_ header: RecordHeader) {
         writeVarint(Int32(truncatingIfNeeded: header.key.utf8.count))
         write(utf8: header.key)
-        writePart(header.value)
+        writeLengthPrefixed(header.value)
     }
 
     /// Writes bytes with a varint length, -1 for null.
-    fileprivate mutating func writePart(_ part: ByteSlice?) {
+    fileprivate mutating func writeLengthPrefixed(_ part: ByteSlice?) {
         guard let part else { return writeVarint(-1) }
         writeVarint(Int32(truncatingIfNeeded: part.count))
         write(part)

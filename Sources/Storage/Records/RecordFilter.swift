@@ -1,18 +1,18 @@
-// What a search of records looks for.
+// The filter for searching records by key, value or header.
 
 import Bytes
 
-/// Texts that a record must have. Upper and lower case differ; an empty text is in every record.
+/// Substrings that a record must contain. Matching is case-sensitive, and an empty string matches every record.
 package struct RecordFilter: Sendable {
-    /// The arguments of `init`. A client sends them to brokers, which search their logs.
+    /// The original search terms, which a client sends to brokers for server-side searching.
     package let terms: (key: String, text: String, header: String)
     private let key: ByteSlice
     private let text: ByteSlice
     private let headerName: String
     private let headerValue: ByteSlice?
 
-    /// `key` is a part of the key, `text` one of the value. `header` is `NAME`, or `NAME=VALUE` with a part of the
-    /// value.
+    /// `key` is a substring of the record key, and `text` a substring of its value. `header` is `NAME`, or `NAME=VALUE`
+    /// to also match a substring of the header's value.
     package init(key: String = "", text: String = "", header: String = "") {
         terms = (key, text, header)
         self.key = ByteSlice(key.utf8)

@@ -1,56 +1,55 @@
-// Validation of records that are longer than a block, without their bytes: a batch of a few kilobytes can have a record
-// of 100 MB.
+// Validates large compressed records by streaming over them instead of buffering them. A batch of a few kilobytes can
+// decompress to a 100 MB record.
 
 import Bytes
 
 extension RecordReader {
-    /// Reads the next record as `nextSummary` does, whatever it is; nil after the last one. The memory does not grow
-    /// with a long record of a compressed batch.
-    mutating func nextSummaryOfAny() throws(RecordError) -> RecordSummary? {
+    /// The general form of `nextSummary`, which handles a record of any size. Returns nil after the last record. Memory
+    /// use does not grow with the size of a compressed record.
+    mutating func nextSummarySlowPath() throws(RecordError) -> RecordSummary? {
         guard let length = try nextLength() else { return nil }
         guard !isDrained, length > RecordReader.blockCapacity / 2 else {
-            let shape = try readShape(length)
-            if shape.headerCount > 0 {
-                let record = Record(shape, bytes: content, in: header)
-                seen.hasTtl = seen.hasTtl || record.header(RecordTraits.ttlHeader) != nil
-                seen.hasDelay =
-                    seen.hasDelay
-                    || (record.header(RecordDelay.delayHeader) ?? record.header(RecordDelay.timeHeader)) != nil
+            let layout = try readLayout(length)
+            if layout.headerCount > 0 {
+                let record = Record(layout, bytes: content, in: header)
+                headerFlags.hasTtl = headerFlags.hasTtl || record.header(RecordTraits.ttlHeader) != nil
+                headerFlags.hasDelay =
+                    headerFlags.hasDelay
+                    || (record.header(RecordDelay.delayHeader) ?? record.header(RecordDelay.deliverAtHeader)) != nil
             }
             return RecordSummary(
-                timestampDelta: Int(shape.timestampDelta), offsetDelta: Int(shape.offsetDelta),
-                hasKey: !shape.key.isNull)
+                timestampDelta: Int(layout.timestampDelta), offsetDelta: Int(layout.offsetDelta),
+                hasKey: !layout.key.isNull)
         }
-        var rest = length
-        // The attributes.
-        try pass(1, rest: &rest, field: "attributes")
-        let timestampDelta = Int(try skipVarlong(&rest, field: "timestampDelta"))
-        let offsetDelta = try skipVarint(&rest, field: "offsetDelta")
-        let hasKey = try skipPart(&rest, field: "key")
-        _ = try skipPart(&rest, field: "value")
-        let headerCount = try skipVarint(&rest, field: "headerCount")
+        var remaining = length
+        try skipBytes(1, remaining: &remaining, field: "attributes")
+        let timestampDelta = Int(try consumeVarlong(&remaining, field: "timestampDelta"))
+        let offsetDelta = try consumeVarint(&remaining, field: "offsetDelta")
+        let hasKey = try skipLengthPrefixed(&remaining, field: "key")
+        _ = try skipLengthPrefixed(&remaining, field: "value")
+        let headerCount = try consumeVarint(&remaining, field: "headerCount")
         guard headerCount >= 0 else { throw malformed(cursor.failure(.negativeLength(headerCount), "headerCount")) }
         // The shortest header takes two bytes.
-        guard headerCount <= rest / 2 else {
+        guard headerCount <= remaining / 2 else {
             throw malformed(cursor.failure(.lengthTooLarge(headerCount), "headerCount"))
         }
         for _ in 0..<headerCount {
-            let keyLength = try skipVarint(&rest, field: "headerKey")
+            let keyLength = try consumeVarint(&remaining, field: "headerKey")
             guard keyLength >= 0 else { throw malformed(cursor.failure(.unexpectedNull, "headerKey")) }
-            if OwnHeaders.isLengthOfKey(keyLength), try fill(keyLength) {
-                seen.check(keyOf: keyLength, at: cursor.position, in: cursor.bytes)
+            if BrokerHeaderFlags.isCandidateKeyLength(keyLength), try fill(keyLength) {
+                headerFlags.check(keyOf: keyLength, at: cursor.position, in: cursor.bytes)
             }
-            try pass(keyLength, rest: &rest, field: "headerKey")
-            _ = try skipPart(&rest, field: "headerValue")
+            try skipBytes(keyLength, remaining: &remaining, field: "headerKey")
+            _ = try skipLengthPrefixed(&remaining, field: "headerValue")
         }
-        guard rest == 0 else { throw malformed(cursor.failure(.lengthTooLarge(length), "length")) }
+        guard remaining == 0 else { throw malformed(cursor.failure(.lengthTooLarge(length), "length")) }
         index += 1
         return RecordSummary(timestampDelta: timestampDelta, offsetDelta: offsetDelta, hasKey: hasKey)
     }
 
-    /// Reads a number of a record that has `rest` more bytes.
-    private mutating func skipVarlong(_ rest: inout Int, field: StaticString) throws(RecordError) -> Int64 {
-        _ = try fill(min(10, rest))
+    /// Reads a varlong and subtracts its size from `remaining`, the number of bytes left in the record.
+    private mutating func consumeVarlong(_ remaining: inout Int, field: StaticString) throws(RecordError) -> Int64 {
+        _ = try fill(min(10, remaining))
         let start = cursor.position
         let number: Int64
         do throws(DecodeError) {
@@ -59,27 +58,31 @@ extension RecordReader {
             throw malformed(error)
         }
         let count = cursor.position - start
-        guard count <= rest else { throw malformed(cursor.failure(.truncated(needed: count, remaining: rest), field)) }
-        rest -= count
+        guard count <= remaining else {
+            throw malformed(cursor.failure(.truncated(needed: count, remaining: remaining), field))
+        }
+        remaining -= count
         return number
     }
 
-    private mutating func skipVarint(_ rest: inout Int, field: StaticString) throws(RecordError) -> Int {
-        guard let number = Int32(exactly: try skipVarlong(&rest, field: field)) else {
+    private mutating func consumeVarint(_ remaining: inout Int, field: StaticString) throws(RecordError) -> Int {
+        guard let number = Int32(exactly: try consumeVarlong(&remaining, field: field)) else {
             throw malformed(cursor.failure(.varintTooLong, field))
         }
         return Int(number)
     }
 
-    /// Passes bytes with their length before them. Returns false for null.
-    private mutating func skipPart(_ rest: inout Int, field: StaticString) throws(RecordError) -> Bool {
-        let length = try skipVarint(&rest, field: field)
-        if length > 0 { try pass(length, rest: &rest, field: field) }
+    /// Skips a length-prefixed field. Returns false if it is null.
+    private mutating func skipLengthPrefixed(_ remaining: inout Int, field: StaticString) throws(RecordError) -> Bool {
+        let length = try consumeVarint(&remaining, field: field)
+        if length > 0 { try skipBytes(length, remaining: &remaining, field: field) }
         return length >= 0
     }
 
-    private mutating func pass(_ count: Int, rest: inout Int, field: StaticString) throws(RecordError) {
-        guard count <= rest else { throw malformed(cursor.failure(.truncated(needed: count, remaining: rest), field)) }
+    private mutating func skipBytes(_ count: Int, remaining: inout Int, field: StaticString) throws(RecordError) {
+        guard count <= remaining else {
+            throw malformed(cursor.failure(.truncated(needed: count, remaining: remaining), field))
+        }
         var left = count
         while left > 0 {
             guard try fill(1) else { throw malformed(cursor.failure(.truncated(needed: left, remaining: 0), field)) }
@@ -87,6 +90,6 @@ extension RecordReader {
             cursor.skip(to: cursor.position + step)
             left -= step
         }
-        rest -= count
+        remaining -= count
     }
 }

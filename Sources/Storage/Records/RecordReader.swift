@@ -1,13 +1,13 @@
-// Decoding of the records of one batch.
+// Decodes the records of one batch.
 //
-// Uncompressed records are views of the batch. Compressed records are views of a block into which the reader
-// decompresses. It uses the block again unless a record that the caller still has is in it. So the memory is that of
-// one block, whatever the size of the batch. The block grows only for a larger record, as the bytes arrive.
+// Uncompressed records are slices of the batch. Compressed records are slices of a decompression block, which is reused
+// unless the caller still holds a record that points into it. Memory use is therefore one block, regardless of the
+// batch size. The block grows only for a larger record, and only as its bytes are actually decompressed.
 
 package import Basics
 package import Bytes
 
-/// The errors of the records of a batch.
+/// An error in decoding a batch's records.
 package enum RecordError: Error, Equatable, Sendable {
     /// The compression type is unknown.
     case unknownCompression(Int)
@@ -16,7 +16,7 @@ package enum RecordError: Error, Equatable, Sendable {
     case malformed(index: Int, DecodeError)
     /// The number of records in the header is negative.
     case negativeCount(Int32)
-    /// The offset of a record is above the greatest possible one.
+    /// The base offset is negative, or so large that a record offset could overflow.
     case impossibleOffset(Offset)
     /// The header has `claimed` records, but the batch ends after `found`.
     case tooFew(claimed: Int, found: Int)
@@ -26,7 +26,7 @@ package enum RecordError: Error, Equatable, Sendable {
 
 /// A cursor over the records of a batch.
 package struct RecordReader {
-    /// The size of the block.
+    /// The initial size of the decompression block.
     package static let blockCapacity = 64 * 1024
 
     let header: BatchHeader
@@ -38,14 +38,14 @@ package struct RecordReader {
     private(set) var isDrained: Bool
     /// Records read so far.
     package internal(set) var index = 0
-    /// Those of the records of which a summary was read.
-    var seen = OwnHeaders()
+    /// The broker-interpreted headers found in the records summarized so far.
+    var headerFlags = BrokerHeaderFlags()
 
     /// The number of decompressed bytes so far; all bytes of an uncompressed batch.
-    package var expandedCount: Int { decompressor?.count ?? header.byteCount - BatchHeader.size }
+    package var decompressedBytes: Int { decompressor?.count ?? header.byteCount - BatchHeader.size }
 
-    /// Begins to read `batch`, whose decompressed size is at most `expansionLimit`.
-    package init(_ batch: borrowing RecordBatch, expansionLimit: Int) throws(RecordError) {
+    /// Starts reading `batch`. Reading throws if it decompresses to more than `maxDecompressedBytes` bytes.
+    package init(_ batch: borrowing RecordBatch, maxDecompressedBytes: Int) throws(RecordError) {
         header = batch.header
         guard let type = CompressionType(rawValue: header.compressionId) else {
             throw .unknownCompression(header.compressionId)
@@ -61,7 +61,7 @@ package struct RecordReader {
             return
         }
         do throws(CompressionError) {
-            decompressor = try Decompressor(type, bytes: batch.payload, limit: expansionLimit)
+            decompressor = try Decompressor(type, bytes: batch.payload, limit: maxDecompressedBytes)
         } catch {
             throw .compression(error)
         }
@@ -70,17 +70,17 @@ package struct RecordReader {
 
     /// Returns the next record; nil after the last one. Throws if bytes are missing or left over.
     package mutating func next() throws(RecordError) -> Record? {
-        guard let shape = try nextShape() else { return nil }
-        return Record(shape, bytes: cursor.bytes, in: header)
+        guard let layout = try nextLayout() else { return nil }
+        return Record(layout, bytes: cursor.bytes, in: header)
     }
 
-    /// The bytes in which the positions of the last shape count.
+    /// The buffer that the positions in the most recent `RecordFieldLayout` refer to.
     var content: ByteSlice { cursor.bytes }
 
-    /// Returns the shape of the next record; nil after the last one.
-    mutating func nextShape() throws(RecordError) -> RecordShape? {
+    /// Returns the field layout of the next record, or nil after the last one.
+    mutating func nextLayout() throws(RecordError) -> RecordFieldLayout? {
         guard let length = try nextLength() else { return nil }
-        return try readShape(length)
+        return try readLayout(length)
     }
 
     /// Reads the length of the next record; nil after the last one.
@@ -94,25 +94,25 @@ package struct RecordReader {
         return try readLength()
     }
 
-    /// Reads the record after its length.
-    mutating func readShape(_ length: Int) throws(RecordError) -> RecordShape {
+    /// Reads the rest of a record whose length prefix has been read.
+    mutating func readLayout(_ length: Int) throws(RecordError) -> RecordFieldLayout {
         guard try fill(length) else {
             throw malformed(cursor.failure(.truncated(needed: length, remaining: cursor.remaining), "record"))
         }
-        let shape: RecordShape
+        let layout: RecordFieldLayout
         do throws(DecodeError) {
-            shape = try RecordShape(&cursor, length: length)
+            layout = try RecordFieldLayout(&cursor, length: length)
         } catch {
             throw malformed(error)
         }
         index += 1
-        return shape
+        return layout
     }
 
-    /// Reads the next record if it is well-formed, in memory and short, as most are. Otherwise returns nil and reads
-    /// nothing.
+    /// Fast path for the common case: reads the next record if it is short, well-formed and fully buffered. Otherwise
+    /// returns nil and consumes nothing.
     mutating func nextSummary() -> RecordSummary? {
-        guard index < Int(header.recordCount), let summary = cursor.readShortRecord(&seen) else { return nil }
+        guard index < Int(header.recordCount), let summary = cursor.readShortRecord(&headerFlags) else { return nil }
         index += 1
         return summary
     }
@@ -138,14 +138,14 @@ package struct RecordReader {
     private mutating func refill(_ needed: Int) throws(RecordError) -> Bool {
         while cursor.remaining < needed {
             guard !isDrained, let decompressor else { return false }
-            var held = cursor.bytes.offset + cursor.position..<cursor.bytes.offset + cursor.bytes.count
+            var unread = cursor.bytes.offset + cursor.position..<cursor.bytes.offset + cursor.bytes.count
             cursor = ByteReader(.empty)
-            let target = reserveCapacity(&held, needed: needed)
+            let target = reserveCapacity(&unread, needed: needed)
             block = target
             do throws(CompressionError) {
-                let added = try decompressor.read(into: target, at: held.upperBound)
+                let added = try decompressor.read(into: target, at: unread.upperBound)
                 isDrained = added == 0
-                cursor = ByteReader(ByteSlice(target, offset: held.lowerBound, count: held.count + added))
+                cursor = ByteReader(ByteSlice(target, offset: unread.lowerBound, count: unread.count + added))
             } catch {
                 throw .compression(error)
             }
@@ -153,20 +153,20 @@ package struct RecordReader {
         return true
     }
 
-    /// Returns a block with free space after `held`, the unread bytes of the present block: the same block if it has
-    /// space, or if no record uses it and `held` can move to its start; otherwise a new one.
-    private mutating func reserveCapacity(_ held: inout Range<Int>, needed: Int) -> Memory {
-        let isOurs = isKnownUniquelyReferenced(&block)
-        if isOurs, held.isEmpty { held = 0..<0 }
-        if let block, held.upperBound < block.capacity { return block }
+    /// Returns a block with free space after the unread bytes in `unread`. Reuses the current block if it has space, or
+    /// if no record references it and the unread bytes can move to its start. Otherwise allocates a new block.
+    private mutating func reserveCapacity(_ unread: inout Range<Int>, needed: Int) -> Memory {
+        let isUniquelyReferenced = isKnownUniquelyReferenced(&block)
+        if isUniquelyReferenced, unread.isEmpty { unread = 0..<0 }
+        if let block, unread.upperBound < block.capacity { return block }
         let target: Memory
-        if let block, isOurs, held.lowerBound > 0 {
+        if let block, isUniquelyReferenced, unread.lowerBound > 0 {
             target = block
         } else {
-            target = Memory(capacity: max(RecordReader.blockCapacity, min(needed, held.count * 2)))
+            target = Memory(capacity: max(RecordReader.blockCapacity, min(needed, unread.count * 2)))
         }
-        if let block { target.copy(ByteSlice(block, offset: held.lowerBound, count: held.count), to: 0) }
-        held = 0..<held.count
+        if let block { target.copy(ByteSlice(block, offset: unread.lowerBound, count: unread.count), to: 0) }
+        unread = 0..<unread.count
         return target
     }
 }

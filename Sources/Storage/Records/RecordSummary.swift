@@ -1,4 +1,4 @@
-// What the validation of a batch asks of a record, and the quick way to read it.
+// The record fields that batch validation needs, and the fast path for reading them.
 
 import Bytes
 
@@ -8,36 +8,36 @@ struct RecordSummary {
     var hasKey: Bool
 }
 
-/// The headers that ask something of the broker.
-struct OwnHeaders {
-    /// `martlet-ttl`.
+/// Tracks which of the headers that the broker interprets occur in a batch.
+struct BrokerHeaderFlags {
+    /// Whether a `martlet-ttl` header was found.
     var hasTtl = false
-    /// One of `RecordDelay`.
+    /// Whether a `martlet-delay` or `martlet-deliver-at` header was found.
     var hasDelay = false
 
-    /// Whether it is the length of `martlet-ttl`, `martlet-delay` or `martlet-deliver-at`.
+    /// A cheap prefilter: whether `count` is the length of `martlet-ttl`, `martlet-delay` or `martlet-deliver-at`.
     @inline(__always)
-    static func isLengthOfKey(_ count: Int) -> Bool { count == 11 || count == 13 || count == 18 }
+    static func isCandidateKeyLength(_ count: Int) -> Bool { count == 11 || count == 13 || count == 18 }
 
-    /// Notes the header whose key has `count` bytes from `position` on.
+    /// Updates the flags for the header key of `count` bytes at `position`.
     @inline(never)
     mutating func check(keyOf count: Int, at position: Int, in bytes: ByteSlice) {
         guard position <= bytes.count - count, bytes[position] == UInt8(ascii: "m") else { return }
         let key = bytes[position..<position + count]
         hasTtl = hasTtl || key.isText(RecordTraits.ttlHeader)
-        hasDelay = hasDelay || key.isText(RecordDelay.delayHeader) || key.isText(RecordDelay.timeHeader)
+        hasDelay = hasDelay || key.isText(RecordDelay.delayHeader) || key.isText(RecordDelay.deliverAtHeader)
     }
 }
 
 extension ByteReader {
-    /// Reads a record if it is well-formed, complete and short, as most are. Otherwise returns nil and reads nothing.
-    /// The validation of produced records takes most of its time here.
+    /// Reads a record if it is short, complete and well-formed, as most are. Otherwise returns nil and consumes
+    /// nothing. This is the hot path of produce validation.
     @inline(__always)
-    mutating func readShortRecord(_ seen: inout OwnHeaders) -> RecordSummary? {
+    mutating func readShortRecord(_ headerFlags: inout BrokerHeaderFlags) -> RecordSummary? {
         var at = position
         guard let length = shortVarint(at: &at), length > 0, length <= bytes.count - at else { return nil }
         let end = at + length
-        // The attributes have one byte.
+        // Skip the attributes byte.
         at += 1
         guard let timestampDelta = shortVarint(at: &at), let offsetDelta = shortVarint(at: &at),
             let keyLength = shortVarint(at: &at)
@@ -48,7 +48,9 @@ extension ByteReader {
         guard var headerCount = shortVarint(at: &at), headerCount >= 0 else { return nil }
         while headerCount > 0, at < end {
             guard let keyLength = shortVarint(at: &at), keyLength >= 0 else { return nil }
-            if OwnHeaders.isLengthOfKey(keyLength) { seen.check(keyOf: keyLength, at: at, in: bytes) }
+            if BrokerHeaderFlags.isCandidateKeyLength(keyLength) {
+                headerFlags.check(keyOf: keyLength, at: at, in: bytes)
+            }
             at += keyLength
             guard let valueLength = shortVarint(at: &at) else { return nil }
             at += max(0, valueLength)

@@ -1,7 +1,8 @@
-// What a record says of itself, by its key and its headers. A header whose value cannot be read counts as missing.
+// Extracts the record properties that affect queue delivery: a hash of the key, the priority, and the expiration time.
+// A header with an invalid value is ignored.
 //
-//     priority      0 to 31; a greater number counts as 31
-//     martlet-ttl   30s, 2h, or a number of milliseconds, from the record's timestamp on
+//     priority      0 to 31; values from 32 to 255 are treated as 31
+//     martlet-ttl   30s, 2h, or a number of milliseconds, measured from the record's timestamp
 
 package import Basics
 import Bytes
@@ -10,15 +11,15 @@ package struct RecordTraits: Hashable, Sendable {
     package static let maxPriority: UInt8 = 31
     package static let defaultPriority: UInt8 = 4
     package static let ttlHeader = "martlet-ttl"
-    /// Longer values of these headers are none.
-    private static let maxValue = 64
+    /// Longer header values are ignored.
+    private static let maxValueBytes = 64
 
     package var offset: Int64
-    /// A digest of the key; 0 for a record without one. Keys may have the same digest.
+    /// A hash of the record key, or 0 if there is no key. Different keys can collide.
     package var key: UInt64
     /// `priority <= maxPriority`.
     package var priority: UInt8
-    /// From when on it is worth nothing; nil for never.
+    /// When the record expires, or nil if it never does.
     package var expiry: Timestamp?
 
     package init(offset: Int64, key: UInt64 = 0, priority: UInt8 = RecordTraits.defaultPriority) {
@@ -29,24 +30,24 @@ package struct RecordTraits: Hashable, Sendable {
 
     package init(_ record: Record) {
         func text(_ name: String) -> String? {
-            record.header(name).flatMap { $0.count <= RecordTraits.maxValue ? $0.string : nil }
+            record.header(name).flatMap { $0.count <= RecordTraits.maxValueBytes ? $0.string : nil }
         }
         let digest = record.key.map {
             UInt64($0.crc32c()) << 32 | UInt64(UInt32(truncatingIfNeeded: $0.count)) | 1 << 31
         }
         let priority = text("priority").flatMap { UInt8($0) }
         self.init(offset: record.offset.rawValue, key: digest ?? 0, priority: priority ?? RecordTraits.defaultPriority)
-        expiry = RecordTraits.time(text(RecordTraits.ttlHeader), after: record.timestamp)
+        expiry = RecordTraits.parseExpiry(text(RecordTraits.ttlHeader), after: record.timestamp)
     }
 
-    /// Lets the record expire `milliseconds` after `start`, unless it does so earlier.
+    /// Sets the record to expire `milliseconds` after `start`, unless it already expires earlier.
     package mutating func expire(_ milliseconds: Int64, after start: Timestamp) {
         guard start.milliseconds >= 0 else { return }
         let end = Timestamp(milliseconds: start.milliseconds + min(milliseconds, .max - start.milliseconds))
         expiry = min(expiry ?? end, end)
     }
 
-    private static func time(_ text: String?, after start: Timestamp) -> Timestamp? {
+    private static func parseExpiry(_ text: String?, after start: Timestamp) -> Timestamp? {
         guard let text, start.milliseconds >= 0,
             let length = Int64(text) ?? TimeExpression.duration(text)?.wholeMilliseconds,
             length >= 0

@@ -1,4 +1,4 @@
-// The digests that S3 asks for, by OpenSSL.
+// SHA-256, HMAC and MD5 for S3 requests, computed with OpenSSL.
 
 import Basics
 import Bytes
@@ -26,16 +26,16 @@ enum Digest {
         return digest
     }
 
-    /// The value of Content-MD5 for the parts that `next` returns, until it returns an empty one.
+    /// Computes a Content-MD5 header value over the chunks that `next` returns. An empty chunk ends the input.
     static func md5(_ next: () throws(BucketError) -> ByteSlice) throws(BucketError) -> String {
-        // Safety: the state is ended once, on each way out.
+        // Safety: the state is finalized exactly once on every exit path.
         guard let state = unsafe martlet_md5_begin() else { throw failure }
         var digest = [UInt8](repeating: 0, count: 16)
         do throws(BucketError) {
             while true {
-                let part = try next()
-                guard !part.isEmpty else { break }
-                unsafe part.withUnsafeBytes { unsafe martlet_md5_add(state, $0.baseAddress, $0.count) }
+                let chunk = try next()
+                guard !chunk.isEmpty else { break }
+                unsafe chunk.withUnsafeBytes { unsafe martlet_md5_add(state, $0.baseAddress, $0.count) }
             }
         } catch {
             unsafe martlet_md5_end(state, &digest)

@@ -1,8 +1,8 @@
-// A bucket of a store that speaks S3. Each request blocks a thread of its own pool, which starts with the first one; no
-// other thread waits. These threads have a low priority, so that clients come first.
+// A client for one bucket in an S3-compatible object store. Requests block only the threads of a dedicated pool, which
+// is started on demand and runs at low priority so that client traffic takes precedence.
 //
-// An object is one PUT with Content-MD5, so nothing is left of one that fails. No optional checksum is sent: some
-// stores refuse them.
+// Each object is uploaded in a single PUT with Content-MD5, so a failed upload leaves nothing behind. Optional checksum
+// headers are omitted, because some stores reject them.
 
 import Basics
 import Bytes
@@ -12,22 +12,24 @@ import HttpClientIO
 import Reactor
 import Synchronization
 
-/// Where the bucket is, by the configuration and the environment.
+/// The bucket's location, resolved from the broker settings and environment variables.
 struct S3Settings: Sendable {
     private let variables: [String: String]
     let region: String
-    /// Nil for Amazon's own store.
-    let ownEndpoint: String?
+    /// Nil for Amazon S3.
+    let customEndpoint: String?
     let scheme: String
     let host: String
-    /// The path of the bucket, without a slash at its end.
+    /// The bucket's URL path, without a trailing slash.
     let path: String
     let keyPrefix: String
-    let trustedFile: String?
+    let caFile: String?
 
-    init(_ node: NodeConfiguration, all: [(name: String, value: String)]) {
+    init(_ node: NodeConfiguration, environmentVariables: [(name: String, value: String)]) {
         let variables = Dictionary(
-            all.map { ($0.name, String($0.value.drop(while: \.isWhitespace).prefix { !$0.isNewline })) }
+            environmentVariables.map {
+                ($0.name, String($0.value.drop(while: \.isWhitespace).prefix { !$0.isNewline }))
+            }
         ) {
             $1
         }
@@ -38,54 +40,56 @@ struct S3Settings: Sendable {
             setting(BrokerKeys.rsmConfigStorageS3Region.name) ?? variables["AWS_REGION"] ?? variables[
                 "AWS_DEFAULT_REGION"]
             ?? "us-east-1"
-        let given =
+        let configuredEndpoint =
             setting(NodeConfiguration.bucketEndpointKey) ?? variables["AWS_ENDPOINT_URL_S3"]
             ?? variables["AWS_ENDPOINT_URL"]
-        let parts = (given ?? "https://s3.\(region).amazonaws.com\(region.hasPrefix("cn-") ? ".cn" : "")").split(
-            separator: "/"
-        )
-        .map(String.init)
+        let parts = (configuredEndpoint ?? "https://s3.\(region).amazonaws.com\(region.hasPrefix("cn-") ? ".cn" : "")")
+            .split(
+                separator: "/"
+            )
+            .map(String.init)
         let server = parts.dropFirst().first ?? ""
         let name = setting(NodeConfiguration.bucketKey) ?? ""
-        let isOwn = !server.contains(".amazonaws.com")
-        // No certificate is valid for a name with more points.
-        let isInPath =
+        let isCustom = !server.contains(".amazonaws.com")
+        // A bucket name with dots needs path-style access, because no wildcard certificate would match it as a host
+        // name.
+        let usesPathStyle =
             setting(BrokerKeys.rsmConfigStorageS3PathStyleAccessEnabled.name).map(isTrue)
-            ?? (isOwn || name.contains("."))
-        ownEndpoint = isOwn ? given : nil
+            ?? (isCustom || name.contains("."))
+        customEndpoint = isCustom ? configuredEndpoint : nil
         scheme = parts.first?.lowercased() ?? ""
-        host = isInPath ? server : name + "." + server
-        path = (parts.dropFirst(2) + (isInPath ? [name] : [])).map { "/" + $0 }.joined()
+        host = usesPathStyle ? server : name + "." + server
+        path = (parts.dropFirst(2) + (usesPathStyle ? [name] : [])).map { "/" + $0 }.joined()
         keyPrefix = setting(BrokerKeys.rsmConfigKeyPrefix.name) ?? ""
-        trustedFile = setting(BrokerKeys.remoteCaFile.name) ?? variables["AWS_CA_BUNDLE"]
+        caFile = setting(BrokerKeys.remoteCaFile.name) ?? variables["AWS_CA_BUNDLE"]
     }
 
-    /// A variable of the environment; nil if it is empty.
+    /// Returns an environment variable, or nil if it is unset or empty.
     subscript(name: String) -> String? { variables[name] }
 }
 
 package final class S3Bucket: Bucket {
-    /// For reads, lists, and some writes beside them.
+    /// Enough for concurrent reads and listings, plus a few uploads.
     private static let maxThreads = 40
     private static let maxEmptyPages = 1000
-    private static let maxSkew: Int64 = 60_000
+    private static let maxSkewMilliseconds: Int64 = 60_000
 
     private let settings: S3Settings
-    private let credentials: Credentials
+    private let credentials: S3CredentialsProvider
     private let clock: any Clock
     private let logger: Logger
     private let pool = ThreadPool()
     private let load = Mutex((threads: 0, requests: 0))
-    /// Milliseconds that the clock of the store is ahead.
+    /// How far the object store's clock is ahead of the local clock, in milliseconds.
     private let skew = Atomic<Int64>(0)
 
     package init(
         _ node: NodeConfiguration, variables: [(name: String, value: String)], clock: any Clock, logger: Logger
     ) {
-        settings = S3Settings(node, all: variables)
+        settings = S3Settings(node, environmentVariables: variables)
         self.clock = clock
         self.logger = logger
-        credentials = Credentials(node, settings: settings, clock: clock, logger: logger)
+        credentials = S3CredentialsProvider(node, settings: settings, clock: clock, logger: logger)
     }
 
     package func send(
@@ -115,10 +119,12 @@ package final class S3Bucket: Bucket {
             var rest = body
             var headers = [("content-md5", try Digest.md5 { exchange(&rest, with: .empty) })]
             if let condition { headers.append(condition.header) }
-            _ = try fetch("PUT", name: name, headers: headers, payload: try Digest.sha256(body)) { $0.setBody(body) }
+            _ = try sendSigned("PUT", name: name, headers: headers, payloadHash: try Digest.sha256(body)) {
+                $0.setBody(body)
+            }
         case .upload(let name, let upload): try self.upload(name, upload: upload)
         case .get(let name):
-            let response = try fetch("GET", name: name) { $0.maxBody = BucketResponse.maxBody }
+            let response = try sendSigned("GET", name: name) { $0.maxBodyBytes = BucketResponse.maxBody }
             result.body = ByteSlice(response.body)
             result.tag = response.headers["etag"] ?? ""
         case .download(let name, let range, let file): try download(name, range: range, to: file)
@@ -128,17 +134,19 @@ package final class S3Bucket: Bucket {
             if byDirectories { query.append(("delimiter", "/")) }
             return try list(query)
         case .delete(let name):
-            do throws(BucketError) { _ = try fetch("DELETE", name: name) { _ in } } catch  where error.kind == .notFound
+            do throws(BucketError) { _ = try sendSigned("DELETE", name: name) { _ in } } catch
+                where error.kind == .notFound
             {}
         }
         return result
     }
 
-    /// Passes over empty pages, which a bucket with versions has where objects were deleted.
+    /// Returns the next page of a listing. Skips the empty pages that a versioned bucket returns where objects were
+    /// deleted.
     private func list(_ query: [(name: String, value: String)]) throws(BucketError) -> BucketResponse {
         var continuation: [(name: String, value: String)] = []
         for _ in 0..<S3Bucket.maxEmptyPages {
-            let body = try fetch("GET", name: nil, query: query + continuation) { $0.maxBody = 8 << 20 }.body
+            let body = try sendSigned("GET", name: nil, query: query + continuation) { $0.maxBodyBytes = 8 << 20 }.body
             let page = try BucketResponse(list: body, without: settings.keyPrefix)
             guard page.hasMore, page.listed.isEmpty else { return page }
             guard let token = XmlText(body[...])["NextContinuationToken"] else { break }
@@ -153,9 +161,9 @@ package final class S3Bucket: Bucket {
         var position = range.lowerBound
         let digest = try Digest.md5 { () throws(BucketError) in
             do throws(FileError) {
-                let part = try file.read(at: position, count: min(128 << 10, range.upperBound - position))
-                position += part.count
-                return part
+                let chunk = try file.read(at: position, count: min(128 << 10, range.upperBound - position))
+                position += chunk.count
+                return chunk
             } catch {
                 throw BucketError(.localFailure, detail: "\(error)")
             }
@@ -163,7 +171,7 @@ package final class S3Bucket: Bucket {
         guard position == range.upperBound, upload.isUnchanged() else {
             throw BucketError(.localFailure, detail: "the log was truncated")
         }
-        _ = try fetch("PUT", name: name, headers: [("content-md5", digest)]) {
+        _ = try sendSigned("PUT", name: name, headers: [("content-md5", digest)]) {
             $0.source = (range.count, { (try? file.read(at: range.lowerBound + $0, count: $1)) ?? .empty })
             $0.bytesPerSecond = upload.bytesPerSecond < .max ? upload.bytesPerSecond : nil
         }
@@ -180,13 +188,14 @@ package final class S3Bucket: Bucket {
             return failure == nil
         }
         let result = Result { () throws(BucketError) in
-            try fetch("GET", name: name, headers: [("range", "bytes=\(range.lowerBound)-\(range.upperBound - 1)")]) {
+            try sendSigned("GET", name: name, headers: [("range", "bytes=\(range.lowerBound)-\(range.upperBound - 1)")])
+            {
                 count = 0
                 $0.sink = write
-                $0.maxBody = max(1 << 20, range.lowerBound == 0 ? range.count : 0)
+                $0.maxBodyBytes = max(1 << 20, range.lowerBound == 0 ? range.count : 0)
             }
         }
-        // Some stores send a whole object without the status for a range.
+        // Some stores respond with 200 instead of 206 when the range covers the whole object.
         if case .success(let response) = result, response.status == 200, range.lowerBound == 0 {
             _ = write(ByteSlice(response.body))
         }
@@ -197,15 +206,15 @@ package final class S3Bucket: Bucket {
         }
     }
 
-    /// Sends a signed request, and once more if the clock of the store has turned out to differ. Without a name it is
-    /// for the bucket.
-    private func fetch(
+    /// Sends a signed request, and retries once if the response reveals clock skew. A nil `name` addresses the bucket
+    /// itself.
+    private func sendSigned(
         _ method: String, name: String?, headers: [(name: String, value: String)] = [],
         query pairs: [(name: String, value: String)] = [],
-        payload: String = Signature.unsignedPayload, isRepeated: Bool = false, equip: (inout WebTransfer) -> Void
+        payloadHash: String = Signature.unsignedPayload, isRetry: Bool = false, configure: (inout WebTransfer) -> Void
     ) throws(BucketError) -> WebTransfer.Response {
         let object =
-            name.map { "/" + Signature.escaped(settings.keyPrefix + $0, keeping: "/") }
+            name.map { "/" + Signature.percentEncoded(settings.keyPrefix + $0, keeping: "/") }
             ?? (settings.path.isEmpty ? "/" : "")
         let path = settings.path + object
         let query = Signature.query(pairs)
@@ -213,31 +222,33 @@ package final class S3Bucket: Bucket {
         var transfer = WebTransfer(
             method, address: "\(settings.scheme)//\(settings.host)\(path)\(query.isEmpty ? "" : "?")\(query)")
         let signature = Signature(
-            try credentials.key(), region: settings.region,
+            try credentials.accessKey(), region: settings.region,
             at: Timestamp(milliseconds: clock.wallClock.milliseconds + skew))
         transfer.headers = try signature.sign(
-            method, path: path, query: query, headers: headers + [("host", settings.host)], payload: payload)
-        transfer.trustedFile = settings.trustedFile
-        equip(&transfer)
-        // For a small body the question costs more than a refusal.
+            method, path: path, query: query, headers: headers + [("host", settings.host)], payloadHash: payloadHash)
+        transfer.caFile = settings.caFile
+        configure(&transfer)
+        // For a small body, the 100-continue round trip costs more than a rejected upload would.
         transfer.headers.append(("expect", transfer.source?.size ?? 0 > 1 << 20 ? "100-continue" : ""))
         let response: WebTransfer.Response
         do throws(WebTransfer.Failure) { response = try transfer.perform() } catch { throw BucketError(error) }
         guard !(200..<300).contains(response.status) else { return response }
-        if [400, 403].contains(response.status), !isRepeated, learnSkew(from: response, used: skew) {
-            return try fetch(
-                method, name: name, headers: headers, query: pairs, payload: payload, isRepeated: true, equip: equip)
+        if [400, 403].contains(response.status), !isRetry, updateClockSkew(from: response, signedSkew: skew) {
+            return try sendSigned(
+                method, name: name, headers: headers, query: pairs, payloadHash: payloadHash, isRetry: true,
+                configure: configure)
         }
         let error = BucketError(status: response.status, body: response.body)
         if [.badCredentials, .expiredCredentials, .denied].contains(error.kind) { credentials.invalidate() }
         throw error
     }
 
-    /// Returns whether the time of the response is far from the one that the request was signed with.
-    private func learnSkew(from response: WebTransfer.Response, used: Int64) -> Bool {
+    /// Updates the clock skew from the response's Date header. Returns true if it differs significantly from the skew
+    /// used to sign the request.
+    private func updateClockSkew(from response: WebTransfer.Response, signedSkew: Int64) -> Bool {
         guard let time = response.headers["date"].flatMap({ Timestamp(httpDate: $0) }) else { return false }
         let found = time.milliseconds - clock.wallClock.milliseconds
-        guard abs(found - used) > S3Bucket.maxSkew else { return false }
+        guard abs(found - signedSkew) > S3Bucket.maxSkewMilliseconds else { return false }
         skew.store(found, ordering: .relaxed)
         logger.warning(
             "bucket",

@@ -1,5 +1,5 @@
-// What the responses of S3 say: lists, errors and the time of the server. Their XML is so plain that tags are only
-// searched for.
+// Parses S3 responses: object listings, errors and the Date header. The XML is simple enough that searching for tags
+// replaces a full parser.
 
 package import Basics
 import Bytes
@@ -10,8 +10,8 @@ package struct XmlText {
 
     package init(_ bytes: ArraySlice<UInt8>) { self.bytes = bytes }
 
-    /// What stands between each `<name>` and its end.
-    package func all(_ name: String) -> [XmlText] {
+    /// Returns the content of every element with the given name.
+    package func elements(_ name: String) -> [XmlText] {
         let open = Array("<\(name)>".utf8)
         let close = Array("</\(name)>".utf8)
         var rest = bytes
@@ -34,9 +34,9 @@ package struct XmlText {
         return nil
     }
 
-    /// The text of the first `<name>`.
+    /// Returns the unescaped text of the first element with the given name.
     package subscript(name: String) -> String? {
-        guard let text = all(name).first.map({ String(decoding: $0.bytes, as: UTF8.self) }) else { return nil }
+        guard let text = elements(name).first.map({ String(decoding: $0.bytes, as: UTF8.self) }) else { return nil }
         guard text.utf8.contains(UInt8(ascii: "&")) else { return text }
         let entities = [
             ("lt", "<"), ("gt", ">"), ("quot", "\""), ("#34", "\""), ("apos", "'"), ("#39", "'"), ("amp", "&"),
@@ -46,8 +46,8 @@ package struct XmlText {
 }
 
 extension BucketResponse {
-    /// Reads a page of ListObjectsV2. Throws for any other text: a page of a proxy is no empty list. `prefix` is left
-    /// out of the names.
+    /// Parses a ListObjectsV2 page and strips `prefix` from the object names. Throws for any other body, so that a
+    /// proxy's error page is never mistaken for an empty listing.
     package init(list body: [UInt8], without prefix: String) throws(BucketError) {
         self.init()
         let page = XmlText(body[...])
@@ -57,7 +57,7 @@ extension BucketResponse {
             throw BucketError(.other, detail: "the response is no list of S3")
         }
         hasMore = more == "true"
-        for entry in page.all("Contents") + page.all("CommonPrefixes") {
+        for entry in page.elements("Contents") + page.elements("CommonPrefixes") {
             guard let name = entry["Key"] ?? entry["Prefix"], name.hasPrefix(prefix),
                 let size = Int(entry["Size"] ?? "0"),
                 size >= 0
@@ -70,7 +70,7 @@ extension BucketResponse {
 }
 
 extension BucketError {
-    /// The error of a response with `status`.
+    /// Classifies an error response by its S3 error code and HTTP status.
     package init(status: Int, body: [UInt8]) {
         let text = XmlText(body.prefix(8192))
         let code = text["Code"] ?? ""
@@ -101,12 +101,13 @@ extension BucketError {
 }
 
 extension Timestamp {
-    /// Reads a date of HTTP, such as `Sat, 26 Dec 2026 14:42:10 GMT`.
+    /// Parses an HTTP date, such as `Sat, 26 Dec 2026 14:42:10 GMT`.
     package init?(httpDate text: String) {
-        let words = text.split(separator: " ")
+        let tokens = text.split(separator: " ")
         let months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
-        guard words.count == 6, let month = months.firstIndex(of: String(words[2])).map({ $0 + 1 }),
-            let time = TimeExpression.calendar("\(words[3])-\(month < 10 ? "0" : "")\(month)-\(words[1])T\(words[4])Z")
+        guard tokens.count == 6, let month = months.firstIndex(of: String(tokens[2])).map({ $0 + 1 }),
+            let time = TimeExpression.calendar(
+                "\(tokens[3])-\(month < 10 ? "0" : "")\(month)-\(tokens[1])T\(tokens[4])Z")
         else { return nil }
         self = time
     }

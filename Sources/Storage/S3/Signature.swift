@@ -1,4 +1,4 @@
-// Signs a request to S3 by Signature Version 4 of AWS.
+// Signs S3 requests with AWS Signature Version 4.
 
 package import Basics
 import Bytes
@@ -7,7 +7,7 @@ package import Environment
 package struct AccessKey: Hashable, Sendable {
     package var id: String
     package var secret: String
-    /// Only temporary keys have it.
+    /// The session token. Present only for temporary credentials.
     package var token: String?
 
     package init(id: String, secret: String, token: String? = nil) {
@@ -22,48 +22,49 @@ package struct Signature {
 
     private let key: AccessKey
     private let region: String
-    /// `20130524T000000Z`.
-    private let stamp: String
+    /// The signing time, formatted like `20130524T000000Z`.
+    private let timestamp: String
 
     package init(_ key: AccessKey, region: String, at time: Timestamp) {
         self.key = key
         self.region = region
-        stamp = TimeExpression.text(time).prefix(19).filter { $0 != "-" && $0 != ":" } + "Z"
+        timestamp = TimeExpression.text(time).prefix(19).filter { $0 != "-" && $0 != ":" } + "Z"
     }
 
-    /// Returns `headers` with those of the signature. Their names are in lower case, and `host` is among them. `path`
-    /// and `query` are as in the address, the query sorted. `payload` is the SHA-256 of the body in hexadecimal digits.
+    /// Returns `headers` plus the signature headers. Header names must be lowercase and include the host. `path` and
+    /// `query` must match the URL, with the query sorted. `payloadHash` is the hex-encoded SHA-256 of the body.
     package func sign(
-        _ method: String, path: String, query: String, headers: [(name: String, value: String)], payload: String
+        _ method: String, path: String, query: String, headers: [(name: String, value: String)], payloadHash: String
     ) throws(BucketError) -> [(name: String, value: String)] {
-        let own =
-            [("x-amz-date", stamp), ("x-amz-content-sha256", payload)]
+        let amzHeaders =
+            [("x-amz-date", timestamp), ("x-amz-content-sha256", payloadHash)]
             + (key.token.map { [("x-amz-security-token", $0)] } ?? [])
-        let signed = (headers + own).sorted { $0.name < $1.name }
+        let signed = (headers + amzHeaders).sorted { $0.name < $1.name }
         let names = signed.map(\.name).joined(separator: ";")
-        let request = [method, path, query] + signed.map { "\($0.name):\($0.value)" } + ["", names, payload]
-        let scope = [String(stamp.prefix(8)), region, "s3", "aws4_request"]
-        let digest = try Digest.sha256(ByteSlice(Array(request.joined(separator: "\n").utf8)))
-        let text = ["AWS4-HMAC-SHA256", stamp, scope.joined(separator: "/"), digest].joined(separator: "\n")
+        let canonicalRequest =
+            [method, path, query] + signed.map { "\($0.name):\($0.value)" } + ["", names, payloadHash]
+        let scope = [String(timestamp.prefix(8)), region, "s3", "aws4_request"]
+        let digest = try Digest.sha256(ByteSlice(Array(canonicalRequest.joined(separator: "\n").utf8)))
+        let stringToSign = ["AWS4-HMAC-SHA256", timestamp, scope.joined(separator: "/"), digest].joined(separator: "\n")
         var secret = Array(("AWS4" + key.secret).utf8)
-        for step in scope + [text] { secret = try Digest.hmac(secret, bytes: Array(step.utf8)) }
+        for step in scope + [stringToSign] { secret = try Digest.hmac(secret, bytes: Array(step.utf8)) }
         let fields =
             "Credential=\(key.id)/\(scope.joined(separator: "/")), SignedHeaders=\(names), Signature=\(Digest.hex(secret))"
         return signed + [("authorization", "AWS4-HMAC-SHA256 " + fields)]
     }
 
-    /// Escapes all but letters, digits, `-._~` and `kept`.
-    package static func escaped(_ text: String, keeping kept: String = "") -> String {
+    /// Percent-encodes everything except letters, digits, `-._~` and the characters in `kept`.
+    package static func percentEncoded(_ text: String, keeping kept: String = "") -> String {
         text.utf8.map { byte in
             let character = Character(Unicode.Scalar(byte))
-            let isPlain =
+            let isUnreserved =
                 character.isASCII && (character.isLetter || character.isNumber || ("-._~" + kept).contains(character))
-            return isPlain ? String(character) : "%" + Digest.hex([byte]).uppercased()
+            return isUnreserved ? String(character) : "%" + Digest.hex([byte]).uppercased()
         }.joined()
     }
 
-    /// A query or a form, sorted by its names.
+    /// Encodes a query string or form body, sorted by name.
     static func query(_ pairs: [(name: String, value: String)]) -> String {
-        pairs.sorted { $0.name < $1.name }.map { "\($0.name)=\(escaped($0.value))" }.joined(separator: "&")
+        pairs.sorted { $0.name < $1.name }.map { "\($0.name)=\(percentEncoded($0.value))" }.joined(separator: "&")
     }
 }

@@ -4,14 +4,14 @@
 package import Basics
 
 /// The authorizer's settings.
-package struct AccessPolicy: Hashable, Sendable {
+package struct AuthorizerSettings: Hashable, Sendable {
     package var superUsers: Set<Principal>
     /// Whether resources without ACLs are open to everyone.
-    package var allowsWithoutRules: Bool
+    package var allowsIfNoAclFound: Bool
 
-    package init(superUsers: Set<Principal> = [], allowsWithoutRules: Bool = false) {
+    package init(superUsers: Set<Principal> = [], allowsIfNoAclFound: Bool = false) {
         self.superUsers = superUsers
-        self.allowsWithoutRules = allowsWithoutRules
+        self.allowsIfNoAclFound = allowsIfNoAclFound
     }
 }
 
@@ -20,16 +20,16 @@ package struct AccessSubject: Hashable, Sendable {
     package var principal: Principal
     /// Nil if unknown, in which case only wildcard-host ACLs match.
     package var address: HostAddress?
-    package var policy: AccessPolicy
+    package var policy: AuthorizerSettings
 
-    package init(_ principal: Principal, address: HostAddress?, policy: AccessPolicy) {
+    package init(_ principal: Principal, address: HostAddress?, policy: AuthorizerSettings) {
         self.principal = principal
         self.address = address
         self.policy = policy
     }
 
-    package func may(_ operation: AccessOperation, resource: Resource, by rules: AccessRules) -> Bool {
-        Authorizer(rules, policy: policy).decide(principal, from: address, operation: operation, resource: resource)
+    package func isAuthorized(_ operation: AclOperation, resource: Resource, by rules: AclIndex) -> Bool {
+        Authorizer(rules, policy: policy).authorize(principal, from: address, operation: operation, resource: resource)
             .isAllowed
     }
 }
@@ -37,11 +37,11 @@ package struct AccessSubject: Hashable, Sendable {
 /// An authorization result and its reason.
 package enum AclDecision: Hashable, Sendable {
     case superUser
-    case allowed(by: AccessRule)
-    case denied(by: AccessRule)
-    /// No rule is about the resource, and the policy decides.
+    case allowed(by: AclBinding)
+    case denied(by: AclBinding)
+    /// The resource has no ACLs, so `allow.everyone.if.no.acl.found` applies.
     case noRules(isAllowed: Bool)
-    /// There are rules for the resource, but none allows it.
+    /// The resource has ACLs, but none allows the operation.
     case notAllowed
 
     package var isAllowed: Bool {
@@ -52,8 +52,8 @@ package enum AclDecision: Hashable, Sendable {
         }
     }
 
-    /// The rule that has decided; nil where none did.
-    package var rule: AccessRule? {
+    /// The ACL that determined the result, if any.
+    package var rule: AclBinding? {
         switch self {
         case .allowed(let rule), .denied(let rule): rule
         case .superUser, .noRules, .notAllowed: nil
@@ -62,44 +62,45 @@ package enum AclDecision: Hashable, Sendable {
 }
 
 package struct Authorizer: Sendable {
-    package var rules: AccessRules
-    package var policy: AccessPolicy
+    package var rules: AclIndex
+    package var policy: AuthorizerSettings
 
-    package init(_ rules: AccessRules, policy: AccessPolicy) {
+    package init(_ rules: AclIndex, policy: AuthorizerSettings) {
         self.rules = rules
         self.policy = policy
     }
 
-    package func decide(
-        _ principal: Principal, from host: HostAddress?, operation: AccessOperation, resource: Resource
+    package func authorize(
+        _ principal: Principal, from host: HostAddress?, operation: AclOperation, resource: Resource
     ) -> AclDecision {
         guard !policy.superUsers.contains(principal) else { return .superUser }
         var hasRules = false
-        var allowing: AccessRule?
-        var denying: AccessRule?
+        var allowing: AclBinding?
+        var denying: AclBinding?
         rules.forEach(resource, principal: principal) { matching in
             hasRules = true
-            for rule in matching where denying == nil && rule.decides(operation, from: host) {
+            for rule in matching where denying == nil && rule.matchesOperation(operation, from: host) {
                 if rule.permission == .deny { denying = rule } else { allowing = allowing ?? rule }
             }
         }
         if let denying { return .denied(by: denying) }
         if let allowing { return .allowed(by: allowing) }
-        return hasRules ? .notAllowed : .noRules(isAllowed: policy.allowsWithoutRules)
+        return hasRules ? .notAllowed : .noRules(isAllowed: policy.allowsIfNoAclFound)
     }
 
-    /// Whether `principal` may do `operation` to at least one resource of the type, whether or not one exists.
-    package func allowsAny(
-        _ principal: Principal, from host: HostAddress?, operation: AccessOperation, type: ResourceType
+    /// Whether `principal` may perform `operation` on at least one resource of the type, whether or not it exists.
+    package func authorizeByResourceType(
+        _ principal: Principal, from host: HostAddress?, operation: AclOperation, type: ResourceType
     )
         -> Bool
     {
         // Probe with an unused name to evaluate wildcard ACLs and the default policy.
-        if decide(principal, from: host, operation: operation, resource: Resource(type, name: "hardcode")).isAllowed {
+        if authorize(principal, from: host, operation: operation, resource: Resource(type, name: "hardcode")).isAllowed
+        {
             return true
         }
         let matching = rules.rules(for: principal, type: type).filter { rule in
-            (rule.operation == operation || rule.operation == .all) && rule.decides(operation, from: host)
+            (rule.operation == operation || rule.operation == .all) && rule.matchesOperation(operation, from: host)
         }
         let denied = matching.filter { $0.permission == .deny }
         return matching.contains { allowed in
@@ -107,8 +108,10 @@ package struct Authorizer: Sendable {
                 && !denied.contains { rule in
                     switch rule.pattern {
                     case .literal:
-                        rule.name == AccessRule.everyName || (allowed.pattern == .literal && rule.name == allowed.name)
-                    case .prefixed: allowed.name != AccessRule.everyName && rule.covers(allowed.name)
+                        rule.name == AclBinding.wildcardResource
+                            || (allowed.pattern == .literal && rule.name == allowed.name)
+                    case .prefixed:
+                        allowed.name != AclBinding.wildcardResource && rule.matchesResourceName(allowed.name)
                     }
                 }
         }

@@ -2,14 +2,14 @@
 
 package import Basics
 
-/// The clients that an access rule names.
+/// The client addresses that an ACL applies to.
 package enum HostPattern: Hashable, Sendable {
     case any
     case address(HostAddress)
-    /// A network (CIDR): the addresses whose first `bits` bits are the same.
+    /// A CIDR range: the addresses that share the first `bits` bits.
     case network(HostAddress, bits: Int)
     /// An invalid address, which matches no client.
-    case nobody
+    case invalid
 
     package init(_ text: String) {
         if text == "*" {
@@ -17,16 +17,15 @@ package enum HostPattern: Hashable, Sendable {
         } else if let address = HostAddress(text) {
             self = .address(address)
         } else {
-            self = HostPattern.network(text) ?? .nobody
+            self = HostPattern.network(text) ?? .invalid
         }
     }
 
-    /// Reads `ADDRESS/BITS`.
+    /// Parses CIDR notation (`ADDRESS/BITS`).
     package static func network(_ text: String) -> HostPattern? {
         let parts = text.split(separator: "/", omittingEmptySubsequences: false)
         guard parts.count == 2, let address = HostAddress(parts[0]), parts[1].allSatisfy(\.isNumber),
-            let bits = Int(parts[1]),
-            bits <= address.bytes.count * 8
+            let bits = Int(parts[1]), bits <= address.bytes.count * 8
         else { return nil }
         return .network(address, bits: bits)
     }
@@ -35,8 +34,8 @@ package enum HostPattern: Hashable, Sendable {
         switch self {
         case .any: true
         case .address(let address): address == host
-        case .network(let network, let bits): host.map { network.agrees(with: $0, bits: bits) } ?? false
-        case .nobody: false
+        case .network(let network, let bits): host.map { network.sharesPrefix(with: $0, bits: bits) } ?? false
+        case .invalid: false
         }
     }
 }

@@ -4,7 +4,7 @@ package import Basics
 package import KafkaProtocol
 
 extension CreateDelegationTokenRequest {
-    /// Who shall own the token; nil for the client itself.
+    /// The requested owner; nil if the requester will own the token.
     package var owner: Principal? {
         guard let name = ownerPrincipalName, !name.isEmpty else { return nil }
         return Principal(type: ownerPrincipalType ?? "", name: name)

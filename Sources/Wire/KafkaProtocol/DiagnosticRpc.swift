@@ -1,5 +1,5 @@
-// Martlet's private client-to-broker requests (Docs/decisions/0006). A query travels in DescribeConfigs and a command in
-// IncrementalAlterConfigs, under a resource type that Kafka does not use. Each result entry is a named row of
+// Martlet's private client-to-broker requests (Docs/decisions/0006). A query travels in DescribeConfigs and a command
+// in IncrementalAlterConfigs, under a resource type that Kafka does not use. Each result entry is a named row of
 // tab-separated fields, or one chunk of a long text.
 
 /// The raw value is the resource type.

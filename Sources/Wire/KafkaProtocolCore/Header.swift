@@ -41,8 +41,7 @@ extension RequestHeader {
             return
         }
         let length = Int(reader.bytes.load(Int16.self, at: start - 2))
-        guard length >= 0,
-            length <= reader.remaining - 10,
+        guard length >= 0, length <= reader.remaining - 10,
             reader.bytes[start..<start + length].isText(lastClientId)
         else {
             try self.init(from: &reader)

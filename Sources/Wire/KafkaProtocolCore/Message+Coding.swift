@@ -42,7 +42,7 @@ extension RequestMessage {
         return Frame.encode(
             header, version: Self.apiKey.requestHeaderVersion(version), body: self, version: version,
             carriesRecords: Self.carriesRecords
-        ).pieces
+        ).chunks
     }
 }
 
@@ -50,11 +50,11 @@ extension ResponseMessage {
     /// Encodes a response frame, including its four-byte length, as chunks to send. File regions are sent with
     /// `sendfile`.
     package func frame(version: Int16, correlationId: Int32) -> [Outgoing] {
-        frameWithErrors(version: version, correlationId: correlationId).pieces
+        frameWithErrors(version: version, correlationId: correlationId).chunks
     }
 
     /// The same frame, and the codes of all errors in the response.
-    package func frameWithErrors(version: Int16, correlationId: Int32) -> (pieces: [Outgoing], errorCodes: [Int16]) {
+    package func frameWithErrors(version: Int16, correlationId: Int32) -> (chunks: [Outgoing], errorCodes: [Int16]) {
         let header = ResponseHeader { $0.correlationId = correlationId }
         return Frame.encode(
             header, version: Self.apiKey.responseHeaderVersion(version), body: self, version: version,
@@ -67,7 +67,7 @@ package enum Frame {
     static func encode(
         _ header: some WireStruct, version headerVersion: Int16, body: some WireStruct, version: Int16,
         carriesRecords: Bool
-    ) -> (pieces: [Outgoing], errorCodes: [Int16]) {
+    ) -> (chunks: [Outgoing], errorCodes: [Int16]) {
         let size = header.encodedSize(version: headerVersion) + body.encodedSize(version: version)
         var writer = ByteWriter(capacity: carriesRecords ? min(size + 4, 4096) : size + 4)
         writer.writeInteger(Int32(clamping: size))

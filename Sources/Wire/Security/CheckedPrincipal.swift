@@ -7,8 +7,9 @@ extension Principal {
     /// another user.
     package init(checked name: String) throws(SecurityError) {
         let count = name.utf8.count
-        guard count <= Principal.maxName else {
-            throw SecurityError("the name of the user has \(count) bytes; at most \(Principal.maxName) are allowed")
+        guard count <= Principal.maxNameBytes else {
+            throw SecurityError(
+                "the name of the user has \(count) bytes; at most \(Principal.maxNameBytes) are allowed")
         }
         self.init(user: name)
     }

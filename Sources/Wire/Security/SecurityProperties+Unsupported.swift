@@ -40,7 +40,6 @@ extension SecurityProperties {
         "sasl.oauthbearer.assertion.private.key.passphrase": assertion,
         "sasl.oauthbearer.assertion.template.file": assertion,
         "security.providers": javaClass, "ssl.engine.factory.class": javaClass, "ssl.engine.id": module,
-        "ssl.engine.location": module,
-        "ssl.providers": module,
+        "ssl.engine.location": module, "ssl.providers": module,
     ]
 }

@@ -14,8 +14,7 @@ package enum SecurityProperties {
         "ssl.key.password", "ssl.key.pem", "ssl.keystore.certificate.chain", "ssl.keystore.key",
         "ssl.keystore.location",
         "ssl.keystore.password", "ssl.keystore.type", "ssl.protocol", "ssl.truststore.certificates",
-        "ssl.truststore.location",
-        "ssl.sigalgs.list", "ssl.truststore.password", "ssl.truststore.type",
+        "ssl.truststore.location", "ssl.sigalgs.list", "ssl.truststore.password", "ssl.truststore.type",
     ])
 
     /// Returns `environment` with a network that applies TLS and SASL as `security.protocol` requires.

@@ -1,4 +1,4 @@
-// Configurations, deleted records and producer ids, as clients see them, with restarts.
+// Tests the admin APIs for configs, record deletion, producer IDs and quotas, including across restarts.
 
 import Basics
 import Broker
@@ -6,7 +6,7 @@ import Bytes
 import KafkaProtocol
 import Testing
 
-private func configuration(
+private func describeConfigs(
     _ peer: Peer, _ type: Int8, _ name: String, _ keys: [String]?
 ) throws -> DescribeConfigsResponse.DescribeConfigsResult {
     let request = DescribeConfigsRequest {
@@ -44,11 +44,11 @@ private func producerId(_ peer: Peer) throws -> Int64 {
 }
 
 @Suite struct AdministrationTests {
-    @Test func `describes the configuration of a topic with the source of each value`() throws {
+    @Test func `DescribeConfigs reports the source of each topic setting`() throws {
         try withBroker(["log.retention.hours": "5"]) { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("t", ["max.message.bytes": "1000"])
-            let result = try configuration(peer, 2, "t", nil)
+            let result = try describeConfigs(peer, 2, "t", nil)
             #expect(result.errorCode == .none && result.configs.count == 37)
             let byName = Dictionary(uniqueKeysWithValues: result.configs.map { ($0.name, $0) })
             let size = try #require(byName["max.message.bytes"])
@@ -57,18 +57,18 @@ private func producerId(_ peer: Peer) throws -> Int64 {
             #expect(size.documentation?.isEmpty == false)
             let retention = try #require(byName["retention.ms"])
             #expect(retention.value == "18000000" && retention.configSource == 4)
-            #expect(try configuration(peer, 2, "t", ["retention.ms", "no.such"]).configs.count == 1)
-            #expect(try configuration(peer, 2, "t", []).configs.count == 37)
-            #expect(try configuration(peer, 2, "nosuch", nil).errorCode == .unknownTopicOrPartition)
-            #expect(try configuration(peer, 4, "2", nil).errorCode == .invalidRequest)
-            #expect(try configuration(peer, 4, "", nil).configs.map(\.name) == ["min.insync.replicas"])
-            #expect(try configuration(peer, 4, "1", ["node.id"]).configs[0].readOnly)
-            #expect(try configuration(peer, 32, "g", nil).configs.count == 27)
-            #expect(try configuration(peer, 16, "m", ["interval.ms"]).configs[0].value == "300000")
+            #expect(try describeConfigs(peer, 2, "t", ["retention.ms", "no.such"]).configs.count == 1)
+            #expect(try describeConfigs(peer, 2, "t", []).configs.count == 37)
+            #expect(try describeConfigs(peer, 2, "nosuch", nil).errorCode == .unknownTopicOrPartition)
+            #expect(try describeConfigs(peer, 4, "2", nil).errorCode == .invalidRequest)
+            #expect(try describeConfigs(peer, 4, "", nil).configs.map(\.name) == ["min.insync.replicas"])
+            #expect(try describeConfigs(peer, 4, "1", ["node.id"]).configs[0].readOnly)
+            #expect(try describeConfigs(peer, 32, "g", nil).configs.count == 27)
+            #expect(try describeConfigs(peer, 16, "m", ["interval.ms"]).configs[0].value == "300000")
         }
     }
 
-    @Test func `a changed configuration takes effect at once, for a topic and for the broker`() throws {
+    @Test func `topic and broker config changes take effect immediately`() throws {
         try withBroker { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("t")
@@ -87,24 +87,24 @@ private func producerId(_ peer: Peer) throws -> Int64 {
         }
     }
 
-    @Test func `only the deletion of its entry closes a connection`() throws {
+    @Test func `a connection is closed only by deleting its config entry`() throws {
         try withBroker { broker in
             let connections: Int8 = 125
             let client = try Peer(port: broker.port)
-            let entry = try #require(try configuration(client, connections, "", nil).configs.first?.name)
+            let entry = try #require(try describeConfigs(client, connections, "", nil).configs.first?.name)
             let other = try Peer(port: broker.port)
             #expect(try other.configure(connections, "", entry, "x") == .invalidRequest)
             #expect(
                 try other.configure(connections, "", entry.replacing("connection", with: "tcp/ip/net"), nil)
                     == .invalidRequest)
             #expect(try other.configure(connections, "2", entry, nil) == .invalidRequest)
-            #expect(try configuration(client, connections, "", nil).configs.count == 2)
+            #expect(try describeConfigs(client, connections, "", nil).configs.count == 2)
             #expect(try other.configure(connections, "", entry, nil) == .none)
             guard case .closed = client.receive() else { throw TestFailure("the connection is still open") }
         }
     }
 
-    @Test func `a subscription for clients that no expression can name is refused`() throws {
+    @Test func `a client metrics subscription with an invalid match pattern is rejected`() throws {
         try withBroker { broker in
             let peer = try Peer(port: broker.port)
             #expect(try peer.configure(16, "m", "match", "client_id=shop-.*") == .none)
@@ -126,7 +126,7 @@ private func producerId(_ peer: Peer) throws -> Int64 {
             #expect(refused.errorCode == .invalidConfig && refused.resourceType == 16 && refused.resourceName == "m")
             #expect(refused.errorMessage?.contains("'(b' is not a regular expression") ?? false, "\(refused)")
             #expect(try peer.configure(16, "m", "match", "client_id=[") == .invalidConfig)
-            #expect(try configuration(peer, 16, "m", ["match"]).configs[0].value == "client_id=shop-.*")
+            #expect(try describeConfigs(peer, 16, "m", ["match"]).configs[0].value == "client_id=shop-.*")
             #expect(try peer.configure(16, "m", "match", nil) == .none)
         }
     }
@@ -139,17 +139,17 @@ private func producerId(_ peer: Peer) throws -> Int64 {
             for _ in 0..<4 { _ = try peer.produce(batch(count: 5), to: "t") }
             #expect(try deleteRecords(peer, "t", 21).errorCode == .offsetOutOfRange)
             #expect(try deleteRecords(peer, "nosuch", 1).errorCode == .unknownTopicOrPartition)
-            let cut = try deleteRecords(peer, "t", 7)
-            #expect(cut.errorCode == .none && cut.lowWatermark == 7)
+            let deletion = try deleteRecords(peer, "t", 7)
+            #expect(deletion.errorCode == .none && deletion.lowWatermark == 7)
             #expect(try peer.fetch("t", from: 6).responses[0].partitions[0].errorCode == .offsetOutOfRange)
             #expect(try peer.records("t", from: 7).count == 3 + 10)
             first.kill()
             let afterCrash = try TestBroker.copy(directory)
             let second = try TestBroker(directory: afterCrash)
-            let again = try Peer(port: second.port)
-            #expect(try again.offset(of: -2, in: "t").offset == 7)
-            #expect(try again.offset(of: -1, in: "t").offset == 20)
-            #expect(try deleteRecords(again, "t", -1).lowWatermark == 20)
+            let reconnected = try Peer(port: second.port)
+            #expect(try reconnected.offset(of: -2, in: "t").offset == 7)
+            #expect(try reconnected.offset(of: -1, in: "t").offset == 20)
+            #expect(try deleteRecords(reconnected, "t", -1).lowWatermark == 20)
             try second.stop()
             let third = try TestBroker(directory: try TestBroker.copy(afterCrash))
             #expect(try Peer(port: third.port).offset(of: -2, in: "t").offset == 20)
@@ -167,7 +167,7 @@ private func producerId(_ peer: Peer) throws -> Int64 {
         }
     }
 
-    @Test func `producer ids are unique, also after a crash`() throws {
+    @Test func `producer IDs stay unique across crashes`() throws {
         try withDirectory { directory in
             var seen: Set<Int64> = []
             var directory = directory
@@ -184,7 +184,7 @@ private func producerId(_ peer: Peer) throws -> Int64 {
         }
     }
 
-    @Test func `a transactional id gets NOT_COORDINATOR`() throws {
+    @Test func `InitProducerId with a transactional ID returns NOT_COORDINATOR`() throws {
         try withBroker { broker in
             let peer = try Peer(port: broker.port)
             func code(_ id: String?, producer: Int64 = -1) throws -> ErrorCode {
@@ -200,7 +200,7 @@ private func producerId(_ peer: Peer) throws -> Int64 {
         }
     }
 
-    @Test func `describes the partitions of topics in pages`() throws {
+    @Test func `DescribeTopicPartitions paginates its results`() throws {
         try withBroker { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("a", partitions: 3)
@@ -229,7 +229,7 @@ private func producerId(_ peer: Peer) throws -> Int64 {
         }
     }
 
-    @Test func `returns the end offset of an epoch`() throws {
+    @Test func `OffsetForLeaderEpoch returns the end offset of an epoch`() throws {
         try withBroker { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("t")
@@ -257,29 +257,29 @@ private func producerId(_ peer: Peer) throws -> Int64 {
         }
     }
 
-    /// The comparison of replays looks at errors and at empty lists, not at numbers.
-    @Test func `quotas are described as Kafka described them`() throws {
-        let topics = try KnownTopics([])
+    /// The replay tests compare only error codes and whether lists are empty, so quota values are checked here.
+    @Test func `DescribeClientQuotas matches Kafka's recorded responses`() throws {
+        let topics = try RecordedTopics([])
         var count = 0
         try withBroker { broker in
-            let ground = try Groundwork(broker, topics)
+            let fixture = try ReplayFixture(broker, topics)
             for frame in try Golden.frames() where frame.isRequest && frame.key == ApiKey.describeClientQuotas.rawValue
             {
-                let exchange = try Exchange(single: frame)
-                let there = try exchange.response(DescribeClientQuotasResponse.self)
-                guard let entries = there.entries else { continue }
-                try ground.makeQuotas(entries)
-                let here = try ground.peer.call(
-                    try exchange.request(DescribeClientQuotasRequest.self), version: exchange.turn.version)
-                #expect(here.errorCode == .none && here.errorMessage == there.errorMessage)
-                #expect(Self.texts(here) == Self.texts(there), "\(frame.file)")
+                let exchange = try RecordedExchange(single: frame)
+                let recorded = try exchange.response(DescribeClientQuotasResponse.self)
+                guard let entries = recorded.entries else { continue }
+                try fixture.makeQuotas(entries)
+                let actual = try fixture.peer.call(
+                    try exchange.request(DescribeClientQuotasRequest.self), version: exchange.requestFrame.version)
+                #expect(actual.errorCode == .none && actual.errorMessage == recorded.errorMessage)
+                #expect(Self.formattedEntries(actual) == Self.formattedEntries(recorded), "\(frame.file)")
                 count += entries.count
             }
         }
         #expect(count > 10)
     }
 
-    private static func texts(_ response: DescribeClientQuotasResponse) -> Set<String> {
+    private static func formattedEntries(_ response: DescribeClientQuotasResponse) -> Set<String> {
         Set(
             (response.entries ?? []).map { entry in
                 let names = entry.entity.map { "\($0.entityType)=\($0.entityName ?? "")" }.sorted()

@@ -1,4 +1,5 @@
-// The first feature levels of a cluster: those from formatting, also with Kafka's earlier releases.
+// Tests that a new cluster starts at the feature levels chosen when its storage was formatted, including by earlier
+// Kafka releases.
 
 import Basics
 import Broker
@@ -20,19 +21,20 @@ import Testing
         ]
     }
 
-    private static func level(_ directory: String, _ port: UInt16) throws -> Int16? {
+    private static func finalizedMetadataVersion(_ directory: String, _ port: UInt16) throws -> Int16? {
         let broker = try TestBroker(directory: directory, settings(directory, port))
-        let software = ApiVersionsRequest {
+        let request = ApiVersionsRequest {
             $0.clientSoftwareName = "test"
             $0.clientSoftwareVersion = "1"
         }
-        let answer = try Peer(port: broker.port).call(software, version: 4)
+        let response = try Peer(port: broker.port).call(request, version: 4)
         try broker.stop()
-        return answer.finalizedFeatures.first { $0.name == "metadata.version" }?.maxVersionLevel
+        return response.finalizedFeatures.first { $0.name == "metadata.version" }?.maxVersionLevel
     }
 
-    /// Formats a directory at level 20, then changes its files by `change`.
-    private func begin(_ change: (_ checkpoint: String, _ directory: String) throws -> Void) throws -> Int16? {
+    /// Formats a directory at `metadata.version` 20, lets `change` modify its files, and returns the level that a
+    /// broker then starts with.
+    private func initialLevel(_ change: (_ checkpoint: String, _ directory: String) throws -> Void) throws -> Int16? {
         var level: Int16?
         try withDirectory { directory in
             let port = try Peer.freePort()
@@ -42,27 +44,27 @@ import Testing
             let real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
             _ = try Storage.format(
                 real.environment, node: try NodeConfiguration(values), clusterId: "5L6g3nShT-eMCtK--X86sw",
-                formation: FormatOptions(voters: .none, levels: ["metadata.version": 20]), ignoresFormatted: false)
+                options: FormatOptions(voters: .none, levels: ["metadata.version": 20]), ignoresFormatted: false)
             try change(directory + "/__cluster_metadata-0/00000000000000000000-0000000000.checkpoint", directory)
-            // The lock of the first broker lasts as long as the test process.
-            level = try Self.level(try TestBroker.copy(directory), port)
+            // Start from a copy, because the original directory stays locked until the test process exits.
+            level = try Self.finalizedMetadataVersion(try TestBroker.copy(directory), port)
         }
         return level
     }
 
-    @Test func `begins at the level from formatting`() throws {
-        #expect(try begin { _, _ in } == 20)
+    @Test func `starts at the level chosen at format time`() throws {
+        #expect(try initialLevel { _, _ in } == 20)
     }
 
-    @Test func `begins at the level in the bootstrap file of Kafka's earlier releases`() throws {
+    @Test func `starts at the level in the bootstrap.checkpoint of earlier Kafka releases`() throws {
         #expect(
-            try begin { checkpoint, directory in
+            try initialLevel { checkpoint, directory in
                 try FileManager.default.moveItem(atPath: checkpoint, toPath: directory + "/bootstrap.checkpoint")
             } == 20)
     }
 
-    @Test func `begins at the level of this release without such a file`() throws {
-        #expect(try begin { checkpoint, _ in try FileManager.default.removeItem(atPath: checkpoint) } == 33)
+    @Test func `starts at this release's level when there is no bootstrap checkpoint`() throws {
+        #expect(try initialLevel { checkpoint, _ in try FileManager.default.removeItem(atPath: checkpoint) } == 33)
     }
 
     @Test(
@@ -72,7 +74,9 @@ import Testing
             (29, ["group": 1, "transaction": 2, "eligible.leader.replicas": 1, "share": 1, "streams": 1]),
             (33, ["group": 1, "transaction": 2, "eligible.leader.replicas": 1, "share": 2, "streams": 1]),
         ] as [(Int16, [String: Int16])])
-    func `nodes of the release that metadata.version names can join`(metadata: Int16, others: [String: Int16]) throws {
+    func `default feature levels match the release that metadata.version selects`(
+        metadata: Int16, others: [String: Int16]
+    ) throws {
         let records = try FormatOptions(voters: .none, levels: ["metadata.version": metadata]).records()
         let levels = records.compactMap { entry -> (String, Int16)? in
             guard case .featureLevel(let record) = entry.record else { return nil }
@@ -80,13 +84,13 @@ import Testing
         }
         let expected = Dictionary(uniqueKeysWithValues: others.map { ("\($0.key).version", $0.value) })
         #expect(Dictionary(uniqueKeysWithValues: levels) == expected.merging(["metadata.version": metadata]) { $1 })
-        // What somebody asks for counts, if the release has it.
-        let asked = FormatOptions(
+        // An explicitly requested feature level applies if that release supports it.
+        let requested = FormatOptions(
             voters: .none, levels: ["metadata.version": metadata, "eligible.leader.replicas.version": 1])
         if metadata >= 23 {
-            #expect(throws: Never.self) { try asked.records() }
+            #expect(throws: Never.self) { try requested.records() }
         } else {
-            #expect(throws: StartFailure.self) { try asked.records() }
+            #expect(throws: StartFailure.self) { try requested.records() }
         }
     }
 }

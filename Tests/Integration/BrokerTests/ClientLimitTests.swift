@@ -1,4 +1,4 @@
-// Connection limits of clients that have an address or a host name of their own in the configuration.
+// Tests connection limit overrides for individual IP addresses and host names.
 
 import Basics
 import Environment
@@ -8,8 +8,8 @@ import Synchronization
 import Testing
 
 @Suite struct ClientLimitTests {
-    /// Knows some host names.
-    private final class NamedNetwork: Network {
+    /// A network stub that resolves only the host names in `names`.
+    private final class StubDnsNetwork: Network {
         let names = Mutex<[String: [String]]>([:])
 
         func addresses(of name: String) throws(NetworkError) -> [String] {
@@ -29,15 +29,15 @@ import Testing
         ) { completion(.failure(NetworkError(.other, operation: "a test"))) }
     }
 
-    /// Does its work when the test says so.
-    private final class LatePool: Pool {
+    /// A pool that queues tasks until the test runs them.
+    private final class DeferredPool: Pool {
         private let waiting = Mutex<[@Sendable () -> Void]>([])
 
         func run(_ work: @escaping @Sendable () -> Void) { waiting.withLock { $0.append(work) } }
         func forEach(_ count: Int, body: @escaping @Sendable (Int) -> Void) { (0..<count).forEach(body) }
 
-        /// Returns how much there was to do.
-        func work() -> Int {
+        /// Runs the queued tasks and returns their count.
+        func runPending() -> Int {
             let due = waiting.withLock { waiting in
                 defer { waiting = [] }
                 return waiting
@@ -53,9 +53,9 @@ import Testing
         var wallClock: Timestamp { Timestamp(milliseconds: seconds.withLock(\.self) * 1000) }
     }
 
-    @Test func `a host name stands for all its addresses, also when they change`() {
-        let network = NamedNetwork()
-        let pool = LatePool()
+    @Test func `a host name override applies to all its addresses and follows DNS changes`() {
+        let network = StubDnsNetwork()
+        let pool = DeferredPool()
         let clock = TestClock()
         let log = LogLines()
         let limits = ClientLimits(network, pool: pool, clock: clock, logger: Logger(clock: clock) { log.add($0) })
@@ -65,22 +65,22 @@ import Testing
         #expect(
             limits.limit(of: "10.0.0.1", setting: setting) == 3 && limits.limit(of: "10.0.0.7", setting: setting) == nil
         )
-        // A slow name server is not asked again meanwhile.
+        // No second DNS lookup starts while one is pending.
         clock.seconds.withLock { $0 += 600 }
         limits.update(setting)
-        #expect(pool.work() == 1)
+        #expect(pool.runPending() == 1)
         #expect(limits.limit(of: "10.0.0.7", setting: setting) == 9 && limits.limit(of: "::1", setting: setting) == 9)
         #expect(
             limits.limit(of: "10.0.0.8", setting: setting) == nil && limits.limit(of: "10.0.0.8", setting: "") == nil)
-        #expect(log.holding("host=gone").count == 1 && pool.work() == 0)
-        // The addresses are looked up again after a minute, and the former ones stay while nobody knows the name.
+        #expect(log.containing("host=gone").count == 1 && pool.runPending() == 0)
+        // Names are resolved again after a minute. If that fails, the previous addresses are kept.
         for (names, expected) in [([:], 9), (["client": ["10.0.0.8"]], nil)] as [([String: [String]], Int?)] {
             network.names.withLock { $0 = names }
             clock.seconds.withLock { $0 += 60 }
             _ = limits.limit(of: "10.0.0.7", setting: setting)
-            #expect(pool.work() == 1 && limits.limit(of: "10.0.0.7", setting: setting) == expected)
+            #expect(pool.runPending() == 1 && limits.limit(of: "10.0.0.7", setting: setting) == expected)
         }
         #expect(limits.limit(of: "10.0.0.8", setting: setting) == 9)
-        #expect(limits.limit(of: "10.0.0.7", setting: "10.0.0.7:1") == 1 && pool.work() == 0)
+        #expect(limits.limit(of: "10.0.0.7", setting: "10.0.0.7:1") == 1 && pool.runPending() == 0)
     }
 }

@@ -1,4 +1,4 @@
-// Sends every recorded request between nodes to this controller: it must respond in the same version and keep running.
+// Sends every recorded inter-node request to a controller, which must respond in the same API version and keep running.
 
 import Broker
 import Bytes
@@ -7,7 +7,7 @@ import Testing
 
 @Suite struct ControllerFrameTests {
     private static let settings = [
-        // Id of the recorded cluster.
+        // The ID of the recorded cluster.
         "cluster.id": "GoldenClusterAAAAAAAAA",
         "listeners": "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "controller.listener.names": "CONTROLLER",
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
@@ -19,29 +19,29 @@ import Testing
         .updateRaftVoter, .unregisterBroker, .envelope, .fetch,
     ]
 
-    @Test func `responds to every recorded request between nodes`() throws {
+    @Test func `responds to every recorded inter-node request`() throws {
         try withBroker(Self.settings) { broker in
-            var answered: [Int16: Int] = [:]
+            var responseCounts: [Int16: Int] = [:]
             for frame in try Golden.frames() where frame.isRequest && frame.peer.contains("controller") {
                 guard let key = ApiKey(rawValue: frame.key), Self.keys.contains(key) else { continue }
                 let peer = try Peer(port: broker.port)
                 let bytes = try Golden.bytes("wire/\(frame.file)")
                 peer.send(bytes)
-                guard case .frame(let answer) = peer.receive() else {
+                guard case .frame(let response) = peer.receive() else {
                     Issue.record("\(frame.file): no answer")
                     continue
                 }
-                let (id, _) = try readResponse(answer, key, frame.version)
+                let (id, _) = try readResponse(response, key, frame.version)
                 #expect(id == ByteSlice(bytes).load(Int32.self, at: 4), "\(frame.file)")
-                answered[frame.key, default: 0] += 1
+                responseCounts[frame.key, default: 0] += 1
             }
-            #expect(Set(answered.keys) == Set(Self.keys.map(\.rawValue)))
-            print("requests among nodes: \(answered.values.reduce(0, +))")
-            let software = ApiVersionsRequest {
+            #expect(Set(responseCounts.keys) == Set(Self.keys.map(\.rawValue)))
+            print("requests among nodes: \(responseCounts.values.reduce(0, +))")
+            let request = ApiVersionsRequest {
                 $0.clientSoftwareName = "test"
                 $0.clientSoftwareVersion = "1"
             }
-            #expect(try Peer(port: broker.port).call(software, version: 4).errorCode == .none)
+            #expect(try Peer(port: broker.port).call(request, version: 4).errorCode == .none)
         }
     }
 }

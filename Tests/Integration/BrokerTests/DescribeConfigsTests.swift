@@ -1,25 +1,27 @@
-// Compares responses to DescribeConfigs with those of a real cluster, entry by entry.
+// Compares DescribeConfigs responses with those recorded from a Kafka cluster, entry by entry.
 
 import Bytes
 import KafkaProtocol
 import Testing
 
 @Suite struct DescribeConfigsTests {
-    private func recorded(_ file: String, _ version: Int16) throws -> [DescribeConfigsResponse.DescribeConfigsResult] {
+    private func recordedResults(_ file: String, _ version: Int16) throws -> [DescribeConfigsResponse
+        .DescribeConfigsResult]
+    {
         var reader = ByteReader(ByteSlice(try Golden.bytes("wire/\(file)")))
         _ = try ResponseHeader(from: &reader, version: ApiKey.describeConfigs.responseHeaderVersion(version))
         return try DescribeConfigsResponse(checking: &reader, version: version).results
     }
 
-    private func asked(_ file: String, _ version: Int16) throws -> DescribeConfigsRequest {
+    private func recordedRequest(_ file: String, _ version: Int16) throws -> DescribeConfigsRequest {
         var reader = ByteReader(ByteSlice(try Golden.bytes("wire/\(file)")))
         _ = try RequestHeader(from: &reader)
         return try DescribeConfigsRequest(checking: &reader, version: version)
     }
 
-    /// An entry without its documentation, which has other words than Kafka's.
-    private func spelled(_ result: DescribeConfigsResponse.DescribeConfigsResult) -> [String] {
-        // Without the key that only Martlet has.
+    /// Formats each entry without its documentation, whose wording differs from Kafka's.
+    private func formatted(_ result: DescribeConfigsResponse.DescribeConfigsResult) -> [String] {
+        // Skip the Martlet-specific setting.
         result.configs.filter { !$0.name.hasSuffix("durability") }.map { entry in
             let synonyms = entry.synonyms.map { "\($0.name)=\($0.value ?? "null")@\($0.source)" }
             return "\(entry.name)=\(entry.value ?? "null") from \(entry.configSource) type \(entry.configType)"
@@ -32,10 +34,9 @@ import Testing
             ("32-DescribeConfigs-v2-%-05.bin", 2), ("32-DescribeConfigs-v4-%-01.bin", 4),
             ("32-DescribeConfigs-v4-%-02.bin", 4),
             ("32-DescribeConfigs-v1-%-05.bin", 1), ("32-DescribeConfigs-v3-%-03.bin", 3),
-            ("32-DescribeConfigs-v4-%-05.bin", 4),
-            ("32-DescribeConfigs-v3-%-05.bin", 3),
+            ("32-DescribeConfigs-v4-%-05.bin", 4), ("32-DescribeConfigs-v3-%-05.bin", 3),
         ] as [(String, Int16)])
-    func `are Kafka's, entry for entry`(file: String, version: Int16) throws {
+    func `responses match Kafka's entry by entry`(file: String, version: Int16) throws {
         let settings = [
             "node.id": "1", "min.insync.replicas": "1", "group.consumer.heartbeat.interval.ms": "1000",
             "group.consumer.min.heartbeat.interval.ms": "500", "group.share.heartbeat.interval.ms": "1000",
@@ -60,11 +61,12 @@ import Testing
                 ]
             }
             #expect(try peer.call(change, version: 1).responses[0].errorCode == .none)
-            let theirs = try recorded(file.replacing("%", with: "res"), version)
-            let ours = try peer.call(try asked(file.replacing("%", with: "req"), version), version: version).results
-            #expect(ours.map(\.errorCode) == theirs.map(\.errorCode))
-            #expect(ours.map(\.errorMessage) == theirs.map(\.errorMessage))
-            for (left, right) in zip(ours, theirs) { #expect(spelled(left) == spelled(right)) }
+            let expected = try recordedResults(file.replacing("%", with: "res"), version)
+            let actual = try peer.call(try recordedRequest(file.replacing("%", with: "req"), version), version: version)
+                .results
+            #expect(actual.map(\.errorCode) == expected.map(\.errorCode))
+            #expect(actual.map(\.errorMessage) == expected.map(\.errorMessage))
+            for (left, right) in zip(actual, expected) { #expect(formatted(left) == formatted(right)) }
         }
     }
 }

@@ -1,4 +1,4 @@
-// Envelopes that carry clients' requests to the controller and the responses back (KIP-590).
+// Tests the Envelope API, with which brokers forward client requests to the controller (KIP-590).
 
 import Bytes
 import KafkaProtocol
@@ -21,14 +21,14 @@ import Testing
     }
 
     @Test(arguments: [ErrorCode.none, .topicAlreadyExists])
-    func `what a controller decided goes back as it is`(code: ErrorCode) throws {
+    func `the controller's response is returned unchanged`(code: ErrorCode) throws {
         let outer = envelope(created(code), CreateTopicsRequest.self, version: 7)
         #expect(outer.errorCode == .none)
         let (id, fields) = try readResponse(try #require(outer.responseData), .createTopics, 7)
         #expect(id == 3 && fields.errors == [Int64(code.rawValue)])
     }
 
-    @Test func `an inactive controller's response becomes an error of the envelope`() {
+    @Test func `an inactive controller's response becomes an envelope-level error`() {
         let outer = envelope(created(.notController), CreateTopicsRequest.self, version: 7)
         #expect(outer.errorCode == .notController && outer.responseData == nil)
         let quorum = DescribeQuorumResponse {
@@ -38,7 +38,7 @@ import Testing
         #expect(envelope(quorum, DescribeQuorumRequest.self, version: 2).errorCode == .notController)
     }
 
-    @Test func `a request that an older controller does not know fails with the reason`() {
+    @Test func `a request unsupported by an older controller fails with an explanation`() {
         let quota = AlterClientQuotasRequest { $0.entries = [AlterClientQuotasRequest.EntryData()] }
             .unsupportedResponse("why")
         #expect(quota.entries.map(\.errorCode) == [.unsupportedVersion] && quota.entries.map(\.errorMessage) == ["why"])

@@ -1,5 +1,4 @@
-// Starts this broker on a log directory that Apache Kafka wrote, and compares the descriptions of the cluster with
-// those of Kafka.
+// Starts Martlet on a log directory written by Apache Kafka and compares its admin API responses with Kafka's.
 
 import Broker
 import Bytes
@@ -65,15 +64,18 @@ import Testing
         var consumerGroups: [ConsumerGroup]
     }
 
-    /// Resource types, and the source of values that are set for the resource itself.
+    /// Config resource type codes. `overrideSources` maps each type to the config sources of values set directly on
+    /// such a resource.
     private static let topic = Int8(2)
     private static let broker = Int8(4)
     private static let clientMetrics = Int8(16)
     private static let group = Int8(32)
-    private static let own: [Int8: Set<Int8>] = [topic: [1], broker: [2, 3], clientMetrics: [7], group: [8]]
+    private static let overrideSources: [Int8: Set<Int8>] = [
+        topic: [1], broker: [2, 3], clientMetrics: [7], group: [8],
+    ]
 
     @Test(arguments: ["", "-crashed"])
-    func `a folder of Kafka is described as Kafka described it`(_ suffix: String) throws {
+    func `admin responses for a Kafka log directory match Kafka's`(_ suffix: String) throws {
         let expected = try JSONDecoder().decode(
             Expected.self, from: Data(try Golden.bytes("expected-admin\(suffix).json")))
         try withGoldenDirectory("data\(suffix.isEmpty ? "-clean" : suffix)") { directory in
@@ -89,7 +91,7 @@ import Testing
                 (Self.group, expected.groupConfigs), (Self.clientMetrics, expected.clientMetrics),
             ] {
                 for (name, values) in resources.sorted(by: { $0.key < $1.key }) {
-                    #expect(try Self.ownValues(peer, type, name) == values, "\(name)")
+                    #expect(try Self.configOverrides(peer, type, name) == values, "\(name)")
                 }
             }
             try Self.checkFeatures(peer, expected)
@@ -99,7 +101,7 @@ import Testing
         }
     }
 
-    private static func ownValues(_ peer: Peer, _ type: Int8, _ name: String) throws -> [String: String] {
+    private static func configOverrides(_ peer: Peer, _ type: Int8, _ name: String) throws -> [String: String] {
         let request = DescribeConfigsRequest {
             $0.resources = [
                 DescribeConfigsRequest.DescribeConfigsResource {
@@ -110,11 +112,11 @@ import Testing
             ]
             $0.includeSynonyms = true
         }
-        let answer = try peer.call(request, version: 4).results[0]
-        #expect(answer.errorCode == .none, "\(name): \(answer.errorMessage ?? "")")
-        // The configuration of one broker is not that of all.
-        let sources: Set<Int8> = type == broker ? [name.isEmpty ? 3 : 2] : own[type] ?? []
-        let found = answer.configs.filter { sources.contains($0.configSource) }.map { ($0.name, $0.value ?? "") }
+        let response = try peer.call(request, version: 4).results[0]
+        #expect(response.errorCode == .none, "\(name): \(response.errorMessage ?? "")")
+        // Per-broker settings (source 2) are distinct from cluster-wide defaults (source 3).
+        let sources: Set<Int8> = type == broker ? [name.isEmpty ? 3 : 2] : overrideSources[type] ?? []
+        let found = response.configs.filter { sources.contains($0.configSource) }.map { ($0.name, $0.value ?? "") }
         return Dictionary(found) { first, _ in first }
     }
 
@@ -123,17 +125,17 @@ import Testing
             $0.clientSoftwareName = "test"
             $0.clientSoftwareVersion = "1"
         }
-        let answer = try peer.call(request, version: 4)
-        let wanted = expected.finalizedFeatures
-        #expect(Set(answer.supportedFeatures.map(\.name)) == Set(wanted.map(\.name)))
-        // Java clients that use version 3 accept no minimum version below 1.
+        let response = try peer.call(request, version: 4)
+        let expectedValues = expected.finalizedFeatures
+        #expect(Set(response.supportedFeatures.map(\.name)) == Set(expectedValues.map(\.name)))
+        // Java clients that use version 3 reject features whose minimum version is below 1.
         #expect(try peer.call(request, version: 3).supportedFeatures.map(\.name) == ["metadata.version"])
-        let found = answer.finalizedFeatures.map { "\($0.name) \($0.maxVersionLevel)" }
-        #expect(Set(found) == Set(wanted.map { "\($0.name) \($0.maxVersionLevel)" }))
+        let found = response.finalizedFeatures.map { "\($0.name) \($0.maxVersionLevel)" }
+        #expect(Set(found) == Set(expectedValues.map { "\($0.name) \($0.maxVersionLevel)" }))
     }
 
     private static func checkProducers(_ peer: Peer, _ expected: Expected) throws {
-        // Kafka had already forgotten producers with older records (`producer.id.expiration.ms`).
+        // Kafka had already expired producers with older records (`producer.id.expiration.ms`).
         let newest = expected.producers.flatMap(\.partitions).flatMap(\.activeProducers).map(\.lastTimestamp).max() ?? 0
         let oldest = newest - Int64(Int32.max)
         for topic in expected.producers {
@@ -145,8 +147,7 @@ import Testing
                     }
                 ]
             }
-            // The timeouts of the open transactions are over by now, so that their coordinators abort them at the
-            // start.
+            // The open transactions have long since timed out, so wait for their coordinators to abort them at startup.
             let found = try peer.whenLoaded {
                 let found = try peer.call(request, version: 0).topics[0].partitions
                 let isOpen = found.contains { $0.activeProducers.contains { $0.currentTxnStartOffset >= 0 } }
@@ -160,8 +161,8 @@ import Testing
                         "\(producer.producerId) \(producer.producerEpoch) \(producer.lastSequence) \(producer.lastTimestamp)"
                         + " \(producer.coordinatorEpoch) \(producer.currentTxnStartOffset)"
                 }
-                let here = partition.activeProducers.filter { $0.lastTimestamp > oldest }.map(text)
-                let there = known.activeProducers.map { producer in
+                let actual = partition.activeProducers.filter { $0.lastTimestamp > oldest }.map(text)
+                let recorded = known.activeProducers.map { producer in
                     text(
                         DescribeProducersResponse.ProducerState {
                             $0.producerId = producer.producerId
@@ -172,7 +173,7 @@ import Testing
                             $0.currentTxnStartOffset = producer.currentTxnStartOffset
                         })
                 }
-                #expect(here.sorted() == there.sorted(), "\(topic.name)-\(known.partitionIndex)")
+                #expect(actual.sorted() == recorded.sorted(), "\(topic.name)-\(known.partitionIndex)")
             }
         }
     }
@@ -191,9 +192,9 @@ import Testing
         let found = try peer.call(request, version: 1).groups.map {
             "\($0.groupId) \($0.groupState) \($0.groupEpoch) \($0.assignmentEpoch) \($0.assignorName)"
         }
-        let wanted = expected.consumerGroups.map {
+        let expectedValues = expected.consumerGroups.map {
             "\($0.groupId) \($0.groupState) \($0.groupEpoch) \($0.assignmentEpoch) \($0.assignorName)"
         }
-        #expect(found == wanted)
+        #expect(found == expectedValues)
     }
 }

@@ -1,4 +1,4 @@
-// Levels of the log's components, read and changed while the node runs (KIP-412).
+// Tests reading and changing per-component log levels at runtime (KIP-412).
 
 import Basics
 import Broker
@@ -48,23 +48,23 @@ import Testing
         return try peer.call(request, version: 1).responses
     }
 
-    @Test func `a component logs from its own level on, or from that of root`() throws {
+    @Test func `a component uses its own log level or inherits the root level`() throws {
         try withBroker { broker in
             let peer = try Peer(port: broker.port)
             #expect(try Self.levels(peer)["connection"] == "INFO" && Self.levels(peer)["root"] == "INFO")
             #expect(try Self.change(peer, [Self.resource(8, "1", "connection", "ERROR")])[0].errorCode == .none)
             #expect(try Self.levels(peer)["connection"] == "ERROR" && Self.levels(peer)["log"] == "INFO")
-            func sendNonsense() throws {
+            func sendInvalidLength() throws {
                 let other = try Peer(port: broker.port)
                 other.write([255, 255, 255, 255])
                 guard case .closed = other.receive() else { throw TestFailure("a length below 0 is answered") }
             }
-            try sendNonsense()
-            #expect(broker.log.holding("impossible length").isEmpty)
+            try sendInvalidLength()
+            #expect(broker.log.containing("impossible length").isEmpty)
             #expect(
                 try Self.change(peer, [Self.resource(8, "1", "connection", nil, operation: 1)])[0].errorCode == .none)
-            try sendNonsense()
-            #expect(broker.log.holding("impossible length").count == 1)
+            try sendInvalidLength()
+            #expect(broker.log.containing("impossible length").count == 1)
             #expect(
                 try Self.change(peer, [Self.resource(8, "1", "root", "WARN")], validateOnly: true)[0].errorCode == .none
             )
@@ -90,28 +90,28 @@ import Testing
         }
     }
 
-    @Test func `a request for loggers and topics changes both`() throws {
+    @Test func `one request can change both a logger and a topic`() throws {
         try withBroker { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("t")
             let resources = [Self.resource(8, "1", "log", "ERROR"), Self.resource(2, "t", "retention.ms", "77")]
-            let answers = try Self.change(peer, resources)
-            #expect(Set(answers.map(\.resourceName)) == ["1", "t"] && answers.allSatisfy { $0.errorCode == .none })
+            let responses = try Self.change(peer, resources)
+            #expect(Set(responses.map(\.resourceName)) == ["1", "t"] && responses.allSatisfy { $0.errorCode == .none })
             #expect(try Self.levels(peer)["log"] == "ERROR")
         }
     }
 
-    @Test func `a change of a certificate is checked also beside one of a logger`() throws {
+    @Test func `a keystore change is validated even when combined with a logger change`() throws {
         try withBroker { broker in
             let peer = try Peer(port: broker.port)
             let certificate = Self.resource(4, "1", "listener.name.x.ssl.keystore.location", "/nowhere/x.p12")
-            let answers = try Self.change(peer, [Self.resource(8, "1", "log", "ERROR"), certificate])
-            let codes = Dictionary(answers.map { ($0.resourceType, $0.errorCode) }) { first, _ in first }
+            let responses = try Self.change(peer, [Self.resource(8, "1", "log", "ERROR"), certificate])
+            let codes = Dictionary(responses.map { ($0.resourceType, $0.errorCode) }) { first, _ in first }
             #expect(codes == [8: ErrorCode.none, 4: .invalidRequest])
         }
     }
 
-    @Test func `every component that writes lines is listed`() throws {
+    @Test func `every component that logs is listed in Logger.components`() throws {
         let sources = Golden.package.appendingPathComponent("Sources")
         let files = FileManager.default.enumerator(at: sources, includingPropertiesForKeys: nil)
         var found: Set<String> = []

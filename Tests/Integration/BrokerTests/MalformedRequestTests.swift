@@ -11,12 +11,12 @@ import Records
 import Testing
 import KafkaProtocol
 
-/// The reaction that Kafka has.
-private enum Owed: Equatable {
+/// How Kafka reacts to a request.
+private enum ExpectedOutcome: Equatable {
     case closed
     /// A response in the version of the request, possibly only after the request's timeout.
     case answered(ApiKey, Int16, correlationId: Int32, mayWait: Bool = false)
-    /// The response to an unknown version of ApiVersions: version 0, with the versions of ApiVersions.
+    /// The response to an unsupported ApiVersions version: encoded as version 0 and listing the supported range.
     case unsupportedVersion(correlationId: Int32)
     /// No response, since the produce has acks=0. The connection may close after an error.
     case noAnswer
@@ -29,7 +29,8 @@ private enum Owed: Equatable {
         }
     }
 
-    /// Errors that a response can have: the topics, groups, brokers and voters in the requests do not exist.
+    /// The error codes each API may return, given that the topics, groups, brokers and voters in the requests do not
+    /// exist.
     static let errors: [ApiKey: Set<ErrorCode>] = [
         .produce: [.unknownTopicOrPartition, .unknownTopicId],
         .fetch: [.none, .unknownTopicOrPartition, .unknownTopicId, .fetchSessionIdNotFound],
@@ -89,21 +90,21 @@ private enum Owed: Equatable {
     ]
 }
 
-/// One malformed request, with its length in front unless the length is the error.
-private struct Malformed {
-    var what: String
+/// A malformed request as sent on the wire, including any length prefix.
+private struct MalformedInput {
+    var label: String
     var bytes: [UInt8]
-    /// The test closes the connection in the middle of the frame.
-    var endsSending = false
-    var outcome = Owed.closed
+    /// Whether the test half-closes the connection after sending, possibly in mid-frame.
+    var halfCloses = false
+    var outcome = ExpectedOutcome.closed
 
-    /// Randomly changed bytes can still be a valid request.
-    static func byChance(_ what: String, _ bytes: [UInt8], endsSending: Bool = false) -> Malformed {
-        Malformed(what: what, bytes: bytes, endsSending: endsSending, outcome: outcome(of: bytes))
+    /// Derives the expected outcome by decoding the bytes, because a random mutation can still be a valid request.
+    static func inferringOutcome(_ label: String, _ bytes: [UInt8], halfCloses: Bool = false) -> MalformedInput {
+        MalformedInput(label: label, bytes: bytes, halfCloses: halfCloses, outcome: outcome(of: bytes))
     }
 
     /// Returns the expected reaction to the first frame in a stream.
-    private static func outcome(of stream: [UInt8]) -> Owed {
+    private static func outcome(of stream: [UInt8]) -> ExpectedOutcome {
         let length = stream.count < 4 ? -1 : Int(ByteSlice(stream).load(Int32.self, at: 0))
         guard length >= 0, length <= stream.count - 4 else { return .closed }
         var reader = ByteReader(ByteSlice(stream[4..<4 + length]))
@@ -129,51 +130,54 @@ private struct Malformed {
 @Suite struct MalformedRequestTests {
     private static let seed: UInt64 = 20_261_121
 
-    @Test func `the test knows the errors of every API that is served`() {
-        let unknown = ProtocolSupport.served.keys.compactMap { ApiKey(rawValue: $0) }.filter { Owed.errors[$0] == nil }
-        #expect(unknown.isEmpty, "add them to Owed.errors")
+    @Test func `expected errors are listed for every supported API`() {
+        let unknown = ProtocolSupport.served.keys.compactMap { ApiKey(rawValue: $0) }.filter {
+            ExpectedOutcome.errors[$0] == nil
+        }
+        #expect(unknown.isEmpty, "add them to ExpectedOutcome.errors")
     }
 
     @Test func `survives a corpus of malformed requests`() throws {
         let corpus = try MalformedRequestTests.corpus()
         #expect(corpus.count >= 400)
         try withBroker(["auto.create.topics.enable": "false"]) { broker in
-            let witness = try Peer(port: broker.port)
-            try witness.create("t")
-            _ = try witness.produce(batch(), to: "t")
+            let healthyClient = try Peer(port: broker.port)
+            try healthyClient.create("t")
+            _ = try healthyClient.produce(batch(), to: "t")
             var outcomes = (answered: 0, closed: 0, silent: 0)
             for (index, request) in corpus.enumerated() {
                 let peer = try Peer(port: broker.port)
-                if request.outcome.mayBeSilent { peer.patience(milliseconds: 30) }
+                if request.outcome.mayBeSilent { peer.setReceiveTimeout(milliseconds: 30) }
                 peer.write(request.bytes)
-                if request.endsSending { peer.endSending() }
+                if request.halfCloses { peer.halfClose() }
                 let reply = peer.receive()
                 #expect(
-                    Self.isOwed(reply, request.outcome), "\(request.what): \(reply) where Kafka has \(request.outcome)")
+                    Self.matches(reply, request.outcome),
+                    "\(request.label): \(reply) where Kafka has \(request.outcome)")
                 switch reply {
                 case .frame: outcomes.answered += 1
                 case .closed: outcomes.closed += 1
                 case .silence: outcomes.silent += 1
                 }
-                if index % 20 == 0 { #expect(try witness.records("t").count == 3, "after \(request.what)") }
+                if index % 20 == 0 { #expect(try healthyClient.records("t").count == 3, "after \(request.label)") }
             }
-            #expect(try witness.records("t").count == 3)
+            #expect(try healthyClient.records("t").count == 3)
             print("malformed requests: \(corpus.count), \(outcomes)")
         }
     }
 
-    private static func isOwed(_ reply: Reply, _ outcome: Owed) -> Bool {
+    private static func matches(_ reply: Reply, _ outcome: ExpectedOutcome) -> Bool {
         switch (reply, outcome) {
         case (.closed, .closed), (.closed, .noAnswer): return true
         case (.silence, _): return outcome.mayBeSilent
         case (.frame(let frame), .answered(let key, let version, let id, _)):
-            guard let answer = try? readResponse(frame, key, version), let errors = Owed.errors[key] else {
+            guard let response = try? readResponse(frame, key, version), let errors = ExpectedOutcome.errors[key] else {
                 return false
             }
-            return answer.id == id && answer.fields.errors.isSubset(of: errors.map { Int64($0.rawValue) })
+            return response.id == id && response.fields.errors.isSubset(of: errors.map { Int64($0.rawValue) })
         case (.frame(let frame), .unsupportedVersion(let id)):
-            let answer = try? readResponse(frame, .apiVersions, 0)
-            return answer?.id == id && answer?.fields.errors == [Int64(ErrorCode.unsupportedVersion.rawValue)]
+            let response = try? readResponse(frame, .apiVersions, 0)
+            return response?.id == id && response?.fields.errors == [Int64(ErrorCode.unsupportedVersion.rawValue)]
         default: return false
         }
     }
@@ -186,18 +190,18 @@ private struct Malformed {
             let good = try batch(.gzip, count: 20).array
             for _ in 0..<100 {
                 var bytes = good
-                // The bytes after the leader epoch, which a leader ignores.
+                // Corrupt only bytes after the leader epoch, because the leader overwrites that field.
                 let position = Int.random(in: 16..<bytes.count, using: &random)
                 bytes[position] ^= UInt8.random(in: 1...255, using: &random)
-                let answer = try peer.produce(ByteSlice(bytes), to: "t")
-                #expect(answer.errorCode != .none, "byte \(position)")
+                let response = try peer.produce(ByteSlice(bytes), to: "t")
+                #expect(response.errorCode != .none, "byte \(position)")
             }
             for _ in 0..<100 {
                 var bytes = good
                 for _ in 0..<8 {
                     bytes[Int.random(in: 61..<bytes.count, using: &random)] = UInt8.random(in: 0...255, using: &random)
                 }
-                // The checksum is right, so only the records show the error.
+                // Fix the checksum, so that only record validation can detect the corruption.
                 let slice = ByteSlice(bytes)
                 slice.patch(slice.dropFirst(21).crc32c(), at: 17)
                 _ = try peer.produce(slice, to: "t")
@@ -206,7 +210,7 @@ private struct Malformed {
         }
     }
 
-    @Test func `a batch that decompresses to an enormous size is rejected, and its memory freed`() throws {
+    @Test func `a decompression bomb is rejected`() throws {
         try withBroker { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("t", ["max.message.bytes": "1000000"])
@@ -224,7 +228,7 @@ private struct Malformed {
         return [24, 16, 8, 0].map { UInt8(truncatingIfNeeded: count >> $0) } + frame
     }
 
-    /// Recorded requests of served APIs, the oldest and the newest version of each.
+    /// Returns recorded requests in the oldest and newest version of each supported API.
     private static func samples() throws -> [(name: String, key: ApiKey, bytes: [UInt8])] {
         var found: [Int16: [Golden.Frame]] = [:]
         for frame in try Golden.frames() where frame.isRequest && frame.answered == "yes" {
@@ -243,34 +247,37 @@ private struct Malformed {
         return samples
     }
 
-    private static func corpus() throws -> [Malformed] {
+    private static func corpus() throws -> [MalformedInput] {
         var random = SeededRandom(seed: seed)
-        var corpus = impossible()
+        var corpus = invalidFrames()
         for (name, key, bytes) in try samples() {
             for part in 1..<8 {
-                let cut = Array(bytes.prefix(bytes.count * part / 8))
-                corpus.append(.byChance("\(name) cut to \(cut.count)", prefixed(cut)))
+                let truncated = Array(bytes.prefix(bytes.count * part / 8))
+                corpus.append(.inferringOutcome("\(name) cut to \(truncated.count)", prefixed(truncated)))
                 if part % 3 == 0 {
                     corpus.append(
-                        Malformed(
-                            what: "\(name) ended at \(cut.count)", bytes: prefixed(cut, length: bytes.count),
-                            endsSending: true))
+                        MalformedInput(
+                            label: "\(name) ended at \(truncated.count)",
+                            bytes: prefixed(truncated, length: bytes.count),
+                            halfCloses: true))
                 }
             }
             for version: Int16 in [-1, 99, .max, .min] where key != .apiVersions {
                 let slice = ByteSlice(bytes)
                 slice.patch(version, at: 2)
-                corpus.append(Malformed(what: "\(name) as version \(version)", bytes: prefixed(slice.array)))
+                corpus.append(MalformedInput(label: "\(name) as version \(version)", bytes: prefixed(slice.array)))
             }
-            // A request for thousands of partitions is valid.
+            // Skip these APIs, where a mutation could yield a valid request for thousands of partitions.
             guard key != .createTopics, key != .createPartitions else { continue }
-            for _ in 0..<6 { corpus.append(wild(name, bytes, &random)) }
+            for _ in 0..<6 { corpus.append(withExtremeValue(name, bytes, &random)) }
         }
         return corpus
     }
 
     /// A frame with an extreme number somewhere after its header.
-    private static func wild(_ name: String, _ bytes: [UInt8], _ random: inout SeededRandom) -> Malformed {
+    private static func withExtremeValue(_ name: String, _ bytes: [UInt8], _ random: inout SeededRandom)
+        -> MalformedInput
+    {
         let values: [[UInt8]] = [
             [0x7f, 0xff, 0xff, 0xff], [0xff, 0xff, 0xff, 0xfe], [0xff, 0xff, 0xff, 0xff, 0x0f], [0x80, 0, 0, 0],
             [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff],
@@ -279,37 +286,37 @@ private struct Malformed {
         let value = values[Int.random(in: 0..<values.count, using: &random)]
         let position = Int.random(in: min(8, bytes.count - 1)..<bytes.count, using: &random)
         for (index, byte) in value.enumerated() where position + index < bytes.count { bytes[position + index] = byte }
-        return .byChance("\(name) wild at \(position)", prefixed(bytes))
+        return .inferringOutcome("\(name) wild at \(position)", prefixed(bytes))
     }
 
-    /// Impossible lengths, unknown API keys and random bytes.
-    private static func impossible() -> [Malformed] {
+    /// Returns requests with invalid lengths, unknown API keys or random bytes.
+    private static func invalidFrames() -> [MalformedInput] {
         var random = SeededRandom(seed: seed)
-        var corpus: [Malformed] = []
+        var corpus: [MalformedInput] = []
         for length in [-1, Int(Int32.min), Int(Int32.max), 200 << 20, -100] {
-            corpus.append(Malformed(what: "length \(length)", bytes: prefixed([0, 3, 0, 9], length: length)))
+            corpus.append(MalformedInput(label: "length \(length)", bytes: prefixed([0, 3, 0, 9], length: length)))
         }
-        corpus.append(Malformed(what: "length 0", bytes: prefixed([])))
+        corpus.append(MalformedInput(label: "length 0", bytes: prefixed([])))
         for count in 1..<10 {
-            corpus.append(Malformed(what: "\(count) zeros", bytes: prefixed([UInt8](repeating: 0, count: count))))
+            corpus.append(MalformedInput(label: "\(count) zeros", bytes: prefixed([UInt8](repeating: 0, count: count))))
         }
         for key: Int16 in [-1, 4, 5, 6, 7, 95, 200, 1000, .max, .min] {
             var writer = ByteWriter(capacity: 32)
             writer.writeInteger(key)
             writer.writeInteger(Int16(0))
             writer.writeInteger(Int64(0))
-            corpus.append(Malformed(what: "api key \(key)", bytes: prefixed(writer.finishSlice().array)))
+            corpus.append(MalformedInput(label: "api key \(key)", bytes: prefixed(writer.finishSlice().array)))
         }
         for size in [4, 16, 64, 256, 1024, 65_536] {
             for _ in 0..<10 {
                 let noise = (0..<size).map { _ in UInt8.random(in: 0...255, using: &random) }
-                corpus.append(.byChance("\(size) bytes of noise", prefixed(noise)))
-                corpus.append(.byChance("\(size) bare bytes of noise", noise, endsSending: true))
+                corpus.append(.inferringOutcome("\(size) bytes of noise", prefixed(noise)))
+                corpus.append(.inferringOutcome("\(size) bare bytes of noise", noise, halfCloses: true))
             }
         }
         for line in ["GET / HTTP/1.1\r\nHost: x\r\n\r\n", "\u{16}\u{3}\u{1}\u{2}\u{0}\u{1}\u{0}\u{1}", "SSH-2.0-x\r\n"]
         {
-            corpus.append(Malformed(what: "another protocol", bytes: Array(line.utf8), endsSending: true))
+            corpus.append(MalformedInput(label: "another protocol", bytes: Array(line.utf8), halfCloses: true))
         }
         return corpus
     }

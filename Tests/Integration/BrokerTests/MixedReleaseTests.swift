@@ -1,11 +1,12 @@
-// A broker beside nodes of older releases and of Apache Kafka: which features it offers, and what it says until then.
+// Tests a cluster that includes older Martlet nodes or Apache Kafka nodes: which features are enabled, and which errors
+// explain the rest.
 
 import Basics
 import KafkaProtocol
 import Testing
 
 @Suite struct MixedReleaseTests {
-    /// What the last release before `martlet.version` announces, as far as it matters here.
+    /// The relevant APIs advertised by the last release that predates `martlet.version`.
     private static let older = ApiVersionsResponse(serving: [.produce, .fetch, .apiVersions])
     private static let kafka = ApiVersionsResponse(serving: [
         .produce, .fetch, .apiVersions, .writeTxnMarkers, .alterClientQuotas,
@@ -19,7 +20,7 @@ import Testing
         return try #require(try peer.call(request, version: 6).coordinators.first)
     }
 
-    private func begin(_ peer: Peer) throws -> ErrorCode {
+    private func initProducerId(_ peer: Peer) throws -> ErrorCode {
         let request = InitProducerIdRequest {
             $0.transactionalId = "tx"
             $0.transactionTimeoutMs = 60_000
@@ -36,19 +37,19 @@ import Testing
         return try peer.call(request, version: 1)
     }
 
-    /// Repeats `body` until it has a result.
-    private func eventually<Result>(_ what: String, _ body: () throws -> Result?) throws -> Result {
+    /// Retries `body` for up to 30 seconds until it returns a value.
+    private func eventually<Result>(_ condition: String, _ body: () throws -> Result?) throws -> Result {
         let deadline = ContinuousClock.now + .seconds(30)
         while ContinuousClock.now < deadline {
             if let result = try body() { return result }
         }
-        throw TestFailure("not within 30 s: \(what)")
+        throw TestFailure("not within 30 s: \(condition)")
     }
 
-    @Test func `transactions, share groups and streams groups wait for the last node of an older release`() throws {
+    @Test func `transactions, share groups and streams groups wait until all nodes are upgraded`() throws {
         let node = try FakeVoter(Self.older)
         try withBroker(Peer.controllerSettings) { broker in
-            try broker.registerOthers([9], port: node.port)
+            try broker.registerFakeBrokers([9], port: node.port)
             let peer = try Peer(port: broker.clientPort)
             _ = try peer.create("__consumer_offsets", on: [1])
             let found = try eventually("the release of broker 9 is known") {
@@ -58,7 +59,7 @@ import Testing
             let reason = "until node 9 is upgraded"
             #expect(found.errorCode == .unsupportedVersion && found.nodeId == -1)
             #expect(found.errorMessage == "The cluster offers no transactions \(reason).")
-            #expect(try begin(peer) == .unsupportedVersion)
+            #expect(try initProducerId(peer) == .unsupportedVersion)
             let refused = try join(peer)
             #expect(refused.errorCode == .unsupportedVersion)
             #expect(refused.errorMessage == "The cluster offers no share groups \(reason).")
@@ -66,26 +67,26 @@ import Testing
             #expect(streams.errorCode == .unsupportedVersion)
             #expect(streams.errorMessage == "The cluster offers no streams groups \(reason).")
             #expect(try peer.partitionCount(of: "__transaction_state") == 0)
-            #expect(broker.log.holding("does not offer a feature yet").count == 9)
+            #expect(broker.log.containing("does not offer a feature yet").count == 9)
             #expect(
                 try peer.metric("martlet_feature_waiting", of: 1).contains {
                     $0.contains("transactions") && $0.contains("node 9")
                 })
 
             // The node is upgraded.
-            try broker.registerOthers([9], port: node.port, martletVersion: 4)
+            try broker.registerFakeBrokers([9], port: node.port, martletVersion: 4)
             _ = try peer.create("__transaction_state", on: [1])
-            #expect(try peer.beginProducer("tx").errorCode == .none)
+            #expect(try peer.initProducer("tx").errorCode == .none)
             _ = try eventually("a member joins") { try join(peer).errorCode == .none ? true : nil }
-            #expect(broker.log.holding("offers a feature now").count == 9)
+            #expect(broker.log.containing("offers a feature now").count == 9)
             #expect(try peer.metric("martlet_feature_waiting", of: 1).isEmpty)
         }
     }
 
-    @Test func `queues are placed on brokers that know them, or refused with the names of the others`() throws {
+    @Test func `queues are placed only on brokers that support them, and errors name the others`() throws {
         let node = try FakeVoter(Self.older)
         try withBroker(Peer.controllerSettings) { broker in
-            try broker.registerOthers([9], port: node.port, martletVersion: 1)
+            try broker.registerFakeBrokers([9], port: node.port, martletVersion: 1)
             let peer = try Peer(port: broker.clientPort)
             func create(_ name: String, replicas: Int16) throws -> CreateTopicsResponse.CreatableTopicResult {
                 var topic = CreateTopicsRequest.CreatableTopic {
@@ -114,10 +115,12 @@ import Testing
         }
     }
 
-    @Test(arguments: [true, false]) func `the balance stays off and says for whom it waits`(isKafka: Bool) throws {
+    @Test(arguments: [true, false]) func `the balancer stays off and reports the node that blocks it`(isKafka: Bool)
+        throws
+    {
         let node = try FakeVoter(isKafka ? Self.kafka : Self.older)
         try withBroker(Peer.controllerSettings) { broker in
-            try broker.registerOthers([9], port: node.port, martletVersion: isKafka ? nil : 2)
+            try broker.registerFakeBrokers([9], port: node.port, martletVersion: isKafka ? nil : 2)
             let peer = try Peer(port: broker.clientPort)
             let end = isKafka ? "until node 9 of Apache Kafka is replaced" : "until node 9 is upgraded"
             let report = DiagnosticRpc.balance.request()
@@ -141,10 +144,10 @@ import Testing
         }
     }
 
-    @Test func `nodes of Apache Kafka have transactions and share groups`() throws {
+    @Test func `Apache Kafka nodes do not block transactions or share groups`() throws {
         let node = try FakeVoter(Self.kafka)
         try withBroker(Peer.controllerSettings) { broker in
-            try broker.registerOthers([9], port: node.port)
+            try broker.registerFakeBrokers([9], port: node.port)
             let peer = try Peer(port: broker.clientPort)
             _ = try peer.create("__transaction_state", on: [1])
             let found = try eventually("the coordinator is there") {
@@ -152,8 +155,8 @@ import Testing
                 return found.errorCode == .coordinatorNotAvailable ? nil : found
             }
             #expect(found.errorCode == .none)
-            #expect(try peer.beginProducer("tx").errorCode == .none)
-            let waiting = broker.log.holding("does not offer a feature yet")
+            #expect(try peer.initProducer("tx").errorCode == .none)
+            let waiting = broker.log.containing("does not offer a feature yet")
             #expect(
                 waiting.allSatisfy {
                     ["delayed records", "object storage", "martlet.balance"].contains(where: $0.contains)
@@ -172,7 +175,7 @@ extension Peer {
         return try call(request, version: 12).topics.first?.partitions.count ?? 0
     }
 
-    /// The series of a metric of a broker that are not 0, with their labels.
+    /// Returns the names and labels of a broker metric's nonzero series.
     fileprivate func metric(_ name: String, of broker: Int32) throws -> [String] {
         let request = DescribeConfigsRequest {
             $0.resources = [

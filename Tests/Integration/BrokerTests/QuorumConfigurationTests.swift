@@ -1,4 +1,4 @@
-// The endpoints that a controller advertises.
+// Tests which endpoints a controller advertises to the quorum.
 
 import Broker
 import Configuration
@@ -14,17 +14,17 @@ import Testing
             ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT"), ("log.dirs", "/data"),
         ]
         return try NodeConfiguration((given + settings).map { ConfiguredValue(key: $0.0, value: $0.1, origin: .flag) })
-            .ownQuorumEndpoints
+            .localQuorumEndpoints
     }
 
     @Test(arguments: ["", "0.0.0.0"])
-    func `an address that means any is told to nobody, and is this host for a node alone`(host: String) throws {
+    func `a wildcard address is not advertised, and a standalone node uses localhost`(host: String) throws {
         #expect(try endpoints(host).map(\.host) == ["localhost"])
         #expect(try endpoints(host, ("controller.quorum.bootstrap.servers", "a:9093")).isEmpty)
     }
 
-    @Test func `any other address is advertised as it is`() throws {
-        let told = try endpoints("b", ("controller.quorum.bootstrap.servers", "a:9093"))
-        #expect(told == [Voter.Endpoint(name: "CONTROLLER", host: "b", port: 9093)])
+    @Test func `a specific address is advertised unchanged`() throws {
+        let advertised = try endpoints("b", ("controller.quorum.bootstrap.servers", "a:9093"))
+        #expect(advertised == [Voter.Endpoint(name: "CONTROLLER", host: "b", port: 9093)])
     }
 }

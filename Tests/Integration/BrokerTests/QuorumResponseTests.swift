@@ -1,4 +1,4 @@
-// Responses of the quorum's leader, with the fields and errors of Kafka's (KIP-595, KIP-630, KIP-853).
+// Tests that the KRaft leader responds with the same fields and errors as Kafka (KIP-595, KIP-630, KIP-853).
 
 import Basics
 import Bytes
@@ -39,7 +39,7 @@ import Testing
         return try peer.call(request, version: 17).responses[0].partitions[0]
     }
 
-    private static func piece(
+    private static func fetchChunk(
         _ peer: Peer, _ epoch: Int32, of end: Int64, _ snapshotEpoch: Int32, at position: Int64,
         topic: String = metadata
     ) throws -> FetchSnapshotResponse.PartitionSnapshot {
@@ -63,34 +63,34 @@ import Testing
         return try peer.call(request, version: 1).topics[0].partitions[0]
     }
 
-    @Test func `FetchSnapshot returns pieces of the requested size up to the end of the snapshot`() throws {
+    @Test func `FetchSnapshot returns chunks of the requested size within the snapshot`() throws {
         try withBroker(Self.settings) { broker in
             let peer = try Peer(port: broker.port)
             let epoch = try peer.describeQuorum().leaderEpoch
-            var pieces: [FetchSnapshotResponse.PartitionSnapshot] = []
-            // Each record makes a snapshot here, which takes the place of the last one.
+            var chunks: [FetchSnapshotResponse.PartitionSnapshot] = []
+            // With these settings, every record triggers a snapshot that replaces the previous one, so retry.
             repeat {
                 let offered = try Self.fetch(peer, epoch, from: 0, lastEpoch: 0).snapshotId
-                let first = try Self.piece(peer, epoch, of: offered.endOffset, offered.epoch, at: 0)
-                pieces = try [0, -1, first.size].map { position in
-                    try Self.piece(peer, epoch, of: offered.endOffset, offered.epoch, at: position)
+                let first = try Self.fetchChunk(peer, epoch, of: offered.endOffset, offered.epoch, at: 0)
+                chunks = try [0, -1, first.size].map { position in
+                    try Self.fetchChunk(peer, epoch, of: offered.endOffset, offered.epoch, at: position)
                 }
-            } while pieces.contains { $0.errorCode == .snapshotNotFound }
-            let first = pieces[0]
+            } while chunks.contains { $0.errorCode == .snapshotNotFound }
+            let first = chunks[0]
             #expect(first.errorCode == .none && first.unalignedRecords.slice?.count == 10 && first.size > 10)
             #expect(first.currentLeader.leaderEpoch == epoch && first.currentLeader.leaderId == 1)
-            for beyond in pieces.dropFirst() { #expect(beyond.errorCode == .positionOutOfRange) }
-            #expect(try Self.piece(peer, epoch, of: 1 << 40, 1, at: 0).errorCode == .snapshotNotFound)
+            for beyond in chunks.dropFirst() { #expect(beyond.errorCode == .positionOutOfRange) }
+            #expect(try Self.fetchChunk(peer, epoch, of: 1 << 40, 1, at: 0).errorCode == .snapshotNotFound)
             #expect(
-                try Self.piece(peer, epoch, of: 0, 0, at: 0).errorCode == .snapshotNotFound,
+                try Self.fetchChunk(peer, epoch, of: 0, 0, at: 0).errorCode == .snapshotNotFound,
                 "what formatting wrote is none")
-            #expect(try Self.piece(peer, epoch, of: 1, 1, at: 0, topic: "t").errorCode == .unknownTopicOrPartition)
-            #expect(try Self.piece(peer, epoch - 1, of: 1, 1, at: 0).errorCode == .fencedLeaderEpoch)
-            #expect(try Self.piece(peer, epoch + 1, of: 1, 1, at: 0).errorCode == .unknownLeaderEpoch)
+            #expect(try Self.fetchChunk(peer, epoch, of: 1, 1, at: 0, topic: "t").errorCode == .unknownTopicOrPartition)
+            #expect(try Self.fetchChunk(peer, epoch - 1, of: 1, 1, at: 0).errorCode == .fencedLeaderEpoch)
+            #expect(try Self.fetchChunk(peer, epoch + 1, of: 1, 1, at: 0).errorCode == .unknownLeaderEpoch)
         }
     }
 
-    @Test func `UpdateRaftVoter returns the leader, and rejects voters without the quorum's level`()
+    @Test func `UpdateRaftVoter returns the leader and rejects an incompatible kraft.version`()
         throws
     {
         try withBroker(Self.settings) { broker in
@@ -120,8 +120,9 @@ import Testing
             #expect(try update(quorum.leaderEpoch, levels: 0...0).errorCode == .invalidRequest)
             let done = try update(quorum.leaderEpoch)
             #expect(done.errorCode == .none)
-            for answer in [old, new, done] {
-                #expect(answer.currentLeader.leaderId == 1 && answer.currentLeader.leaderEpoch == quorum.leaderEpoch)
+            for response in [old, new, done] {
+                #expect(
+                    response.currentLeader.leaderId == 1 && response.currentLeader.leaderEpoch == quorum.leaderEpoch)
             }
         }
     }
@@ -132,7 +133,7 @@ import Testing
             defer { broker.kill() }
             let peer = try Peer(port: broker.port)
             func add(_ port: UInt16) throws -> ErrorCode {
-                // A new voter must have all records of the leader.
+                // A new voter must be caught up with the leader.
                 var quorum = try peer.describeQuorum()
                 repeat {
                     quorum = try peer.describeQuorum()

@@ -1,5 +1,5 @@
-// Sends every recorded request of a real cluster to this broker: it must respond in the same version, or close the
-// connection where Kafka does.
+// Sends every request recorded from a Kafka cluster to Martlet, which must respond in the same API version, or close
+// the connection if Kafka does.
 
 import Broker
 import Bytes
@@ -9,25 +9,25 @@ import KafkaProtocol
 import Testing
 
 @Suite struct RecordedFrameTests {
-    /// Kafka does not respond to some requests and keeps the connection open (a produce with null records, a second
-    /// ApiVersions with SASL). This broker responds to them, so that no client waits without end.
-    @Test func `responds to every recorded request of a served API`() throws {
+    /// Kafka ignores some requests and leaves the connection open (a produce with null records, a second ApiVersions
+    /// with SASL). Martlet responds to them so that clients do not hang.
+    @Test func `responds to every recorded request for a supported API`() throws {
         try withBroker(["broker.rack": "r1"]) { broker in
-            let witness = try Peer(port: broker.port)
+            let healthyClient = try Peer(port: broker.port)
             var counts = (answered: 0, closed: 0, silent: 0, notServed: 0)
             let requests = try Golden.frames().filter(\.isRequest)
             let served = requests.filter { ProtocolSupport.served[$0.key] != nil }
             counts.notServed = requests.count - served.count
-            // Many at the same time, each on its own connection, since some responses take seconds.
+            // Send requests concurrently on separate connections, because some responses take seconds.
             for start in stride(from: 0, to: served.count, by: 50) {
-                let asked = try served[start..<min(start + 50, served.count)].map { frame in
+                let inFlight = try served[start..<min(start + 50, served.count)].map { frame in
                     let peer = try Peer(port: broker.port)
                     let bytes = try Golden.bytes("wire/\(frame.file)")
                     peer.send(bytes)
                     return (frame, peer, ByteSlice(bytes))
                 }
-                for (frame, peer, bytes) in asked { try Self.check(frame, peer, bytes, &counts) }
-                _ = try witness.call(MetadataRequest { $0.topics = [] }, version: 9)
+                for (frame, peer, bytes) in inFlight { try Self.check(frame, peer, bytes, &counts) }
+                _ = try healthyClient.call(MetadataRequest { $0.topics = [] }, version: 9)
             }
             #expect(counts.answered > 500)
             print("recorded requests: \(counts)")
@@ -41,16 +41,16 @@ import Testing
         let key = try #require(ApiKey(rawValue: frame.key))
         let isServed = ProtocolSupport.served[frame.key]?.contains(frame.version) ?? false
         if frame.answered == "no (acks=0)" {
-            peer.patience(milliseconds: 200)
-            // The topic does not exist, and Kafka closes the connection then.
+            peer.setReceiveTimeout(milliseconds: 200)
+            // The topic does not exist, in which case Kafka closes the connection.
             if case .frame = peer.receive() { Issue.record("\(frame.file): an answer to acks=0") }
             counts.silent += 1
             return
         }
         switch peer.receive() {
-        case .frame(let answer):
+        case .frame(let response):
             #expect(isServed || key == .apiVersions, "\(frame.file)")
-            let (id, fields) = try readResponse(answer, key, isServed ? frame.version : 0)
+            let (id, fields) = try readResponse(response, key, isServed ? frame.version : 0)
             #expect(id == bytes.load(Int32.self, at: 4), "\(frame.file)")
             #expect(!fields.entries.isEmpty)
             counts.answered += 1
@@ -76,7 +76,7 @@ import Testing
                     $0.clientSoftwareName = "test"
                     $0.clientSoftwareVersion = "1"
                 }, version: 4)
-            // Those for metrics of clients are announced while somebody wants the metrics.
+            // The two client telemetry APIs are advertised only while a subscription exists.
             #expect(versions.errorCode == .none && versions.apiKeys.count == ProtocolSupport.served.count - 2)
         }
     }

@@ -1,4 +1,4 @@
-// The quota of clients for the time of their requests.
+// Tests the request time quota (`request_percentage`).
 
 import Basics
 import Broker
@@ -6,13 +6,13 @@ import KafkaProtocol
 import Testing
 
 @Suite struct RequestQuotaTests {
-    @Test func `requests of other brokers count for no quota`() throws {
+    @Test func `inter-broker requests are exempt from the request quota`() throws {
         let settings = [
             "quota.window.num": "2", "quota.window.size.seconds": "1", "transaction.state.log.num.partitions": "1",
         ]
         try withBroker(settings) { broker in
             let peer = try Peer(port: broker.port)
-            _ = try peer.beginProducer("tx")
+            _ = try peer.initProducer("tx")
             let quota = AlterClientQuotasRequest {
                 $0.entries = [
                     AlterClientQuotasRequest.EntryData {

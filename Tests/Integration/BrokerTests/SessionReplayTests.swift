@@ -1,5 +1,5 @@
-// Replays recorded conversations between real clients and a real cluster: sends every request of a served API in order
-// on one connection, and compares the responses. `NodeReplayTests` replays those between nodes.
+// Replays sessions recorded between real clients and a Kafka cluster. Each session's supported requests are sent in
+// order on one connection, and the responses are compared with Kafka's. `NodeReplayTests` covers inter-node sessions.
 
 import Broker
 import KafkaProtocol
@@ -19,45 +19,46 @@ import Testing
         "super.users": "User:ANONYMOUS",
     ]
 
-    @Test func `recorded conversations of clients get the responses of Kafka`() throws {
-        let turns = try Golden.turns()
-        let topics = try KnownTopics(turns)
+    @Test func `recorded client sessions get the same responses as from Kafka`() throws {
+        let sessionFrames = try Golden.sessionFrames()
+        let topics = try RecordedTopics(sessionFrames)
         var summary = ReplaySummary()
         try withBroker(SessionReplayTests.settings) { broker in
-            for session in Dictionary(grouping: turns, by: \.session).sorted(by: { $0.key < $1.key })
+            for session in Dictionary(grouping: sessionFrames, by: \.session).sorted(by: { $0.key < $1.key })
             where SessionReplayTests.clients.contains(session.value[0].peer) {
-                var replay = try Replay(session.value, try Groundwork(broker, topics))
+                var replay = try Replay(session.value, try ReplayFixture(broker, topics))
                 try replay.run(&summary)
             }
         }
-        #expect(summary.conversations == 30)
+        #expect(summary.sessions == 30)
         summary.report()
-        #expect(summary.same >= 169)
+        #expect(summary.matching >= 169)
     }
 
-    /// Single requests that were written by hand: most versions that no present client uses, and most errors.
-    @Test func `single recorded requests get the responses of Kafka`() throws {
-        let topics = try KnownTopics(try Golden.turns())
+    /// Replays standalone requests, including crafted ones that cover most errors and most API versions that current
+    /// clients no longer use.
+    @Test func `standalone recorded requests get the same responses as from Kafka`() throws {
+        let topics = try RecordedTopics(try Golden.sessionFrames())
         var summary = ReplaySummary()
         let frames = try Golden.frames().filter {
             SessionReplayTests.clients.union(["crafted-client"]).contains($0.peer)
         }
-        let answers = Dictionary(frames.filter { !$0.isRequest }.map { ($0.file, $0) }) { first, _ in first }
+        let responses = Dictionary(frames.filter { !$0.isRequest }.map { ($0.file, $0) }) { first, _ in first }
         let settings = SessionReplayTests.settings.merging(Peer.controllerSettings) { own, _ in own }.merging([
             "advertised.listeners": "PLAINTEXT://127.0.0.1:9092",
-            // The other brokers send no heartbeats during hundreds of exchanges.
+            // The simulated brokers send no heartbeats for hundreds of exchanges.
             "broker.session.timeout.ms": "3600000",
         ]) { $1 }
         try withBroker(settings) { broker in
-            try broker.registerOthers([2, 3, 4])
+            try broker.registerFakeBrokers([2, 3, 4])
             for request in frames where request.isRequest {
-                guard let answer = answers[request.file.replacing("-req-", with: "-res-")] else { continue }
-                let turns = try [request, answer].map { frame in try Golden.Turn(frame) }
-                var replay = try Replay(turns, try Groundwork(broker, topics, hasOthers: true))
+                guard let response = responses[request.file.replacing("-req-", with: "-res-")] else { continue }
+                let sessionFrames = try [request, response].map { frame in try Golden.SessionFrame(frame) }
+                var replay = try Replay(sessionFrames, try ReplayFixture(broker, topics, hasOtherBrokers: true))
                 try replay.run(&summary)
             }
         }
         summary.report()
-        #expect(summary.same >= 740)
+        #expect(summary.matching >= 740)
     }
 }

@@ -1,4 +1,4 @@
-// Requests of transactional producers, and the errors that their versions know.
+// Tests the transaction APIs, including their version-specific error codes.
 
 import Basics
 import Broker
@@ -6,10 +6,10 @@ import KafkaProtocol
 import Testing
 
 @Suite struct TransactionRequestTests {
-    @Test func `a transaction gets the offsets of the first group`() throws {
+    @Test func `AddOffsetsToTxn succeeds before any group exists`() throws {
         try withBroker(["offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"]) { broker in
             let peer = try Peer(port: broker.port)
-            let producer = try peer.beginProducer("tx")
+            let producer = try peer.initProducer("tx")
             let request = AddOffsetsToTxnRequest {
                 $0.transactionalId = "tx"
                 $0.producerId = producer.producerId
@@ -20,20 +20,21 @@ import Testing
         }
     }
 
-    @Test func `a commit in a transaction is to be repeated while the coordinator of the group loads`() throws {
+    @Test func `TxnOffsetCommit returns a retriable error while the group coordinator loads`() throws {
         let settings = Peer.controllerSettings.merging(["min.insync.replicas": "2", "offsets.commit.timeout.ms": "100"])
         { $1 }
         try withBroker(settings) { broker in
-            try broker.registerOthers([9])
+            try broker.registerFakeBrokers([9])
             let controller = try Peer(port: broker.port)
             let peer = try Peer(port: broker.clientPort)
             _ = try peer.create("t", on: [1])
             _ = try peer.create("__consumer_offsets", on: [1, 9])
             // Broker 9 never fetches, so the first commit stays uncommitted.
             _ = try peer.commit("g", "t", 1)
-            let epoch = try #require(broker.others[9])
-            _ = try controller.beat(9, epoch: epoch, stopping: true)
-            // The log refuses the next commit, and its coordinator loads until the first one is committed.
+            let epoch = try #require(broker.fakeBrokerEpochs[9])
+            _ = try controller.brokerHeartbeat(9, epoch: epoch, stopping: true)
+            // The log rejects the next commit. The coordinator then reloads, which cannot finish until the first one is
+            // committed.
             var plain = OffsetCommitRequest { $0.groupId = "g" }
             plain.topics = [
                 OffsetCommitRequest.OffsetCommitRequestTopic {
@@ -82,7 +83,7 @@ import Testing
         }
     }
 
-    @Test func `clients without topic ids learn of a wrong generation, not of a member epoch`() throws {
+    @Test func `TxnOffsetCommit before v6 reports a stale member epoch as ILLEGAL_GENERATION`() throws {
         try withBroker(["offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"]) { broker in
             let peer = try Peer(port: broker.port)
             #expect(try peer.create("t") == .none)
@@ -100,7 +101,7 @@ import Testing
                 return (response, response.errorCode)
             }
             let request = commit(
-                try #require(topic).topicId, of: try peer.beginProducer("tx"), joined.memberId ?? "m",
+                try #require(topic).topicId, of: try peer.initProducer("tx"), joined.memberId ?? "m",
                 epoch: joined.memberEpoch + 5
             )
             for (version, expected) in [(Int16(5), ErrorCode.illegalGeneration), (6, .staleMemberEpoch)] {
@@ -110,7 +111,7 @@ import Testing
     }
 
     @Test(arguments: [true, false])
-    func `the setting of the verification counts for offsets, too`(isVerified: Bool) throws {
+    func `the partition verification setting also applies to offset commits`(isVerified: Bool) throws {
         let settings = [
             "offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1",
             "transaction.partition.verification.enable": "\(isVerified)",
@@ -119,17 +120,19 @@ import Testing
             let peer = try Peer(port: broker.port)
             #expect(try peer.create("t") == .none)
             _ = try peer.findCoordinator("g")
-            let request = commit(.zero, of: try peer.beginProducer("tx"))
+            let request = commit(.zero, of: try peer.initProducer("tx"))
             let code = try peer.whenLoaded { () -> (ErrorCode, ErrorCode) in
                 let code = try peer.call(request, version: 3).topics[0].partitions[0].errorCode
                 return (code, code)
             }
-            // Nobody has sent AddOffsetsToTxn.
+            // The producer never sent AddOffsetsToTxn.
             #expect(code == (isVerified ? .invalidTxnState : .none))
         }
     }
 
-    private func addition(_ topics: [String], of producer: InitProducerIdResponse) -> AddPartitionsToTxnRequest {
+    private func addPartitionsRequest(_ topics: [String], of producer: InitProducerIdResponse)
+        -> AddPartitionsToTxnRequest
+    {
         AddPartitionsToTxnRequest {
             $0.v3AndBelowTransactionalId = "tx"
             $0.v3AndBelowProducerId = producer.producerId
@@ -143,11 +146,11 @@ import Testing
         }
     }
 
-    @Test func `a client adds no internal topic to its transaction`() throws {
+    @Test func `a client cannot add an internal topic to its transaction`() throws {
         try withBroker(["transaction.state.log.num.partitions": "1"]) { broker in
             let peer = try Peer(port: broker.port)
             #expect(try peer.create("t") == .none)
-            let request = addition(["t", "__transaction_state"], of: try peer.beginProducer("tx"))
+            let request = addPartitionsRequest(["t", "__transaction_state"], of: try peer.initProducer("tx"))
             let results = try peer.call(request, version: 3).resultsByTopicV3AndBelow
             let codes = results.map { ($0.name, $0.resultsByPartition[0].partitionErrorCode) }
             #expect(codes.first { $0.0 == "t" }?.1 == .operationNotAttempted)
@@ -155,16 +158,16 @@ import Testing
         }
     }
 
-    @Test func `a transaction ends although a partition takes no markers`() throws {
+    @Test func `a transaction completes even if a partition does not support markers`() throws {
         let versions = ApiVersionsResponse(serving: [.apiVersions, .writeTxnMarkers, .alterClientQuotas])
         let node = try FakeVoter(versions, markerResult: .unsupportedVersion)
         try withBroker(Peer.controllerSettings) { broker in
-            try broker.registerOthers([9], port: node.port)
+            try broker.registerFakeBrokers([9], port: node.port)
             let peer = try Peer(port: broker.clientPort)
             _ = try peer.create("__transaction_state", on: [1])
             _ = try peer.create("t", on: [9])
-            let producer = try peer.beginProducer("tx")
-            let added = try peer.call(addition(["t"], of: producer), version: 3).resultsByTopicV3AndBelow
+            let producer = try peer.initProducer("tx")
+            let added = try peer.call(addPartitionsRequest(["t"], of: producer), version: 3).resultsByTopicV3AndBelow
             #expect(added.first?.resultsByPartition.first?.partitionErrorCode == ErrorCode.none)
             let end = EndTxnRequest {
                 $0.transactionalId = "tx"
@@ -181,10 +184,10 @@ import Testing
         }
     }
 
-    @Test func `the list of transactions has those that pass all filters`() throws {
+    @Test func `ListTransactions applies all filters`() throws {
         try withBroker(["transaction.state.log.num.partitions": "1"]) { broker in
             let peer = try Peer(port: broker.port)
-            let producers = try ["shop-2", "shop-1", "mail"].map { try peer.beginProducer($0).producerId }
+            let producers = try ["shop-2", "shop-1", "mail"].map { try peer.initProducer($0).producerId }
             func ids(_ fill: (inout ListTransactionsRequest) -> Void) throws -> [String] {
                 var request = ListTransactionsRequest()
                 fill(&request)

@@ -91,8 +91,7 @@ import Testing
         try Data().write(to: directory.appendingPathComponent("plan.json"))
         let lines = [
             "topic cr", "produce t -z zs", "topic describe l", "topic set logs retention.m",
-            "topic set logs cleanup.policy = com",
-            "group list --output = j", "cluster reassign --from-file pl",
+            "topic set logs cleanup.policy = com", "group list --output = j", "cluster reassign --from-file pl",
             "topic describe --bootstrap-server 127.0.0.1 : \(broker.port) l",
         ]
         let calls = lines.map { line in

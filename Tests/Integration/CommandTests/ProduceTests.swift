@@ -121,8 +121,7 @@ import Testing
         #expect(produced.code == 0, "\(produced.errors)")
         let shown = try broker.martlet(
             "consume", "t", "--from-beginning", "-n", "1", "--property", "print.key=true", "--property",
-            "print.headers=true",
-            "--property", "print.offset=true", "--property", "key.separator=|")
+            "print.headers=true", "--property", "print.offset=true", "--property", "key.separator=|")
         #expect(shown.text == "Offset:0|NO_HEADERS|k|v\n")
         let keys = try broker.martlet(
             "consume", "t", "--from-beginning", "-n", "1", "--property", "print.key=true", "--property",

@@ -24,8 +24,7 @@ import Testing
             ("retention.bytes=10GB", "10000000000"), ("retention.bytes=10G", "10737418240"),
             ("max.message.bytes=1.5MiB", "1572864"),
             ("retention.bytes=512kb", "512000"), ("index.interval.bytes=100B", "100"),
-            ("cleanup.policy=compact", "compact"),
-            ("min.cleanable.dirty.ratio=0.25", "0.25"),
+            ("cleanup.policy=compact", "compact"), ("min.cleanable.dirty.ratio=0.25", "0.25"),
         ]
         for (setting, stored) in cases {
             let run = try broker.martlet("topic", "set", "t", setting)

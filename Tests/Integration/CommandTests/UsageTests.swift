@@ -15,12 +15,10 @@ import Testing
     @Test func `every command has help with an example`() throws {
         for path in [
             ["broker"], ["produce"], ["consume"], ["topic"], ["topic", "create"], ["topic", "list"],
-            ["topic", "describe"],
-            ["topic", "set"], ["topic", "unset"], ["topic", "delete"], ["topic", "offsets"],
+            ["topic", "describe"], ["topic", "set"], ["topic", "unset"], ["topic", "delete"], ["topic", "offsets"],
             ["topic", "add-partitions"],
             ["topic", "settings"], ["topic", "delete-records"], ["topic", "trim-prefix"], ["group", "seek"],
-            ["cluster", "info"],
-            ["group", "set"], ["cluster", "set"],
+            ["cluster", "info"], ["group", "set"], ["cluster", "set"],
             ["offsets"], ["log"], ["log", "verify"], ["log", "repair"], ["config"], ["config", "check"], ["storage"],
             ["storage", "random-uuid"], ["storage", "format"],
             ["cluster"], ["cluster", "status"], ["cluster", "health"], ["cluster", "nodes"], ["cluster", "quorum"],
@@ -29,8 +27,7 @@ import Testing
             ["protocol"], ["completion"], ["doctor"], ["bench", "produce"], ["bench", "consume"], ["topic", "grep"],
             ["topic", "export"], ["topic", "import"], ["queue", "declare"], ["queue", "bind"], ["queue", "move"],
             ["exchange", "declare"], ["exchange", "publish"], ["amqp", "import"], ["amqp", "user", "set"],
-            ["amqp", "close"],
-            ["scheduled", "list"], ["scheduled", "cancel"],
+            ["amqp", "close"], ["scheduled", "list"], ["scheduled", "cancel"],
         ] {
             let run = try Program.run(path + ["--help"])
             #expect(run.code == 0 && run.errors.isEmpty, "\(path)")
@@ -104,8 +101,7 @@ import Testing
         let errors = directory.url.appendingPathComponent("errors")
         let shell = try Spawned(
             URL(fileURLWithPath: "/bin/bash"), ["-c", "exec '\(Program.url.path)' produce t -k $'\\xff'"],
-            variables: [:],
-            input: nil, output: directory.url.appendingPathComponent("output"), errors: errors)
+            variables: [:], input: nil, output: directory.url.appendingPathComponent("output"), errors: errors)
         #expect(shell.wait() == 2)
         #expect(try String(contentsOf: errors, encoding: .utf8).contains("must be UTF-8"))
     }

@@ -25,8 +25,7 @@ package enum LogModel {
         }
         return Outcome(
             violations: history.violations, trace: simulator.trace, traceHash: simulator.traceHash,
-            events: simulator.eventCount,
-            simulatedSeconds: Double(simulator.now) / 1e9)
+            events: simulator.eventCount, simulatedSeconds: Double(simulator.now) / 1e9)
     }
 }
 
@@ -133,7 +132,7 @@ private final class LogHistory {
     private func checkpoint() {
         recoveryPoint = current.recoveryPoint
         writtenStart = current.startOffset.rawValue
-        cleaned = current.compaction.cleaned
+        cleaned = current.compaction.cleanedOffset
         simulator.addTrace("checkpoint \(recoveryPoint) start \(writtenStart)")
     }
 
@@ -150,7 +149,7 @@ private final class LogHistory {
             }
         }
         var plan = current.plan(batches, epoch: LeaderEpoch(epoch), at: Instant(nanoseconds: 0))
-        if plan.leavesOut { recordViolation("refused a batch") }
+        if plan.hasSkippedBatches { recordViolation("refused a batch") }
         try current.write(&plan)
         if simulator.chance(10) { return try rollBack(plan) }
         current.publish(plan)
@@ -284,9 +283,9 @@ private final class LogHistory {
         let now = Timestamp(milliseconds: 1_000_000)
         let range = try current.cleanableRange(stable: current.endOffset, now: now)
         guard range.end > range.firstDirty else { return }
-        let table = CompactionRun.Table(
+        let table = CompactionRun.OffsetMapOptions(
             bytes: simulator.number(in: 400...4000), loadFactor: 0.9, seed: (1, simulator.next()))
-        let run = try CompactionRun(current, range: range, table: table, now: now)
+        let run = try CompactionRun(current, range: range, offsetMap: table, now: now)
         wasCompacted = true
         while true {
             let step = try run.step()
@@ -308,9 +307,9 @@ private final class LogHistory {
         let now = Timestamp(milliseconds: 1_000_000)
         try old.syncSealed()
         let range = try old.cleanableRange(stable: old.endOffset, now: now)
-        let table = CompactionRun.Table(bytes: 4000, loadFactor: 0.9, seed: (1, 2))
+        let table = CompactionRun.OffsetMapOptions(bytes: 4000, loadFactor: 0.9, seed: (1, 2))
         var cleaning: CompactionRun?
-        if range.end > range.firstDirty { cleaning = try CompactionRun(old, range: range, table: table, now: now) }
+        if range.end > range.firstDirty { cleaning = try CompactionRun(old, range: range, offsetMap: table, now: now) }
         former.append((old, cleaning))
         old.retire()
         try disk.storage.rename(LogHistory.directory, to: LogHistory.directory + ".\(former.count)-delete")
@@ -430,7 +429,7 @@ private final class LogHistory {
             guard next < end else { return }
             let found: LogRead
             do {
-                found = try current.read(from: Offset(next), limit: Offset(end), maxCount: maxCount, wholeFirst: true)
+                found = try current.read(from: Offset(next), limit: Offset(end), maxBytes: maxCount, minOneBatch: true)
             } catch .storage(let error) {
                 throw error
             } catch {

@@ -258,8 +258,7 @@ package enum ProduceAndFetch {
         finish(simulator, internet: internet, machine: machine, oracle: oracle, producer: producer)
         return SimulationOutcome(
             violations: oracle.violations, trace: simulator.trace, traceHash: simulator.traceHash,
-            events: simulator.eventCount,
-            simulatedSeconds: Double(simulator.now) / 1e9)
+            events: simulator.eventCount, simulatedSeconds: Double(simulator.now) / 1e9)
     }
 
     /// Chooses random metadata snapshot intervals and metadata log retention.

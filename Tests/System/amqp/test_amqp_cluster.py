@@ -14,7 +14,7 @@ import urllib.parse
 import pika
 import pytest
 from amqp_cluster_fixtures import AmqpCluster, address, stop
-from harness import FULL, go_on, pause, until
+from harness import FULL, resume_process, pause, until
 from pika.exceptions import AMQPError, ChannelClosedByBroker
 from quorum_fixtures import SHORT_SESSION
 
@@ -35,9 +35,9 @@ def shared_cluster(tmp_path_factory):
 
 @pytest.fixture
 def cluster(shared_cluster):
-    shared_cluster.revive()
+    shared_cluster.restart_stopped_nodes()
     yield shared_cluster
-    shared_cluster.hang_up()
+    shared_cluster.close_connections()
 
 
 def test_management_api_on_any_broker_covers_the_whole_cluster(cluster):
@@ -152,7 +152,7 @@ def test_bindings_and_unacked_messages_survive_killing_all_nodes(cluster):
     worker.channel.tx_commit()
     for node in cluster.nodes:
         node.kill()
-    cluster.revive()
+    cluster.restart_stopped_nodes()
     for number, node in enumerate(cluster.nodes, 4):
         publish(cluster.channel(node), "key", [str(number)], "lasting")
     assert Consumer(cluster.channel(near), "lasting").bodies(5) == numbers(2, 7)
@@ -286,7 +286,7 @@ def test_paused_leader_does_not_redeliver_messages_its_successor_delivered(clust
         # leader.
         sleeper.acknowledge()
     finally:
-        go_on(leader.process)
+        resume_process(leader.process)
     cluster.settle()
     publish(channel, "overslept", ["end"])
     assert sleeper.bodies(2) == ["0", "end"]
@@ -314,7 +314,7 @@ class ChaosWorkload:
         self.publishers, self.workers = [], []
         for queue, arguments in self.QUEUES.items():
             cluster.declare(queue, **arguments)
-        cluster.hang_up()
+        cluster.close_connections()
         for node in cluster.nodes:
             self._spawn(self.publishers, f"publisher {node.number}", self._publish, node)
             for queue in self.QUEUES:
@@ -449,8 +449,8 @@ def test_random_faults_cause_no_message_loss_or_unflagged_redelivery(tmp_path):
     for node in cluster.nodes:
         node.settings |= SHORT_SESSION
     troubles = {
-        "kill": (kill, lambda node: node.start()), "stop": (stop, lambda node: node.start()), "cut": (cluster.cut, cluster.mend),
-        "pause": (lambda node: pause(node.process), lambda node: go_on(node.process))}
+        "kill": (kill, lambda node: node.start()), "stop": (stop, lambda node: node.start()), "cut": (cluster.cut, cluster.heal),
+        "pause": (lambda node: pause(node.process), lambda node: resume_process(node.process))}
     try:
         cluster.start()
         chaos = ChaosWorkload(cluster)

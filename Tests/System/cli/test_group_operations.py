@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 from group_commands_fixtures import caught_up, cluster, fill, lag, martlet, member, members  # noqa: F401
-from harness import BINARY, go_on, pause, until
+from harness import BINARY, resume_process, pause, until
 
 PROTOCOLS = ["classic", "consumer"]
 
@@ -78,7 +78,7 @@ def test_unresponsive_member_is_marked_stale_and_then_fenced(cluster, tmp_path):
             assert "(stale)" in martlet(cluster, "group", "members", "g").stdout
             until(lambda: "member-fenced" in event_types(cluster))
         finally:
-            go_on(process)
+            resume_process(process)
     fenced = [event for event in explain_group(cluster)["events"] if event["event"] == "member-fenced"]
     assert "session timeout of 14000 ms" in fenced[0]["reason"]
 
@@ -146,7 +146,7 @@ def test_interrupted_reset_resumes_the_group(cluster, tmp_path, number):
             assert reset.wait(20) == 1 and "was resumed" in reset.stderr.read()
             assert not is_paused(cluster)
         finally:
-            go_on(process)
+            resume_process(process)
         assert lag(cluster, "g")["lag"] == 0
 
 
@@ -165,7 +165,7 @@ def test_interrupted_bulk_reset_skips_the_remaining_groups(cluster, tmp_path):
             assert reset.wait(20) == 1 and "these groups were not changed: later" in reset.stderr.read()
             assert not is_paused(cluster)
         finally:
-            go_on(process)
+            resume_process(process)
     assert lag(cluster, "later")["lag"] == 0
 
 
@@ -183,7 +183,7 @@ def test_fence_removes_unresponsive_members(cluster, tmp_path, protocol):
             assert "was removed from the group" in done.stderr and not is_paused(cluster)
             until(lambda: set(numbers(out)) == set(range(10)) and assigned_counts(cluster) == [2], 20, "the other one reads all")
         finally:
-            go_on(hung)
+            resume_process(hung)
 
 
 def test_paused_group_stays_paused_after_a_reset(cluster, tmp_path):

@@ -8,7 +8,7 @@ import subprocess
 import time
 
 import pytest
-from access_fixtures import Guarded
+from access_fixtures import AuthBroker
 from harness import BINARY, ROOT, free_port, until
 from quorum_fixtures import cluster, live, make_node  # noqa: F401
 
@@ -186,7 +186,7 @@ def test_scripts_manage_scram_credentials_quotas_and_acls(tmp_path):
                         f'org.apache.kafka.common.security.{module} required username="{user}" password="{password}";\n')
         return file
 
-    broker = Guarded(tmp_path / "data", "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512").start()
+    broker = AuthBroker(tmp_path / "data", "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512").start()
     try:
         file = login("admin", "top-secret", "PLAIN", "plain.PlainLoginModule")
         kafka = Scripts(tmp_path, broker.address, f"--command-config {file}")
@@ -250,7 +250,7 @@ def test_health_checks_report_brokers_and_under_replicated_or_offline_partitions
 @pytest.mark.parametrize("line", ["topics --list", "broker-api-versions", "consumer-groups --list", "get-offsets"])
 def test_health_check_fails_without_credentials(line, tmp_path):
     """The exit code of `martlet` must not be lost in a shell pipeline."""
-    broker = Guarded(tmp_path / "data").start()
+    broker = AuthBroker(tmp_path / "data").start()
     try:
         assert "security.protocol" in Scripts(tmp_path, broker.address)(line, fails=True)
     finally:

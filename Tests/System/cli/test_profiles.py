@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 from harness import BINARY, free_port
-from tls_fixtures import PASSWORD, certificates, make_secured  # noqa: F401
+from tls_fixtures import PASSWORD, certificates, make_tls_broker  # noqa: F401
 
 
 @pytest.fixture
@@ -29,8 +29,8 @@ def modes(folder):
     return {path.relative_to(folder).as_posix(): stat.S_IMODE(path.stat().st_mode) for path in sorted(folder.rglob("*"))}
 
 
-def test_profile_saves_credentials_for_later_commands(make_secured, certificates, martlet, tmp_path):  # noqa: F811
-    broker = make_secured("ssl.client.auth=required", f"ssl.truststore.location={certificates}/ca.pem")
+def test_profile_saves_credentials_for_later_commands(make_tls_broker, certificates, martlet, tmp_path):  # noqa: F811
+    broker = make_tls_broker("ssl.client.auth=required", f"ssl.truststore.location={certificates}/ca.pem")
     (tmp_path / "password").write_text(f"{PASSWORD}\nother lines do not count\n")
     # Relative paths are resolved when the profile is added, so later commands work from any directory.
     relative = os.path.relpath(certificates, tmp_path)

@@ -4,7 +4,7 @@ import pty
 import signal
 import subprocess
 
-from harness import BINARY, takes_signals, until
+from harness import BINARY, has_signal_handlers, until
 
 
 def run_with_terminal(arguments, stdin):
@@ -97,7 +97,7 @@ def test_interrupted_produce_flushes_records_and_reports_where_to_resume(broker)
     reader = subprocess.Popen([BINARY, "produce", "t", "--report", "%o\n", "-b", broker.address],
                               stdin=ours, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     os.close(ours)
-    until(lambda: takes_signals(reader))
+    until(lambda: has_signal_handlers(reader))
     os.write(theirs, b"".join(b"%d\n" % number for number in range(1, 1001)) + b"half a li")
     # The first delivery report means that the lines have been passed to the producer.
     first = os.read(reader.stdout.fileno(), 2)

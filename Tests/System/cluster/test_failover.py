@@ -1,6 +1,6 @@
 """A killed node fails over long before its session expires, whatever its role in the cluster."""
 import pytest
-from failover import away_from, cluster, committed, controller, coordinator, leader, pause, replaced
+from failover import move_leader_off, cluster, committed, controller, coordinator, leader, pause, replaced
 
 
 @pytest.fixture
@@ -12,7 +12,7 @@ def nodes(tmp_path):
 
 
 def test_killed_leader_coordinator_and_controller_fail_over_before_the_session_timeout(nodes):
-    away_from(nodes, controller(nodes))
+    move_leader_off(nodes, controller(nodes))
     killed = leader(nodes)
     pause(nodes, killed, lambda node: node.kill())
     assert leader(nodes) is not killed

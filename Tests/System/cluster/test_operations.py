@@ -8,7 +8,7 @@ import sys
 import pytest
 from admin_listener import admin_port, ask
 from confluent_kafka import Producer
-from harness import BINARY, FULL, ROOT, free_port, go_on, pause, until
+from harness import BINARY, FULL, ROOT, free_port, resume_process, pause, until
 from history import Writer
 from missing_records_fixtures import stop
 from operations_fixtures import check, healthy, martlet, node_of
@@ -58,7 +58,7 @@ def test_a_stalled_node_is_replaced_and_comes_back(three, role):
     pause(victim.process)
     others = [node for node in three if node is not victim]
     until(lambda: all(p.leader not in (victim.number, -1) for p in described(others, "stalled").values()), 60)
-    go_on(victim.process)
+    resume_process(victim.process)
     healthy(three)
     check(writers, three)
 
@@ -81,7 +81,7 @@ def test_two_of_three_down_refuses_writes_and_serves_reads(three):
     producer.flush(20)
     assert failed and failed[0] is not None
     assert consume([leader], "lone", 100) == list(range(100))
-    go_on(others[1].process)
+    resume_process(others[1].process)
     others[0].start()
     healthy(three)
     produce(three, "lone", range(200, 300))

@@ -5,7 +5,7 @@ Covers killing or pausing the active controller, and a broker that joins late.
 import signal
 import subprocess
 
-from harness import BINARY, free_port, go_on, pause, takes_signals, until
+from harness import BINARY, free_port, resume_process, pause, has_signal_handlers, until
 from quorum_fixtures import cluster, create, is_open, live, make_node, nodes, topics  # noqa: F401
 
 
@@ -14,10 +14,10 @@ def test_three_nodes_elect_another_controller(nodes):
         until(lambda: len(live(node.address)) == 3)
     for node in nodes:
         create(node, f"made-by-{node.number}")
-    leader = until(lambda: next((node for node in nodes if node.leads()), None))
+    leader = until(lambda: next((node for node in nodes if node.is_quorum_leader()), None))
     leader.kill()
     others = [node for node in nodes if node is not leader]
-    until(lambda: any(node.leads() for node in others))
+    until(lambda: any(node.is_quorum_leader() for node in others))
     for node in others:
         until(lambda: {f"made-by-{n}" for n in (1, 2, 3)} <= topics(node))
         create(node, f"after-{node.number}")
@@ -53,7 +53,7 @@ def test_node_waiting_for_quorum_shuts_down_gracefully(make_node):
     # quorum.
     for is_waiting in [lambda: True, lambda: is_open(ports[0])]:
         node.start()
-        until(lambda: takes_signals(node.process) and is_waiting())
+        until(lambda: has_signal_handlers(node.process) and is_waiting())
         node.process.terminate()
         assert node.process.wait(timeout=30) == 0
         assert (node.folder / ".kafka_cleanshutdown").exists()
@@ -62,13 +62,13 @@ def test_node_waiting_for_quorum_shuts_down_gracefully(make_node):
 def test_paused_controller_is_replaced_and_resumes_as_a_follower(nodes):
     for node in nodes:
         until(lambda: len(live(node.address)) == 3)
-    leader = until(lambda: next((node for node in nodes if node.leads()), None))
+    leader = until(lambda: next((node for node in nodes if node.is_quorum_leader()), None))
     pause(leader.process)
     others = [node for node in nodes if node is not leader]
-    until(lambda: any(node.leads() for node in others))
+    until(lambda: any(node.is_quorum_leader() for node in others))
     create(others[0], "made-meanwhile")
-    go_on(leader.process)
-    until(lambda: not leader.leads())
+    resume_process(leader.process)
+    until(lambda: not leader.is_quorum_leader())
     until(lambda: "made-meanwhile" in topics(leader))
     for node in nodes:
         until(lambda: len(live(node.address)) == 3)

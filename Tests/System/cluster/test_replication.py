@@ -6,11 +6,11 @@ import kafka
 import pytest
 from confluent_kafka import Consumer, ElectionType, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-from harness import free_port, go_on, pause, until
+from harness import free_port, resume_process, pause, until
 from kafka import TopicPartition as KafkaPartition
 from kafka.admin import KafkaAdminClient
 from quorum_fixtures import cluster, live, make_node, nodes, topics  # noqa: F401
-from replication_fixtures import addresses, consume, described, in_sync, make, passes, produce, three  # noqa: F401
+from replication_fixtures import addresses, consume, described, in_sync, make, is_transient, produce, three  # noqa: F401
 
 
 class CapturingLogger(logging.Logger):
@@ -90,7 +90,7 @@ def test_former_leader_truncates_unreplicated_records(three):
         producer.flush(5)
     leader.kill()
     for node in others:
-        go_on(node.process)
+        resume_process(node.process)
     until(lambda: described(others, "cut")[0].leader in {node.number for node in others}, 60)
     produce(others, "cut", range(100, 200))
     leader.start()
@@ -239,7 +239,7 @@ def test_not_enough_replicas_is_reported_before_and_after_append(make_node):
         producer.send("few", b"102", partition=0).get(timeout=70)
     assert consume(nodes[:1], "few", 101) == list(range(101))
     for node in nodes[1:]:
-        go_on(node.process)
+        resume_process(node.process)
     # Query only the leader: the nodes that were paused may report stale metadata.
     in_sync(nodes[:1], "few", 3)
     producer.send("few", b"103", partition=0).get(timeout=70)
@@ -261,7 +261,7 @@ def test_group_continues_after_its_coordinator_is_killed(three, protocol):
         last = None
         while last is None or last.offset() < upto - 1:
             last = consumer.poll(60)
-            assert last is not None and (last.error() is None or passes(last.error()))
+            assert last is not None and (last.error() is None or is_transient(last.error()))
             last = None if last.error() else last
         until(lambda: try_commit(last), 60)
 
@@ -269,7 +269,7 @@ def test_group_continues_after_its_coordinator_is_killed(three, protocol):
         try:
             return consumer.commit(message=message, asynchronous=False)
         except KafkaException as failure:
-            assert passes(failure.args[0]), failure
+            assert is_transient(failure.args[0]), failure
             return None
 
     read(50)
@@ -297,7 +297,7 @@ def test_a_consumer_finds_its_offsets_when_the_coordinator_has_moved(three):
         try:
             return consumer.commit(offsets=[TopicPartition("kept", 0, 5)], asynchronous=False)
         except KafkaException as failure:
-            assert passes(failure.args[0]), failure
+            assert is_transient(failure.args[0]), failure
             return None
 
     until(try_commit, 60)
@@ -314,7 +314,7 @@ def test_a_consumer_finds_its_offsets_when_the_coordinator_has_moved(three):
     consumer.assign([TopicPartition("kept", 0)])
     message = consumer.poll(20)
     while message is not None and message.error():
-        assert passes(message.error()), message.error()
+        assert is_transient(message.error()), message.error()
         message = consumer.poll(20)
     assert message is not None and message.offset() == 5
     consumer.close()

@@ -5,7 +5,7 @@ import time
 import pytest
 from confluent_kafka import KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
-from harness import go_on, pause, until
+from harness import resume_process, pause, until
 from operations_fixtures import martlet
 from quorum_fixtures import cluster, live, make_node, nodes  # noqa: F401
 from replication_fixtures import addresses, described, in_sync, make, produce, three  # noqa: F401
@@ -102,7 +102,7 @@ def test_delete_records_waits_for_all_live_replicas(three):
     assert delete(three, "cut", 600, 20) == 600
     # A paused follower is considered live until its session expires, but it cannot delete anything.
     leader = described(three, "cut")[0].leader
-    victim = next(node for node in three if node.number != leader and not node.leads())
+    victim = next(node for node in three if node.number != leader and not node.is_quorum_leader())
     pause(victim.process)
     try:
         with pytest.raises(KafkaException) as raised:
@@ -112,6 +112,6 @@ def test_delete_records_waits_for_all_live_replicas(three):
         until(lambda: victim.number not in live(rest[0].address), 60)
         assert delete(rest, "cut", 800, 20) == 800
     finally:
-        go_on(victim.process)
+        resume_process(victim.process)
     in_sync(three, "cut", 3)
     assert delete(three, "cut", 900, 20) == 900

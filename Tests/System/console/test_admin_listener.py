@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 from admin_listener import SETTING, admin_port, ask
-from harness import BINARY, free_port, go_on, pause, until
+from harness import BINARY, free_port, resume_process, pause, until
 from quorum_fixtures import cluster, make_node  # noqa: F401
 
 
@@ -97,7 +97,7 @@ def test_health_command_probes_a_single_node(make_broker):
     pause(broker.process)
     done = probe(port)
     assert done.returncode == 1 and done.stdout == f"no response from http://127.0.0.1:{port}\n"
-    go_on(broker.process)
+    resume_process(broker.process)
     broker.stop()
     assert probe(port).returncode == 1
 

@@ -17,7 +17,7 @@ from console_fixtures import MARKUP, browser, guarded, log_in, port, post, recor
 from harness import BINARY, FULL, until
 from share_groups import SETTINGS as SHARE_SETTINGS
 from share_groups import produce, share_consumer
-from tls_fixtures import certificates, make_secured  # noqa: F401
+from tls_fixtures import certificates, make_tls_broker  # noqa: F401
 
 # Keyboard-only workflows
 
@@ -36,19 +36,19 @@ def test_every_page_opens_without_browser_errors(shop, browser):
     pictures = os.environ.get("CONSOLE_PICTURES")
     for number, (screen, words) in enumerate(screens.items()):
         for kind, width, is_dark in [("wide", 1280, False), ("wide-dark", 1280, True), ("narrow", 360, False)]:
-            browser.look(width, is_dark)
+            browser.set_viewport(width, is_dark)
             browser.open(shop.console + screen)
             assert words in browser.text(), f"{screen}: {browser.text()}"
             assert browser.run("document.documentElement.scrollWidth <= innerWidth"), f"{screen} is wider than the window: {kind}"
             if pictures:
-                browser.picture(f"{pictures}/{number:02}-{screen.split('?')[0] or 'overview'}-{kind}.png")
+                browser.screenshot(f"{pictures}/{number:02}-{screen.split('?')[0] or 'overview'}-{kind}.png")
         unnamed = browser.run("[...document.querySelectorAll('input:not([type=hidden]), select, textarea, button, a')].filter("
                               "e => !(e.ariaLabel || e.labels?.length || e.innerText.trim())).map(e => e.outerHTML)")
         assert unnamed == [], f"{screen} has fields without a name"
-    browser.look(1920)
+    browser.set_viewport(1920)
     edges = browser.run("['header .brand', 'main h1'].map(name => document.querySelector(name).getBoundingClientRect().left)")
     assert edges[0] == edges[1] > 300, "on a wide screen the top bar begins where the content does"
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 def test_diagnose_group_lag_and_reset_offsets_by_keyboard(shop, browser):
@@ -632,10 +632,10 @@ def test_failed_logins_are_increasingly_delayed(guarded):
     assert times[4] > 3.5 and times[0] < 3
 
 
-def test_console_connects_to_a_tls_listener(make_secured, certificates):  # noqa: F811
+def test_console_connects_to_a_tls_listener(make_tls_broker, certificates):  # noqa: F811
     """Without a truststore, the console trusts only the broker's own certificate."""
     for settings in [(), (f"ssl.truststore.location={certificates}/ca.pem",)]:
-        broker = make_secured(SETTING, "martlet.console.listener=SSL", *settings)
+        broker = make_tls_broker(SETTING, "martlet.console.listener=SSL", *settings)
         assert b"New topic" in ask(port(broker), "/console/topics")[2]
 
 

@@ -85,10 +85,10 @@ def test_every_page_opens_and_escapes_user_input(jobs_broker, browser):  # noqa:
 
     def check(name, words):
         for width in (360, 1280) if pictures else (360,):
-            browser.look(width)
+            browser.set_viewport(width)
             assert browser.run("document.documentElement.scrollWidth <= innerWidth"), f"{name} is wider than {width}"
             if pictures:
-                browser.picture(f"{pictures}/amqp-{re.sub('[^a-z]+', '-', name)[:24]}-{width}.png")
+                browser.screenshot(f"{pictures}/amqp-{re.sub('[^a-z]+', '-', name)[:24]}-{width}.png")
         assert words in browser.text(), f"{name}: {browser.text()}"
         assert browser.run("!window.isBroken && !document.querySelector('main img, main script')"), name
         assert browser.run("[...document.querySelectorAll('input:not([type=hidden]), select, textarea, button, a')].every("
@@ -104,7 +104,7 @@ def test_every_page_opens_and_escapes_user_input(jobs_broker, browser):  # noqa:
     browser.open(jobs_broker.console + "exchange" + odd)
     follow(browser, "Unbind")
     assert "Nothing is bound to this exchange." in browser.text()
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
     other.close()
 
 
@@ -144,7 +144,7 @@ def test_publish_get_move_and_purge_messages_by_keyboard(jobs_broker, browser): 
     follow(browser, "Exchanges", "Connections", "Close the connection night worker")
     with pytest.raises(ConnectionClosedByBroker, match="Closed in the console"):
         pump(jobs_broker.worker, lambda: False)
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 def test_lists_show_statistics_and_support_filtering_sorting_and_paging(jobs_broker):

@@ -14,7 +14,7 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from harness import ROOT, free_port, until
 from quorum_fixtures import cluster, live, make_node  # noqa: F401
-from replication_fixtures import addresses, make, passes, produce
+from replication_fixtures import addresses, make, is_transient, produce
 
 PROGRAMS = ROOT / ".venv/prometheus/usr/bin"
 MONITORING = ROOT / "Docs/monitoring"
@@ -118,7 +118,7 @@ def generate_activity(nodes):
         try:
             return consumer.commit(offsets=[TopicPartition("orders", 0, 5)], asynchronous=False)
         except KafkaException as failure:
-            assert passes(failure.args[0]), failure
+            assert is_transient(failure.args[0]), failure
             return None
 
     until(try_commit, 60)

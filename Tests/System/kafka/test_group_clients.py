@@ -18,7 +18,7 @@ import time
 import confluent_kafka
 import confluent_kafka.admin
 import pytest
-from harness import FULL, SUPPORT, go_on, pause
+from harness import FULL, SUPPORT, resume_process, pause
 
 PARTITIONS = 4
 RECORDS = 200
@@ -138,7 +138,7 @@ class Group:
         with self.news:
             self.gone.discard(name)
             self.has_claims = self.believes_claims
-        go_on(self.processes[name])
+        resume_process(self.processes[name])
 
     def restart_if_exited(self, name):
         """Restarts kcat if it has exited. It exits on any consumer error, which may occur after a pause."""

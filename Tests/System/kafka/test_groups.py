@@ -10,7 +10,7 @@ import confluent_kafka
 import confluent_kafka.admin
 import pytest
 from disk_faults import FaultyDisk
-from groups_fixtures import NEW_PROTOCOL, PARTITIONS, PATIENCE, SETTINGS, Member, Shared, produce
+from groups_fixtures import NEW_PROTOCOL, PARTITIONS, TIMEOUT_SECONDS, SETTINGS, Member, GroupState, produce
 
 
 @pytest.fixture
@@ -31,7 +31,7 @@ def committed(broker, group):
 
 
 def test_group_migrates_to_the_consumer_protocol_and_back(groups_broker):
-    shared = Shared()
+    shared = GroupState()
     produce(groups_broker, 0, 120)
     old = Member(groups_broker, shared, "cooperative-sticky")
     old.start()
@@ -51,7 +51,7 @@ def test_group_migrates_to_the_consumer_protocol_and_back(groups_broker):
 
 
 def test_static_member_rejoins_without_a_rebalance(groups_broker):
-    shared = Shared()
+    shared = GroupState()
     produce(groups_broker, 0, 60)
     staying = Member(groups_broker, shared, instance="one", session_ms=30000)
     leaving = Member(groups_broker, shared, instance="two", session_ms=30000)
@@ -77,7 +77,7 @@ def test_static_member_rejoins_without_a_rebalance(groups_broker):
 
 
 def test_duplicate_instance_id_fences_the_older_member(groups_broker):
-    shared = Shared()
+    shared = GroupState()
     first = Member(groups_broker, shared, instance="same", session_ms=30000)
     first.start()
     shared.wait_for_owners(first)
@@ -86,7 +86,7 @@ def test_duplicate_instance_id_fences_the_older_member(groups_broker):
     second = Member(groups_broker, shared, instance="same", session_ms=30000)
     second.start()
     shared.wait_for_owners(second)
-    first.join(PATIENCE)
+    first.join(TIMEOUT_SECONDS)
     assert not first.is_alive() and first.failure is not None
     assert "FENCED" in str(first.failure).upper()
     second.end()
@@ -100,7 +100,7 @@ def test_committed_offsets_survive_a_broker_crash(groups_broker):
     reader.subscribe(["t"])
     seen = 0
     while seen < 300:
-        message = reader.poll(PATIENCE)
+        message = reader.poll(TIMEOUT_SECONDS)
         assert message is not None and message.error() is None
         seen += 1
     acknowledged = {p.partition: p.offset for p in reader.commit(asynchronous=False)}
@@ -110,7 +110,7 @@ def test_committed_offsets_survive_a_broker_crash(groups_broker):
     # The member also keeps consuming, because it is part of the group state loaded from the log.
     produce(groups_broker, 300, 60)
     while seen < 360:
-        message = reader.poll(PATIENCE)
+        message = reader.poll(TIMEOUT_SECONDS)
         assert message is not None
         assert message.error() is None or message.error().retriable() or not message.error().fatal()
         seen += message.error() is None
@@ -134,7 +134,7 @@ def test_kcat_consumes_as_a_group_member(groups_broker):
 def test_admin_client_describes_groups_and_alters_their_offsets(groups_broker):
     admin = confluent_kafka.admin.AdminClient({"bootstrap.servers": groups_broker.address})
     produce(groups_broker, 0, 60)
-    shared = Shared()
+    shared = GroupState()
     member = Member(groups_broker, shared)
     member.start()
     shared.wait_for_records(60)

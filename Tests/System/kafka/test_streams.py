@@ -35,7 +35,7 @@ def martlet(address, *words, code=0):
 def heartbeat_until(members, condition):
     def step():
         for member in members:
-            assert member.beat() in (None, 0), member.message
+            assert member.send_heartbeat() in (None, 0), member.message
         return condition()
     until(step, what="the members did not come to that")
 
@@ -78,7 +78,7 @@ def test_cli_console_and_metrics_show_the_not_ready_reason_and_then_tasks(make_b
     martlet(broker.address, "group", "resume", "counts")
     heartbeat_until([one, other], lambda: one.active | other.active == ALL_TASKS)
     martlet(broker.address, "group", "delete", "counts", "-y", code=1)
-    assert [member.beat(-1) for member in (one, other)] == [0, 0]
+    assert [member.send_heartbeat(-1) for member in (one, other)] == [0, 0]
     martlet(broker.address, "group", "delete", "counts", "-y")
     assert "counts" not in martlet(broker.address, "group", "list").stdout
 
@@ -102,7 +102,7 @@ def test_heartbeat_status_reports_partition_mismatch_and_topic_creation_failure(
 def test_heartbeat_reports_that_the_streams_protocol_is_disabled(make_broker):
     broker = make_broker("group.coordinator.rebalance.protocols=classic,consumer")
     member = StreamsMember(broker.address, "counts", word_count("counts"))
-    assert until(member.beat) == 35 and "group.coordinator.rebalance.protocols" in member.message
+    assert until(member.send_heartbeat) == 35 and "group.coordinator.rebalance.protocols" in member.message
 
 
 def test_member_needs_topic_acls_and_creates_internal_topics_as_its_principal(guarded):  # noqa: F811
@@ -113,9 +113,9 @@ def test_member_needs_topic_acls_and_creates_internal_topics_as_its_principal(gu
     guarded.admin("group", "set", "counts", "streams.initial.rebalance.delay.ms=0", "streams.session.timeout.ms=60000")
     allow("--group", "counts", "--operation", "read")
     member = StreamsMember(guarded.address, "counts", word_count("counts"), login=("alice", PASSWORDS["alice"]))
-    assert until(member.beat) == 29
+    assert until(member.send_heartbeat) == 29
     allow("--topic", "words", "--topic", "counts-*", "--operation", "read")
-    until(lambda: member.beat() == 0)
+    until(lambda: member.send_heartbeat() == 0)
     assert member.statuses[3].endswith("; Unauthorized to CREATE on topics counts-changelog, counts-repartition.")
     assert "counts-changelog" not in guarded.admin("topic", "list")
     allow("--topic", "counts-*", "--operation", "create")

@@ -9,9 +9,9 @@ import sys
 
 import pytest
 import yaml
-from debian import PACKAGES, inside, package
+from debian import PACKAGES, in_chroot, package
 from harness import FULL, ROOT, SUPPORT, free_port, run_as_root, until
-from tls_fixtures import certificates, make_secured  # noqa: F401
+from tls_fixtures import certificates, make_tls_broker  # noqa: F401
 
 pytestmark = pytest.mark.production_build
 
@@ -76,9 +76,9 @@ def test_minimal_image_runs_without_a_shell(tmp_path):
     for folder in ("proc", "dev"):
         (root / folder).mkdir(exist_ok=True)
     variables = {"KAFKA_LISTENERS": f"PLAINTEXT://:{free_port()}", "MARTLET_ADMIN_LISTENER": f"http://127.0.0.1:{free_port()}"}
-    node = subprocess.Popen(inside(root, *as_oci["Entrypoint"], *as_oci["Cmd"], user="1000:0"), env=variables)
+    node = subprocess.Popen(in_chroot(root, *as_oci["Entrypoint"], *as_oci["Cmd"], user="1000:0"), env=variables)
     try:
-        health = inside(root, "/usr/bin/martlet", "cluster", "health", "--node", user="1000:0")
+        health = in_chroot(root, "/usr/bin/martlet", "cluster", "health", "--node", user="1000:0")
         until(lambda: node.poll() is not None or subprocess.run(health, env=variables, capture_output=True).returncode == 0)
         assert (root / "var/lib/martlet/data/meta.properties").exists()
         node.terminate()
@@ -88,7 +88,7 @@ def test_minimal_image_runs_without_a_shell(tmp_path):
 
 
 @pytest.mark.parametrize("name", ["martlet-image", "martlet-kafka-image"])
-def test_image_can_contact_an_oauth_issuer_and_trusts_system_cas(name, tmp_path, make_secured, certificates):  # noqa: F811
+def test_image_can_contact_an_oauth_issuer_and_trusts_system_cas(name, tmp_path, make_tls_broker, certificates):  # noqa: F811
     run_as_root("unshare", "--mount", "true")
     root, _ = unpack(image(name), tmp_path)
     for folder in ("proc", "dev"):
@@ -97,11 +97,11 @@ def test_image_can_contact_an_oauth_issuer_and_trusts_system_cas(name, tmp_path,
     def topics(address, *properties):
         flags = [flag for each in properties for flag in ("-X", each)]
         return subprocess.run(
-            inside(root, "/usr/bin/martlet", "topic", "list", "-b", address, *flags, user="1000:0"), capture_output=True, text=True,
+            in_chroot(root, "/usr/bin/martlet", "topic", "list", "-b", address, *flags, user="1000:0"), capture_output=True, text=True,
             env={"HOME": "/tmp"}, timeout=60)
 
     # Nothing listens at the issuer's address. The error from libcurl proves that it and its dependencies are installed.
-    broker = make_secured()
+    broker = make_tls_broker()
     # Without a container engine, the image has no /etc/hosts.
     secure = broker.secure.replace("localhost", "127.0.0.1")
     issuer = f"http://127.0.0.1:{free_port()}/token"
@@ -119,7 +119,7 @@ def test_image_can_contact_an_oauth_issuer_and_trusts_system_cas(name, tmp_path,
         bundle.write_text(bundle.read_text() + own)
     else:
         (root / "usr/local/share/ca-certificates/own.crt").write_text(own)
-        subprocess.run(inside(root, "/usr/sbin/update-ca-certificates"), check=True, capture_output=True)
+        subprocess.run(in_chroot(root, "/usr/sbin/update-ca-certificates"), check=True, capture_output=True)
     done = topics(secure, "security.protocol=SSL")
     assert done.returncode == 0, done
 

@@ -19,7 +19,7 @@ def cluster(tmp_path):
     made = AmqpCluster(tmp_path, has_links=False)
     made.start()
     yield made
-    made.hang_up()
+    made.close_connections()
     made.end()
 
 
@@ -31,7 +31,7 @@ def test_queues_get_full_replication_while_a_node_is_stopped(cluster):
     client = Producer({"bootstrap.servers": node.address, "log_level": 0})
     for topic in ["queue.created", "dlq.queue.created", "queue.declared"]:
         assert len(client.list_topics(timeout=60).topics[topic].partitions[0].replicas) == 3, topic
-    cluster.revive()
+    cluster.restart_stopped_nodes()
     assert "few-queue-replicas" not in martlet(node, "doctor", "-o", "json", check=False).stdout
     martlet(node, "queue", "create", "short", "-r", "2")
     until(lambda: "few-queue-replicas" in martlet(node, "doctor", "-o", "json", check=False).stdout)
@@ -48,7 +48,7 @@ def test_health_reports_a_queue_that_cannot_store_messages(cluster):
         return [problem for problem in json.loads(report)["problems"] if problem["kind"] == "stalled-queue"]
 
     assert "queue.jobs" in str(until(lambda: publish(unconfirmed, "jobs", "job") or stalls()))
-    cluster.revive()
+    cluster.restart_stopped_nodes()
     until(lambda: not stalls())
 
 

@@ -8,7 +8,7 @@ import sys
 import pytest
 from confluent_kafka import Producer
 from harness import ROOT, until
-from queues_fixtures import Working, counts, kcat, letters, lines, take
+from queues_fixtures import WorkerProcess, counts, kcat, letters, lines, take
 from share_groups import SETTINGS, martlet, produce, share_consumer
 
 
@@ -130,10 +130,10 @@ def wait_for_sessions(node, count):
 
 def test_single_active_consumer_fails_over(node):
     martlet(node, "queue", "create", "jobs", "--single-active")
-    with Working(node.address) as first:
+    with WorkerProcess(node.address) as first:
         kcat(node, "queue.jobs", "0\n")
         until(lambda: first.lines)
-        with Working(node.address) as second:
+        with WorkerProcess(node.address) as second:
             wait_for_sessions(node, 2)
             produce(node.address, "queue.jobs", 200, per_batch=1)
             until(lambda: counts(node)[:2] == (0, 0) and len(first.lines) == 201)
@@ -145,7 +145,7 @@ def test_single_active_consumer_fails_over(node):
 
 def test_failing_worker_does_not_exhaust_delivery_attempts(node):
     martlet(node, "queue", "create", "jobs", "--tries", "2", "--dead-letters")
-    with Working(node.address, "--exec", "exit 1"), Working(node.address, "--exec", "cat; echo; sleep 0.02") as good:
+    with WorkerProcess(node.address, "--exec", "exit 1"), WorkerProcess(node.address, "--exec", "cat; echo; sleep 0.02") as good:
         wait_for_sessions(node, 2)
         kcat(node, "queue.jobs", lines(range(40)))
         until(lambda: counts(node)[:2] == (0, 0) and len(good.lines) + counts(node)[3] == 40)

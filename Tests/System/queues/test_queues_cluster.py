@@ -3,7 +3,7 @@ import subprocess
 
 from chaos_cluster import Cluster
 from harness import until
-from queues_fixtures import Working, counts, kcat, letters, lines, take
+from queues_fixtures import WorkerProcess, counts, kcat, letters, lines, take
 from share_groups import SETTINGS, martlet, share_consumer
 from shares_cluster_fixtures import leader
 
@@ -41,7 +41,7 @@ def test_expiry_limits_and_single_active_consumer_survive_leader_failover(tmp_pa
         assert sorted(set(take(consumer, 6))) == list("012345") and waiting.wait(60) == 0
         consumer.close()
 
-        with Working(cluster.servers) as first, Working(cluster.servers) as second:
+        with WorkerProcess(cluster.servers) as first, WorkerProcess(cluster.servers) as second:
             for part in range(2):
                 martlet(cluster, "queue", "publish", "jobs", input=lines(f"{part}.{number}" for number in range(50)))
                 until(lambda part=part: any(f"{part}.49" in worker.lines for worker in (first, second)))

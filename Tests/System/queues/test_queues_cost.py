@@ -7,10 +7,10 @@ import struct
 
 import pytest
 from cost_fixtures import Peer
-from counted_broker import CountedBroker
+from callgrind_broker import CallgrindBroker
 from harness import until
 from share_groups import martlet
-from wide_requests import variable
+from wide_requests import uvarint
 
 pytestmark = pytest.mark.production_build
 
@@ -18,7 +18,7 @@ ROUNDS = 50
 
 
 def compact_string(value):
-    return variable(len(value) + 1) + value.encode()
+    return uvarint(len(value) + 1) + value.encode()
 
 
 class Member(Peer):
@@ -38,7 +38,7 @@ class Member(Peer):
 
     def partition(self, offsets):
         accepted = b"".join(struct.pack(">qq", offset, offset) + b"\2\1\0" for offset in offsets)
-        return b"\2" + self.topic + b"\2" + bytes(4) + variable(len(offsets) + 1) + accepted + b"\0\0"
+        return b"\2" + self.topic + b"\2" + bytes(4) + uvarint(len(offsets) + 1) + accepted + b"\0\0"
 
     def fetch(self, count):
         limits = struct.pack(">iiiiii", next(self.epochs), 1000, 1, 1 << 24, count, count)
@@ -52,7 +52,7 @@ class Member(Peer):
 
 
 def test_acknowledgement_cost_is_the_same_with_10_and_10000_offset_ranges(tmp_path):
-    broker = CountedBroker(tmp_path / "data", "share.coordinator.state.topic.num.partitions=1", "offsets.topic.num.partitions=1",
+    broker = CallgrindBroker(tmp_path / "data", "share.coordinator.state.topic.num.partitions=1", "offsets.topic.num.partitions=1",
                            "martlet.threads=1",
                            "group.share.max.partition.max.record.locks=10000", "group.share.max.record.lock.duration.ms=3600000")
     broker.launch()

@@ -9,9 +9,9 @@ import time
 
 import pytest
 from cost_fixtures import Peer, array, data, text
-from counted_broker import CountedBroker
+from callgrind_broker import CallgrindBroker
 from crc32c import crc32c
-from harness import BINARY, ROOT, go_on, pause, until
+from harness import BINARY, ROOT, resume_process, pause, until
 
 pytestmark = pytest.mark.production_build
 
@@ -105,7 +105,7 @@ def requests(broker):
         pause(broker.process)
         for member in members:
             member.send(12, 1, member.identity)
-        go_on(broker.process)
+        resume_process(broker.process)
         for member in members:
             member.answer()
 
@@ -133,7 +133,7 @@ def is_within_bounds(name, costs):
 # With one event loop, the Fetch request is always read before the produced batch is appended.
 @pytest.mark.parametrize("counted, settings", [(requests, ()), (long_poll_requests, ("martlet.threads=1",))])
 def test_produce_fetch_and_heartbeat_costs_do_not_regress(tmp_path, counted, settings):
-    broker = CountedBroker(tmp_path / "data", *settings)
+    broker = CallgrindBroker(tmp_path / "data", *settings)
     broker.launch()
     found = {}
     for name, make_requests in counted(broker).items():

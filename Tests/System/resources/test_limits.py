@@ -128,7 +128,7 @@ def test_partitions_beyond_the_open_file_limit_are_rejected_and_others_are_serve
 
 def test_topic_is_rejected_if_any_of_its_brokers_lacks_file_descriptors(nodes):  # noqa: F811
     until(lambda: all(len(live(node.address)) == 3 for node in nodes))
-    leader = until(lambda: next((node for node in nodes if node.leads()), None))
+    leader = until(lambda: next((node for node in nodes if node.is_quorum_leader()), None))
     small = next(node for node in nodes if node is not leader)
     admin = AdminClient({"bootstrap.servers": leader.address})
 

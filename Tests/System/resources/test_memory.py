@@ -12,7 +12,7 @@ import pytest
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import free_port, until
-from memory_group import LimitedBroker, memory_group
+from memory_cgroup import LimitedBroker, memory_cgroup
 
 pytestmark = pytest.mark.production_build
 
@@ -30,7 +30,7 @@ def limited(tmp_path):
         ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "90",
          "-subj", "/CN=localhost", "-keyout", tmp_path / "key", "-out", tmp_path / "certificate"], check=True, capture_output=True)
     certificate.write_text((tmp_path / "certificate").read_text() + (tmp_path / "key").read_text())
-    with memory_group(256 * MIB) as group:
+    with memory_cgroup(256 * MIB) as group:
         broker = LimitedBroker(tmp_path / "data", group)
         broker.secure = free_port()
         broker.settings = [

@@ -12,11 +12,11 @@ import time
 
 import pytest
 from cost_fixtures import Peer, array, data, text
-from counted_broker import CountedThreads
+from callgrind_broker import PerThreadCallgrindBroker
 from crc32c import crc32c
 from harness import BINARY, Broker, until
 from share_groups import share_consumer
-from wide_requests import WideRequest, schemas, variable
+from wide_requests import WideRequest, schemas, uvarint
 
 # Array lengths for the small and large variant of each request.
 FEW, MANY = 500, 2000
@@ -41,18 +41,18 @@ ELEMENTS_MAX = 400_000
 
 
 @contextlib.contextmanager
-def counted_broker(folder, *commands, settings=()):
+def callgrind_broker(folder, *commands, settings=()):
     """Yields a broker under Valgrind. The setup commands first run against a normal broker, because Valgrind is slow."""
     quick = Broker(folder).start()
     for command in commands:
         subprocess.run([BINARY, *command, "-b", quick.address], check=True, capture_output=True, input=b"1\n")
     quick.stop()
     quick.log.unlink()
-    broker = CountedThreads(folder, "auto.create.topics.enable=false", *settings)
+    broker = PerThreadCallgrindBroker(folder, "auto.create.topics.enable=false", *settings)
     try:
         broker.launch()
         peer = Peer(broker.port)
-        broker.of_loop(lambda: [peer.ask(18, 0, b"") for _ in range(500)])
+        broker.loop_cost(lambda: [peer.ask(18, 0, b"") for _ in range(500)])
         yield broker
     finally:
         broker.kill()
@@ -62,12 +62,12 @@ def counted_broker(folder, *commands, settings=()):
 def counted(tmp_path_factory):
     names = ["small", *(f"t{number:04}-{'a' * 150}" for number in range(100))]
     commands = [["topic", "create", *names, "-p", "1"], ["topic", "create", "n0", "-p", "100"]]
-    with counted_broker(tmp_path_factory.mktemp("worst") / "data", *commands) as broker:
+    with callgrind_broker(tmp_path_factory.mktemp("worst") / "data", *commands) as broker:
         yield broker
 
 
 def compact(value):
-    return variable(len(value.encode()) + 1) + value.encode()
+    return uvarint(len(value.encode()) + 1) + value.encode()
 
 
 def max_api_versions(broker):
@@ -97,7 +97,7 @@ def test_largest_request_of_each_api_has_bounded_cost(counted):
     def cost(request):
         message = request.encode()
         longest = LONG_MAX if request.name in LONG else float("inf") if request.name in UNLIMITED else OTHER_MAX
-        return counted.of_loop(lambda: send_isolated(counted, message)), min(longest / len(message), ELEMENTS_MAX / request.parts)
+        return counted.loop_cost(lambda: send_isolated(counted, message)), min(longest / len(message), ELEMENTS_MAX / request.parts)
 
     too_expensive, superlinear = {}, {}
     for short, long in wide_requests(counted):
@@ -154,7 +154,7 @@ def test_topic_regex_is_matched_incrementally(counted):
         # The assignment arrives after all topic names have been matched.
         until(lambda: len(member.heartbeat(1)) > 500 or None, 60)
 
-    assert counted.of_loop(subscribe) < EXPRESSION_BOUND
+    assert counted.loop_cost(subscribe) < EXPRESSION_BOUND
 
 
 @pytest.mark.production_build
@@ -164,14 +164,14 @@ def test_regex_compilation_has_bounded_cost(counted):
     assert member.subscribe("first") == 0
     for part, most in [("\\PL", 40), ("a?", 2000), ("x{0,900}", 2), ("(|a){100}", 18), ("[B-\U0001e900]", 4000)]:
         for count in (most, 32_000 // len(part.encode())):
-            assert counted.of_loop(lambda: member.subscribe("(?i)" + part * count)) < EXPRESSION_BOUND, (part, count)  # noqa: B023
+            assert counted.loop_cost(lambda: member.subscribe("(?i)" + part * count)) < EXPRESSION_BOUND, (part, count)  # noqa: B023
 
 
 def compressed_batch(size, codec=1, compress=gzip.compress):
     """Returns a compressed batch with one record of `size` zero bytes."""
-    record = b"\0\0\0\1" + variable(size << 1) + bytes(size) + b"\0"
+    record = b"\0\0\0\1" + uvarint(size << 1) + bytes(size) + b"\0"
     now = int(time.time() * 1000)
-    tail = struct.pack(">hiqqqhii", codec, 0, now, now, -1, -1, -1, 1) + compress(variable(len(record) << 1) + record)
+    tail = struct.pack(">hiqqqhii", codec, 0, now, now, -1, -1, -1, 1) + compress(uvarint(len(record) << 1) + record)
     return struct.pack(">qiib", 0, len(tail) + 9, -1, 2) + struct.pack(">I", crc32c(tail)) + tail
 
 
@@ -187,13 +187,13 @@ def test_highly_compressed_batch_is_decompressed_off_the_event_loop(counted):
     batch = compressed_batch(120 << 20)
     assert len(batch) < 128 << 10
     peer = Peer(counted.port)
-    assert counted.of_loop(lambda: produce(peer, "small", batch)) < BATCH_BOUND
+    assert counted.loop_cost(lambda: produce(peer, "small", batch)) < BATCH_BOUND
 
     def search():
         response = peer.ask(2, 1, struct.pack(">i", -1) + array(text("small") + array(struct.pack(">iq", 0, 1))))
         assert response[-18:-16] == bytes(2) and response[-8:] == bytes(8)
 
-    assert counted.of_loop(search) < BATCH_BOUND
+    assert counted.loop_cost(search) < BATCH_BOUND
 
 
 @pytest.mark.production_build
@@ -202,8 +202,8 @@ def test_many_batches_in_one_request_are_decompressed_off_the_event_loop(counted
     noise = random.Random(1).randbytes(15_000)
     batch = compressed_batch(900_000, compress=lambda content: gzip.compress(content[:100] + noise + content[100 + len(noise):]))
     peer = Peer(counted.port)
-    one = counted.of_loop(lambda: produce(peer, "n0", batch))
-    assert counted.of_loop(lambda: produce(peer, "n0", batch, 100)) < 30 * one
+    one = counted.loop_cost(lambda: produce(peer, "n0", batch))
+    assert counted.loop_cost(lambda: produce(peer, "n0", batch, 100)) < 30 * one
 
 
 def test_codec_contexts_do_not_retain_large_windows(broker):
@@ -230,10 +230,10 @@ def test_create_acls_and_init_producer_id_costs_do_not_grow_with_acl_count(tmp_p
 
     def costs(round_):
         return [
-            min(broker.of_loop(lambda: create_acls(peer, f"new{round_}.{number}")) for number in range(3)),  # noqa: B023
-            min(broker.of_loop(lambda: producer_id(peer)) for _ in range(3))]
+            min(broker.loop_cost(lambda: create_acls(peer, f"new{round_}.{number}")) for number in range(3)),  # noqa: B023
+            min(broker.loop_cost(lambda: producer_id(peer)) for _ in range(3))]
 
-    with counted_broker(tmp_path / "data", settings=settings) as broker:
+    with callgrind_broker(tmp_path / "data", settings=settings) as broker:
         peer = Peer(broker.port)
         create_acls(peer, "shop.", user="ANONYMOUS")
         until(lambda: producer_id(peer))
@@ -251,9 +251,9 @@ def test_share_group_visits_each_partition_once(tmp_path):
                 ["produce", "wide", "-p", "999"]]
     # Under Valgrind, an event-loop iteration can exceed the default timeouts, and the resulting retries would inflate the count.
     settings = ["broker.session.timeout.ms=600000", "share.coordinator.write.timeout.ms=600000"]
-    with counted_broker(tmp_path / "data", *commands, settings=settings) as broker:
+    with callgrind_broker(tmp_path / "data", *commands, settings=settings) as broker:
         consumer = share_consumer(broker.address, "workers", "wide")
-        cost = broker.of_loop(lambda: until(lambda: consumer.poll(1), 300))
+        cost = broker.loop_cost(lambda: until(lambda: consumer.poll(1), 300))
         consumer.close()
         assert cost < SHARE_BOUND, cost
 
@@ -297,14 +297,14 @@ def test_join_cost_grows_little_with_group_size(tmp_path):
     for kind in ("consumer", "share"):
         settings += [f"group.{kind}.{key}=600000" for key in (
             "assignment.interval.ms", "max.assignment.interval.ms", "session.timeout.ms", "max.session.timeout.ms")]
-    with counted_broker(tmp_path / "data", ["topic", "create", "jobs", "-p", "100"], settings=settings) as broker:
+    with callgrind_broker(tmp_path / "data", ["topic", "create", "jobs", "-p", "100"], settings=settings) as broker:
         peers = [Peer(broker.port) for _ in range(50)]
 
         def growth(kind):
             rounds = [list(enumerate(peers, start)) for start in range(0, 1000, len(peers))]
 
             def cheapest(some):
-                return min(broker.of_loop(lambda members=members: join(kind, members)) for members in some)
+                return min(broker.loop_cost(lambda members=members: join(kind, members)) for members in some)
 
             few = cheapest(rounds[:4])
             for members in rounds[4:-4]:

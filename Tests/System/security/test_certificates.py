@@ -10,7 +10,7 @@ import pytest
 from admin_listener import SETTING, admin_port, ask
 from certificates_fixtures import sign
 from harness import BINARY, until
-from tls_fixtures import PASSWORD, certificates, make_secured, openssl, starts  # noqa: F401
+from tls_fixtures import PASSWORD, certificates, make_tls_broker, openssl, starts  # noqa: F401
 
 
 def served_fingerprint(broker):
@@ -24,8 +24,8 @@ def fingerprint(file):
     return hashlib.sha256(ssl.PEM_cert_to_DER_cert(file.read_text().split("-----BEGIN PRIVATE")[0])).hexdigest()
 
 
-def test_mapping_rules_derive_principals_from_certificate_subjects(make_secured, certificates, tmp_path):  # noqa: F811
-    broker = make_secured(
+def test_mapping_rules_derive_principals_from_certificate_subjects(make_tls_broker, certificates, tmp_path):  # noqa: F811
+    broker = make_tls_broker(
         "ssl.client.auth=required", f"ssl.truststore.location={certificates}/ca.pem",
         r"listener.name.ssl.ssl.principal.mapping.rules=RULE:^OU=ops,CN=(\w+)$/$1/U, RULE:^CN=Ann,.*$/ann/")
     assert broker.martlet("topic", "list", properties=[f"ssl.keystore.location={certificates}/client.pem"]).returncode == 0
@@ -55,16 +55,16 @@ def alter_config(broker, *settings, code=0):
     return done.stderr
 
 
-def test_certificate_dn_and_san_can_change_when_allowed(make_secured, certificates, tmp_path):  # noqa: F811
-    broker = make_secured("ssl.allow.dn.changes=true", "ssl.allow.san.changes=true")
+def test_certificate_dn_and_san_can_change_when_allowed(make_tls_broker, certificates, tmp_path):  # noqa: F811
+    broker = make_tls_broker("ssl.allow.dn.changes=true", "ssl.allow.san.changes=true")
     other = sign(tmp_path, certificates, "other", "/CN=other/OU=ops", names="DNS:localhost")
     alter_config(broker, f"listener.name.ssl.ssl.keystore.location={other}")
     until(lambda: served_fingerprint(broker) == fingerprint(other))
 
 
-def test_cli_rotates_the_certificate_of_a_running_listener(make_secured, certificates, tmp_path):  # noqa: F811
+def test_cli_rotates_the_certificate_of_a_running_listener(make_tls_broker, certificates, tmp_path):  # noqa: F811
     key = "listener.name.ssl.ssl.keystore"
-    broker = make_secured()
+    broker = make_tls_broker()
     first = served_fingerprint(broker)
 
     with socket.create_connection(("127.0.0.1", int(broker.secure.split(":")[1]))) as plain:
@@ -107,9 +107,9 @@ def test_cli_rotates_the_certificate_of_a_running_listener(make_secured, certifi
     assert served_fingerprint(broker) == first
 
 
-def test_expiring_certificate_is_reported(make_secured, certificates, tmp_path):  # noqa: F811
+def test_expiring_certificate_is_reported(make_tls_broker, certificates, tmp_path):  # noqa: F811
     own = sign(tmp_path, certificates, "own", "/CN=broker/OU=ops", days=8)
-    broker = make_secured(f"listener.name.ssl.ssl.keystore.location={own}", SETTING)
+    broker = make_tls_broker(f"listener.name.ssl.ssl.keystore.location={own}", SETTING)
 
     def health():
         done = subprocess.run(
@@ -151,8 +151,8 @@ def test_legacy_keystores_give_helpful_errors(starts, certificates, tmp_path):  
     assert "are both set" in starts(f"ssl.keystore.location={certificates}/broker.pem", f"ssl.keystore.certificate.chain={text}")
 
 
-def test_client_with_a_certificate_resumes_its_tls_session(make_secured, certificates):  # noqa: F811
-    broker = make_secured("ssl.client.auth=required", f"ssl.truststore.location={certificates}/ca.pem")
+def test_client_with_a_certificate_resumes_its_tls_session(make_tls_broker, certificates):  # noqa: F811
+    broker = make_tls_broker("ssl.client.auth=required", f"ssl.truststore.location={certificates}/ca.pem")
     for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
         context = ssl.create_default_context(cafile=broker.trust)
         context.load_cert_chain(certificates / "client.pem")

@@ -6,9 +6,9 @@ import time
 import pytest
 from harness import until
 from kafka.net.sasl import scram
-from logins import Login, aiokafka, confluent, kafka_python, kcat, martlet, round_trips
+from sasl_clients import Login, aiokafka, confluent, kafka_python, kcat, martlet, round_trips
 from raw_client import RawClient
-from sasl_fixtures import Guarded
+from sasl_fixtures import AuthBroker
 
 SECRET = "delegation.token.secret.key=one-for-all-nodes"
 ACL_SETTINGS = ("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
@@ -29,10 +29,10 @@ class Client(RawClient):
         if user:
             assert self.login(user, PASSWORDS[user])[0] == 0
 
-    def create(self, renewers=(), life=-1):
+    def create(self, renewers=(), lifetime=-1):
         """Creates a token. Returns the error code, max timestamp, token ID and HMAC."""
         body = struct.pack(">i", len(renewers)) + b"".join(text(kind) + text(name) for kind, name in renewers)
-        self.request(38, 1, body + struct.pack(">q", life))
+        self.request(38, 1, body + struct.pack(">q", lifetime))
         response = self.response()
         code, = struct.unpack_from(">h", response)
         rest = response[2:]
@@ -60,7 +60,7 @@ def make_sasl_broker(tmp_path):
     brokers = []
 
     def make(*settings):
-        brokers.append(Guarded(tmp_path / f"data{len(brokers)}", *settings))
+        brokers.append(AuthBroker(tmp_path / f"data{len(brokers)}", *settings))
         return brokers[-1].start()
 
     yield make
@@ -116,7 +116,7 @@ def test_token_create_prints_client_properties(make_sasl_broker, tmp_path):
 def test_token_operations_are_authorized(make_sasl_broker):
     broker = make_sasl_broker(SECRET, *ACL_SETTINGS)
     alice, bob = Client(broker, "alice"), Client(broker, "bob")
-    code, end, name, secret = alice.create(life=3_600_000)
+    code, end, name, secret = alice.create(lifetime=3_600_000)
     assert code == 0 and len(secret) == 64 and end < (time.time() + 3601) * 1000
     # Other users can neither change nor see the token.
     assert bob.renew(secret) == (NOT_OWNER, 0) and bob.expire(secret) == (NOT_OWNER, 0)
@@ -149,8 +149,8 @@ def test_token_expiry_ends_its_sessions_and_leaves_other_tokens_valid(make_sasl_
     # A connection authenticated with a token is closed when the token expires.
     assert broker.command("token", "expire", token["id"], "--in", "8s", user="alice", password=PASSWORDS["alice"]).returncode == 0
     client = RawClient(broker.guarded)
-    code, life = client.scram(login.user, login.password)
-    assert code == 0 and 0 < life <= 8000
+    code, lifetime = client.scram(login.user, login.password)
+    assert code == 0 and 0 < lifetime <= 8000
     until(lambda: broker.metric("martlet_login_sessions_ended_total", "CLIENTS") > ended, 30)
     assert not client.metadata()
     done = broker.command("topic", "list", user=login.user, password=login.password, mechanism="SCRAM-SHA-256")

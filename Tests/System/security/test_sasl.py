@@ -7,14 +7,14 @@ import time
 
 import pytest
 from harness import BINARY, free_port, until
-from logins import Login, aiokafka, confluent, kafka_python, kcat, martlet, round_trips
-from sasl_fixtures import Guarded
+from sasl_clients import Login, aiokafka, confluent, kafka_python, kcat, martlet, round_trips
+from sasl_fixtures import AuthBroker
 from tls_fixtures import certificates  # noqa: F401
 
 
 @pytest.fixture
 def guarded(tmp_path):
-    broker = Guarded(tmp_path / "data")
+    broker = AuthBroker(tmp_path / "data")
     yield broker.start()
     if broker.is_running():
         broker.kill()

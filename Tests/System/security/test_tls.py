@@ -13,20 +13,20 @@ import cost_fixtures as wire
 import pytest
 from confluent_kafka import Producer
 from harness import BINARY, SUPPORT, free_port, until
-from tls_fixtures import PASSWORD, certificates, make_secured, openssl, starts  # noqa: F401
+from tls_fixtures import PASSWORD, certificates, make_tls_broker, openssl, starts  # noqa: F401
 from tour_fixtures import run
 
 
-def test_large_records_round_trip_unchanged(make_secured):
-    broker = make_secured()
+def test_large_records_round_trip_unchanged(make_tls_broker):
+    broker = make_tls_broker()
     text = b"\n".join(os.urandom(50_000).hex().encode() for _ in range(300)) + b"\n"
     assert broker.martlet("produce", "large", input=text).returncode == 0
     done = broker.martlet("consume", "large", "--offset", "start", "-e", "-f", "%s\\n")
     assert done.stdout == text
 
 
-def test_client_without_a_required_certificate_is_rejected(make_secured, certificates):
-    broker = make_secured("ssl.client.auth=required", f"listener.name.ssl.ssl.truststore.location={certificates}/ca.pem")
+def test_client_without_a_required_certificate_is_rejected(make_tls_broker, certificates):
+    broker = make_tls_broker("ssl.client.auth=required", f"listener.name.ssl.ssl.truststore.location={certificates}/ca.pem")
     refused = broker.martlet("topic", "list", "--timeout", "3s")
     assert refused.returncode == 5 and b"TLS failed" in refused.stderr, refused
     for properties in (
@@ -38,8 +38,8 @@ def test_client_without_a_required_certificate_is_rejected(make_secured, certifi
     assert "a client could not begin an encrypted connection" in broker.log.read_text()
 
 
-def test_client_rejects_an_untrusted_server(make_secured):
-    broker = make_secured()
+def test_client_rejects_an_untrusted_server(make_tls_broker):
+    broker = make_tls_broker()
     unknown = subprocess.run(
         [str(BINARY), "topic", "list", "-b", broker.secure, "-X", "security.protocol=SSL", "--timeout", "3s"], capture_output=True)
     assert unknown.returncode == 5 and b"the certificate of the peer is refused" in unknown.stderr, unknown
@@ -54,8 +54,8 @@ def test_client_rejects_an_untrusted_server(make_secured):
     assert broker.martlet("topic", "list", properties=["ssl.endpoint.identification.algorithm="]).returncode == 0
 
 
-def test_client_properties_file_is_read(make_secured, tmp_path):
-    broker = make_secured()
+def test_client_properties_file_is_read(make_tls_broker, tmp_path):
+    broker = make_tls_broker()
     file = tmp_path / "client.properties"
     file.write_bytes(f"""\
 # made on another system\r
@@ -164,8 +164,8 @@ def test_every_command_for_a_secured_cluster_runs(tmp_path):
     assert "two pears" in done.stdout and "not allowed" in done.stdout
 
 
-def test_certificates_are_reloaded_without_interrupting_clients(make_secured, certificates, tmp_path):
-    broker = make_secured()
+def test_certificates_are_reloaded_without_interrupting_clients(make_tls_broker, certificates, tmp_path):
+    broker = make_tls_broker()
     own = tmp_path / "own.pem"
     own.write_bytes((certificates / "broker.pem").read_bytes())
     broker.stop()
@@ -198,8 +198,8 @@ def test_certificates_are_reloaded_without_interrupting_clients(make_secured, ce
 
 
 @pytest.mark.parametrize("protocol", ["SSL", "SASL_SSL"])
-def test_idle_or_flooding_connections_are_closed_before_authentication(make_secured, protocol):
-    broker = make_secured(
+def test_idle_or_flooding_connections_are_closed_before_authentication(make_tls_broker, protocol):
+    broker = make_tls_broker(
         f"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:{protocol}", "sasl.enabled.mechanisms=PLAIN",
         'listener.name.ssl.plain.sasl.jaas.config=PlainLoginModule required user_a="b";')
     context = ssl.create_default_context(cafile=broker.trust)
@@ -287,8 +287,8 @@ def kernel_sessions():
     return int(dict(line.split() for line in counts.read_text().splitlines())["TlsTxSw"]) if counts.exists() else None
 
 
-def test_large_responses_and_key_updates_work_with_or_without_kernel_tls(make_secured):
-    broker = make_secured()
+def test_large_responses_and_key_updates_work_with_or_without_kernel_tls(make_tls_broker):
+    broker = make_tls_broker()
     value, before = os.urandom(200_000).hex().encode(), kernel_sessions()
     assert broker.martlet("produce", "long", input=(b"x" * 400_000 + b"\n") * 4 + value + b"\n").returncode == 0
     ciphers = ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"]
@@ -298,12 +298,12 @@ def test_large_responses_and_key_updates_work_with_or_without_kernel_tls(make_se
     assert before is None or kernel_sessions() >= before + len(ciphers)
 
 
-def test_openssl_is_not_cleaned_up_at_exit_while_event_loops_use_it(make_secured, tmp_path):
+def test_openssl_is_not_cleaned_up_at_exit_while_event_loops_use_it(make_tls_broker, tmp_path):
     shim = tmp_path / "exit_handlers.so"
     subprocess.run(["gcc", "-shared", "-fPIC", "-o", shim, SUPPORT / "exit_handlers.c"], check=True)
     environment = os.environ | {"LD_PRELOAD": str(shim)}
     assert b"libcrypto" in subprocess.run(["openssl", "ciphers"], env=environment, capture_output=True).stderr
-    secured = make_secured()
+    secured = make_tls_broker()
     done = secured.martlet("topic", "list", env=environment)
     assert done.returncode == 0 and b"libcrypto" not in done.stderr
     # libcurl may be the first to load OpenSSL.

@@ -53,7 +53,7 @@ def expected_log_lines(batches):
             "producerEpoch": batch.producer_epoch, "partitionLeaderEpoch": batch.leader_epoch,
             "isTransactional": batch.is_transactional, "isControl": batch.is_control,
             "deleteHorizonMs": batch.delete_horizon, "position": batch.position,
-            "LogAppendTime" if batch.has_broker_time else "CreateTime": batch.max_timestamp, "size": batch.size,
+            "LogAppendTime" if batch.has_log_append_time else "CreateTime": batch.max_timestamp, "size": batch.size,
             "magic": 2, "compresscodec": batch.codec, "crc": batch.checksum, "isvalid": True}
         for entry in batch.records:
             line = {
@@ -99,7 +99,7 @@ def dumped_lines(path):
     for line in lines:
         if "keySize" in line:
             line["time"] = line.pop("CreateTime" if "CreateTime" in line else "LogAppendTime")
-            # Decoded internal records are compared with Kafka's output in test_kafka_folders.py.
+            # Decoded internal records are compared with Kafka's output in test_kafka_log_dirs.py.
             line.pop("decoded", None)
     return lines
 
@@ -581,8 +581,8 @@ def test_files_from_a_full_workload_match_the_documented_format(make_broker, tmp
     assert seen("large", lambda batch: batch.codec) == set(CODECS)
     for codec in RECOMPRESSED:
         assert seen(f"recompressed-{codec}", lambda batch: batch.codec) == {codec.replace("uncompressed", "none")}
-    assert seen("append-time", lambda batch: batch.has_broker_time) == {True}
-    assert seen("create-time", lambda batch: batch.has_broker_time) == {False}
+    assert seen("append-time", lambda batch: batch.has_log_append_time) == {True}
+    assert seen("create-time", lambda batch: batch.has_log_append_time) == {False}
     assert seen("idempotent", lambda batch: batch.leader_epoch) == {0, 2, 4}
     assert len(seen("idempotent", lambda batch: batch.producer)) == 3
     assert {topic: partitions[topic, 0].begin > 0 for topic in kept} == {

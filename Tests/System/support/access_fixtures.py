@@ -25,7 +25,7 @@ def run(address, user, *words, code=0):
     return done.stdout + done.stderr if code else done.stdout
 
 
-class Guarded(Broker):
+class AuthBroker(Broker):
     """A broker that requires SASL authentication and enforces ACLs. `admin` is a super user."""
 
     def __init__(self, folder, *settings):
@@ -40,7 +40,7 @@ class Guarded(Broker):
 
 @pytest.fixture
 def guarded(tmp_path):
-    broker = Guarded(tmp_path / "data", f"martlet.audit.log={tmp_path / 'audit.log'}")
+    broker = AuthBroker(tmp_path / "data", f"martlet.audit.log={tmp_path / 'audit.log'}")
     yield broker.start()
     if broker.is_running():
         broker.kill()

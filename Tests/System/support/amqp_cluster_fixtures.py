@@ -41,13 +41,13 @@ class AmqpCluster(Cluster):
         assert len(partition.replicas) == 3
         return sorted(self.nodes, key=lambda node: node.number != partition.leader)
 
-    def revive(self):
+    def restart_stopped_nodes(self):
         for node in self.nodes:
             if not node.running():
                 node.start()
         self.settle()
 
-    def hang_up(self):
+    def close_connections(self):
         while self.connections:
             with contextlib.suppress(AMQPError):
                 self.connections.pop().close()

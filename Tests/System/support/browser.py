@@ -115,19 +115,19 @@ class Browser:
     def text(self):
         return self.run("document.body?.innerText ?? ''")
 
-    def complaints(self):
+    def console_errors(self):
         """Returns script errors and Content Security Policy violations."""
         self.run("1")
         entries = [event["params"]["entry"] for event in self.events if event.get("method") == "Log.entryAdded"]
         thrown = [event["params"] for event in self.events if event.get("method") == "Runtime.exceptionThrown"]
         return [entry["text"] for entry in entries if entry["level"] == "error"] + thrown
 
-    def look(self, width, is_dark=False, height=900):
+    def set_viewport(self, width, is_dark=False, height=900):
         """Sets the viewport size and the color scheme."""
         self.call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=width < 600)
         scheme = "dark" if is_dark else "light"
         self.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])
 
-    def picture(self, path):
+    def screenshot(self, path):
         found = self.call("Page.captureScreenshot", captureBeyondViewport=True)
         pathlib.Path(path).write_bytes(base64.b64decode(found["data"]))

@@ -1,7 +1,7 @@
-"""Fixtures and helpers that test_bucket_faults.py shares with other tests."""
+"""Fixtures and helpers that test_tiered_storage_faults.py shares with other tests."""
 from bucket_fixtures import (
     create,
-    leave_disk,
+    wait_until_offloaded,
     send,
 )
 from share_groups import martlet
@@ -15,4 +15,4 @@ def health(node):
 def fill(node, count=400):
     create(node, "t")
     send(node, "t", range(count))
-    leave_disk(node, "t")
+    wait_until_offloaded(node, "t")

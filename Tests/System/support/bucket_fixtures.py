@@ -1,4 +1,4 @@
-"""Fixtures and helpers that test_bucket.py shares with other tests."""
+"""Fixtures and helpers that test_tiered_storage.py shares with other tests."""
 import os
 import socket
 import struct
@@ -106,7 +106,7 @@ def raw_offset(node, topic, what):
     return code, found
 
 
-def leave_disk(node, topic):
+def wait_until_offloaded(node, topic):
     """Waits until the local segments are deleted, so that the records exist only in the bucket."""
     until(lambda: (end := offset(node, topic, -1)) and offset(node, topic, -4) == end, what="the records stay on the disk")
 

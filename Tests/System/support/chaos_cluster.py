@@ -28,7 +28,7 @@ class Link:
         for end in gone:
             close(end)
 
-    def mend(self):
+    def heal(self):
         self.is_cut = False
 
     def _accept(self):
@@ -116,9 +116,9 @@ class Cluster:
         for link in self.links[node.number - 1].values():
             link.cut()
 
-    def mend(self, node):
+    def heal(self, node):
         for link in self.links[node.number - 1].values():
-            link.mend()
+            link.heal()
 
     def settle(self, seconds=90):
         """Waits until the cluster is healthy."""

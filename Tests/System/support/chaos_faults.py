@@ -11,17 +11,17 @@ class Fault:
         self.words, self.begin, self.end = words, begin, end
 
 
-def kill(cluster, nodes, chance):
+def kill(cluster, nodes, rng):
     node = cluster.node(nodes[0])
     return Fault(f"kill -9 of node {nodes[0]}", node.kill, node.start)
 
 
-def pause(cluster, nodes, chance):
+def pause(cluster, nodes, rng):
     node = cluster.node(nodes[0])
-    return Fault(f"pause of node {nodes[0]}", node.pause, node.go_on)
+    return Fault(f"pause of node {nodes[0]}", node.pause, node.resume_process)
 
 
-def restart(cluster, nodes, chance):
+def restart(cluster, nodes, rng):
     node = cluster.node(nodes[0])
     return Fault(f"orderly stop of node {nodes[0]}", node.stop, node.start)
 
@@ -31,53 +31,53 @@ def cut_links(cluster, pairs, words):
     def each(do):
         for one, other in pairs:
             do(one, other)
-    return Fault(words, lambda: each(cluster.network.cut), lambda: each(cluster.network.mend))
+    return Fault(words, lambda: each(cluster.network.cut), lambda: each(cluster.network.heal))
 
 
-def cut_one_way(cluster, nodes, chance):
+def cut_one_way(cluster, nodes, rng):
     return cut_links(cluster, [nodes[:2]], f"cut from node {nodes[0]} to node {nodes[1]}")
 
 
-def cut_both_ways(cluster, nodes, chance):
+def cut_both_ways(cluster, nodes, rng):
     # A partial partition: the third node still reaches both nodes, which cannot reach each other.
     one, other, bridge = nodes
     return cut_links(cluster, [(one, other), (other, one)], f"cut between nodes {one} and {other}, node {bridge} is the bridge")
 
 
-def cut_from_others(cluster, nodes, chance):
+def cut_from_others(cluster, nodes, rng):
     # Clients still reach the node that is partitioned from the majority, so it must not acknowledge writes on its own.
     one, others = nodes[0], nodes[1:]
     ways = [(one, other) for other in others] + [(other, one) for other in others]
     return cut_links(cluster, ways, f"node {one} cut off from the majority, not from clients")
 
 
-def drop_from_peers(cluster, nodes, chance):
+def drop_from_peers(cluster, nodes, rng):
     return cut_links(cluster, [(other, nodes[0]) for other in nodes[1:]], f"node {nodes[0]} hears no other node")
 
 
-def drop_to_peers(cluster, nodes, chance):
+def drop_to_peers(cluster, nodes, rng):
     return cut_links(cluster, [(nodes[0], other) for other in nodes[1:]], f"node {nodes[0]} is heard by no other node")
 
 
-def drop_to_clients(cluster, nodes, chance):
+def drop_to_clients(cluster, nodes, rng):
     return cut_links(cluster, [(nodes[0], 0)], f"cut from node {nodes[0]} to the clients")
 
 
-def unplug(cluster, nodes, chance):
+def unplug(cluster, nodes, rng):
     network = cluster.network
     return Fault(f"node {nodes[0]} unplugged", lambda: network.unplug(nodes[0]), lambda: network.plug(nodes[0]))
 
 
-def slow(cluster, nodes, chance):
-    rate, network = chance.choice([200, 500, 2000]), cluster.network
+def slow(cluster, nodes, rng):
+    rate, network = rng.choice([200, 500, 2000]), cluster.network
     return Fault(f"{rate} kbit/s to and from node {nodes[0]}",
-                 lambda: network.slow(nodes[0], rate), lambda: network.quicken(nodes[0]))
+                 lambda: network.slow(nodes[0], rate), lambda: network.unthrottle(nodes[0]))
 
 
-def fill_disk(cluster, nodes, chance):
-    free = chance.choice([0, 64 << 10])
+def fill_disk(cluster, nodes, rng):
+    free = rng.choice([0, 64 << 10])
     return Fault(f"{free >> 10} KiB left on the disk of node {cluster.small.number}",
-                 lambda: cluster.fill_disk(free), cluster.empty_disk)
+                 lambda: cluster.fill_disk(free), cluster.restore_disk)
 
 
 SINGLE = [
@@ -110,29 +110,29 @@ def rolling_restart(cluster, note, nodes):
 class Chaos:
     """Runs every fault and every pair once, in random order, before repeating any."""
 
-    def __init__(self, cluster, chance, note):
-        self.cluster, self.chance, self.note = cluster, chance, note
+    def __init__(self, cluster, rng, note):
+        self.cluster, self.rng, self.note = cluster, rng, note
         self.remaining = []
 
     def turn(self):
         """Injects one fault or pair of faults, waits, and clears it."""
         if not self.remaining:
             self.remaining = [(fault,) for fault in SINGLE] + PAIRS + [rolling_restart]
-            self.chance.shuffle(self.remaining)
+            self.rng.shuffle(self.remaining)
         scenario = self.remaining.pop()
-        nodes = self.chance.sample(ALL, 3)
-        lengths = [self.chance.uniform(0.2, 5.0), self.chance.uniform(0.2, 2.0)]
+        nodes = self.rng.sample(ALL, 3)
+        lengths = [self.rng.uniform(0.2, 5.0), self.rng.uniform(0.2, 2.0)]
         if scenario is rolling_restart:
             rolling_restart(self.cluster, self.note, nodes)
             return
-        faults = [make(self.cluster, place, self.chance) for make, place in zip(scenario, (nodes, nodes[1:] + nodes[:1]))]
+        faults = [make(self.cluster, place, self.rng) for make, place in zip(scenario, (nodes, nodes[1:] + nodes[:1]))]
         for fault, length in zip(faults, lengths):
             begin(fault, self.note)
             time.sleep(length)
         # The first fault may be cleared last, so a node can start while another is still down or while its disk is still full.
-        if self.chance.random() < 0.5:
+        if self.rng.random() < 0.5:
             faults.reverse()
-        gap = self.chance.uniform(0, 2)
+        gap = self.rng.uniform(0, 2)
         for place, fault in enumerate(faults):
             time.sleep(gap if place else 0)
             end(fault, self.note)

@@ -6,7 +6,7 @@ import subprocess
 import urllib.parse
 
 import pytest
-from access_fixtures import Guarded
+from access_fixtures import AuthBroker
 from admin_listener import SETTING, admin_port, ask
 from browser import Browser
 from harness import BINARY, until
@@ -71,7 +71,7 @@ def post(broker, screen, /, headers=None, cookie=None, **form):
 
 @pytest.fixture
 def guarded(tmp_path):
-    broker = Guarded(tmp_path / "data", SETTING)
+    broker = AuthBroker(tmp_path / "data", SETTING)
     yield broker.start()
     if broker.is_running():
         broker.kill()

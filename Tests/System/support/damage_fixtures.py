@@ -1,4 +1,4 @@
-"""Fixtures and helpers that test_damage.py shares with other tests."""
+"""Fixtures and helpers that test_corruption.py shares with other tests."""
 import subprocess
 
 from harness import BINARY

@@ -144,7 +144,7 @@ class Batch:
         return CODECS[self.attributes & CODEC_BITS]
 
     @property
-    def has_broker_time(self):
+    def has_log_append_time(self):
         return self.attributes & LOG_APPEND_TIME != 0
 
     @property
@@ -198,7 +198,7 @@ def _read_record(data, batch):
     key, value = record.sized(), record.sized()
     headers = [(record.name(), record.sized()) for _ in range(record.varint())]
     require(record.is_empty(), "bytes behind a record")
-    return Record(offset, batch.max_timestamp if batch.has_broker_time else timestamp, key, value, headers)
+    return Record(offset, batch.max_timestamp if batch.has_log_append_time else timestamp, key, value, headers)
 
 
 def _read_records(batch):

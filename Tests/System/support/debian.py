@@ -31,7 +31,7 @@ def build_if_missing(path, *command):
     return path
 
 
-def inside(root, *words, user="0:0"):
+def in_chroot(root, *words, user="0:0"):
     """Returns a command that runs `words` in a chroot. Its mounts are private to its processes and disappear when they exit."""
     script = f'mount -t proc proc "$0/proc" && mount --rbind /dev "$0/dev" && exec chroot --userspec={user} "$0" "$@"'
     return ["unshare", "--mount", "sh", "-c", script, str(root), *map(str, words)]
@@ -47,7 +47,7 @@ class Debian:
         subprocess.run(["tar", "--extract", "--numeric-owner", f"--file={archive}", f"--directory={folder}"], check=True)
 
     def command(self, *words, user="0:0", folder="/"):
-        return inside(self.root, "sh", "-c", f'cd {folder} && exec "$@"', "sh", *words, user=user)
+        return in_chroot(self.root, "sh", "-c", f'cd {folder} && exec "$@"', "sh", *words, user=user)
 
     def run(self, *words, folder="/", variables=None, **options):
         environment = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL": "C.UTF-8", "DEBIAN_FRONTEND": "noninteractive"}

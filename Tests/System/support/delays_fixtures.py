@@ -1,4 +1,4 @@
-"""Fixtures and helpers that test_delays.py shares with other tests."""
+"""Fixtures and helpers that test_delayed_delivery.py shares with other tests."""
 import json
 
 from share_groups import martlet

@@ -73,7 +73,7 @@ def controller(cluster):
     return cluster.nodes[json.loads(result.stdout)["leader"] - 1]
 
 
-def away_from(cluster, other):
+def move_leader_off(cluster, other):
     """Moves partition leadership off `other`, so that a node failure affects only one of the two roles."""
     if leader(cluster) is other:
         subprocess.run([str(BINARY), "cluster", "drain", str(other.number), "--execute", "-b", cluster.servers],

@@ -10,7 +10,7 @@ SETTINGS = ["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=
             "group.consumer.min.heartbeat.interval.ms=100", "group.consumer.heartbeat.interval.ms=200"]
 # Pass this instead of an assignment strategy to use broker-side assignment (KIP-848).
 NEW_PROTOCOL = "new protocol"
-PATIENCE = 45
+TIMEOUT_SECONDS = 45
 
 
 def produce(broker, start, count):
@@ -71,12 +71,12 @@ class Member(threading.Thread):
 
     def end(self):
         self.ending.set()
-        self.join(PATIENCE)
+        self.join(TIMEOUT_SECONDS)
         assert not self.is_alive()
         assert self.failure is None, self.failure
 
 
-class Shared:
+class GroupState:
     """The records and partition ownership of all members. Ownership is checked for conflicts on every assignment."""
 
     def __init__(self):
@@ -107,7 +107,7 @@ class Shared:
 
     def wait(self, condition, what):
         with self.lock:
-            assert self.lock.wait_for(condition, PATIENCE), what
+            assert self.lock.wait_for(condition, TIMEOUT_SECONDS), what
 
     def wait_for_records(self, count):
         self.wait(lambda: len(self.values) >= count, f"{count} records")

@@ -70,7 +70,7 @@ def pause(process: subprocess.Popen):
     assert found.si_code == os.CLD_STOPPED, f"it has ended: {found}"
 
 
-def takes_signals(process: subprocess.Popen) -> bool:
+def has_signal_handlers(process: subprocess.Popen) -> bool:
     """Returns whether a broker has installed its signal handlers, of which the SIGHUP handler is the last.
 
     Until then, SIGTERM terminates the process instead of starting a graceful shutdown.
@@ -81,7 +81,7 @@ def takes_signals(process: subprocess.Popen) -> bool:
     raise LookupError("SigCgt")
 
 
-def go_on(process: subprocess.Popen):
+def resume_process(process: subprocess.Popen):
     process.send_signal(signal.SIGCONT)
 
 

@@ -141,7 +141,7 @@ def faults(writer, records):
     return found
 
 
-def judge(servers, writers):
+def find_anomalies(servers, writers):
     """Checks the partitions of stopped producers, and returns a description of each anomaly."""
     wrong = []
     for writer in writers:

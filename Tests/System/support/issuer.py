@@ -26,7 +26,7 @@ class Issuer:
         self.folder = folder
         self.clients = clients or {"robot": "robot-secret"}
         self.keys = {}
-        self.life = 300
+        self.lifetime = 300
         # The paths requested so far, and whether requests should fail.
         self.asked = []
         self.is_down = False
@@ -48,7 +48,7 @@ class Issuer:
                 if issuer.clients.get(name) != secret or form["grant_type"] != ["client_credentials"]:
                     return self.respond({"error": "invalid_client"}, 401)
                 token = issuer.token(name, scope=form.get("scope", ["none"])[0])
-                return self.respond({"access_token": token, "token_type": "Bearer", "expires_in": issuer.life})
+                return self.respond({"access_token": token, "token_type": "Bearer", "expires_in": issuer.lifetime})
 
             def respond(self, value, status=200):
                 issuer.asked.append(self.path)
@@ -87,7 +87,7 @@ class Issuer:
     def token(self, user, key="first", algorithm="RS256", **claims) -> str:
         """Returns a JWT for `user`. Claims set to None are omitted."""
         now = int(time.time())
-        all_claims = {"sub": user, "iss": self.address, "aud": "martlet", "iat": now, "exp": now + self.life} | claims
+        all_claims = {"sub": user, "iss": self.address, "aud": "martlet", "iat": now, "exp": now + self.lifetime} | claims
         parts = [{"alg": algorithm, "kid": key}, {name: value for name, value in all_claims.items() if value is not None}]
         text = ".".join(base64url(json.dumps(part).encode()) for part in parts)
         if algorithm == "none":

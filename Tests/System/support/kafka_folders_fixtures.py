@@ -1,4 +1,4 @@
-"""Fixtures and helpers that test_kafka_folders.py shares with other tests."""
+"""Fixtures and helpers that test_kafka_log_dirs.py shares with other tests."""
 import base64
 
 import confluent_kafka

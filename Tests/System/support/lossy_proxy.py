@@ -12,7 +12,7 @@ class LossyProxy:
 
     def __init__(self, target: int, seed: int, loss: float):
         self.target = target
-        self.chance = random.Random(seed)
+        self.rng = random.Random(seed)
         self.loss = loss
         self.dropped = 0
         self.listener = socket.create_server(("127.0.0.1", 0))
@@ -51,7 +51,7 @@ class LossyProxy:
     def _forward_responses(self, broker, client, produces):
         while (frame := read_frame(broker)) is not None:
             correlation, = struct.unpack(">i", frame[4:8])
-            if correlation in produces and self.chance.random() < self.loss:
+            if correlation in produces and self.rng.random() < self.loss:
                 self.dropped += 1
                 break
             try:

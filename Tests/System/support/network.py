@@ -48,7 +48,7 @@ class Network:
         for one in self.hosts:
             for other in self.hosts:
                 if one != other:
-                    self.mend(one, other)
+                    self.heal(one, other)
 
     def _join(self, host):
         run("ip", "netns", "add", f"n{host}")
@@ -81,7 +81,7 @@ class Network:
         """Drops all packets from `one` to `other`."""
         self._set_neighbor(one, other, BLACKHOLE_MAC)
 
-    def mend(self, one, other):
+    def heal(self, one, other):
         self._set_neighbor(one, other, self.mac_address(other))
 
     def unplug(self, host):
@@ -97,11 +97,11 @@ class Network:
             run(*place, "qdisc", "add", "dev", "eth0" if len(place) > 1 else f"port{host}", "root", "tbf",
                 "rate", f"{kilobits}kbit", "burst", "16k", "latency", "400ms")
 
-    def quicken(self, host):
+    def unthrottle(self, host):
         run("tc", "qdisc", "del", "dev", f"port{host}", "root")
         run("tc", "-n", f"n{host}", "qdisc", "del", "dev", "eth0", "root")
 
-    def lose(self, host, percent):
+    def set_packet_loss(self, host, percent):
         """Drops `percent` percent of the host's inbound packets, except for packets from clients."""
         def rule(action):
             return ("nsenter", f"--net=/run/netns/n{host}", "iptables", action, "INPUT", "-i", "eth0", "!", "-s", self.address(0))

@@ -3,7 +3,7 @@ import os
 import subprocess
 
 from confluent_kafka.admin import AdminClient, NewTopic
-from harness import BINARY, go_on, pause, takes_signals, until
+from harness import BINARY, resume_process, pause, has_signal_handlers, until
 from network import Network, run
 from quorum_fixtures import SHORT_SESSION, Node
 
@@ -28,7 +28,7 @@ class HostNode(Node):
 
     def stop(self):
         # A process that has only just started may not have installed its signal handlers yet.
-        until(lambda: self.process.poll() is not None or takes_signals(self.process))
+        until(lambda: self.process.poll() is not None or has_signal_handlers(self.process))
         self.process.terminate()
         code = self.process.wait(timeout=60)
         assert code == 0, f"node {self.number} stopped with {code}"
@@ -36,8 +36,8 @@ class HostNode(Node):
     def pause(self):
         pause(self.process)
 
-    def go_on(self):
-        go_on(self.process)
+    def resume_process(self):
+        resume_process(self.process)
 
 
 class NetworkCluster:
@@ -81,7 +81,7 @@ class NetworkCluster:
                 if attempt == 99:
                     raise
 
-    def empty_disk(self):
+    def restore_disk(self):
         run("mount", "-o", f"remount,size={DISK}", self.disk)
 
     def settle(self, seconds=90):

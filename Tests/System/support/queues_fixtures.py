@@ -40,7 +40,7 @@ def take(consumer, count, kind=AcknowledgeType.ACCEPT):
     return values
 
 
-class Working:
+class WorkerProcess:
     """Runs `martlet work` on the `jobs` queue and collects its output lines."""
 
     def __init__(self, address, *words):

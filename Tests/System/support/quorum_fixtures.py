@@ -47,7 +47,7 @@ class Node:
     def running(self):
         return self.process is not None and self.process.poll() is None
 
-    def leads(self):
+    def is_quorum_leader(self):
         """Returns whether the node is the quorum leader, according to its latest log message about leadership."""
         messages = [line for line in self.log.read_text().splitlines() if "leads the quorum" in line]
         return bool(messages) and "no longer" not in messages[-1]

@@ -28,12 +28,12 @@ class RawClient:
             content += part
         return content
 
-    def choose(self, mechanism):
+    def sasl_handshake(self, mechanism):
         """Sends a SaslHandshake request and returns the error code."""
         self.request(17, 1, struct.pack(">h", len(mechanism)) + mechanism.encode())
         return struct.unpack_from(">h", self.response())[0]
 
-    def show(self, message):
+    def sasl_authenticate(self, message):
         """Sends a SaslAuthenticate request. Returns the error code, the server's SASL bytes and the session lifetime in ms."""
         self.request(36, 1, struct.pack(">i", len(message)) + message)
         response = self.response()
@@ -44,19 +44,19 @@ class RawClient:
 
     def login(self, user, password, mechanism="PLAIN"):
         """Authenticates with SASL/PLAIN. Returns the error code and the session lifetime in milliseconds."""
-        if code := self.choose(mechanism):
+        if code := self.sasl_handshake(mechanism):
             return code, 0
-        code, _, lifetime_ms = self.show(f"\0{user}\0{password}".encode())
+        code, _, lifetime_ms = self.sasl_authenticate(f"\0{user}\0{password}".encode())
         return code, lifetime_ms
 
     def scram(self, user, password, mechanism="SCRAM-SHA-256"):
         """Authenticates with SASL/SCRAM. Returns the error code and the session lifetime in milliseconds."""
-        assert self.choose(mechanism) == 0
+        assert self.sasl_handshake(mechanism) == 0
         client = ScramClient(user, password, mechanism)
-        code, challenge, _ = self.show(client.first_message())
+        code, challenge, _ = self.sasl_authenticate(client.first_message())
         assert code == 0
         client.process_server_first_message(challenge)
-        code, _, lifetime_ms = self.show(client.final_message())
+        code, _, lifetime_ms = self.sasl_authenticate(client.final_message())
         return code, lifetime_ms
 
     def metadata(self):

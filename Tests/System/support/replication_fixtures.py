@@ -47,7 +47,7 @@ def produce(nodes, topic, values, partition=-1):
     return acknowledged
 
 
-def passes(error):
+def is_transient(error):
     """Returns whether an error is expected during a group coordinator change. librdkafka marks few of these as retriable."""
     return error.retriable() or error.code() in {
         KafkaError._WAIT_COORD, KafkaError._TRANSPORT, KafkaError._TIMED_OUT, KafkaError.REQUEST_TIMED_OUT,

@@ -2,12 +2,12 @@
 import subprocess
 
 from harness import BINARY
-from logins import GuardedBroker, Login
+from sasl_clients import SaslBroker, Login
 
 PLAIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="al=ice, secret" user_bob="b";'
 
 
-class Guarded(GuardedBroker):
+class AuthBroker(SaslBroker):
     """A broker that accepts password authentication (PLAIN and SCRAM)."""
 
     def __init__(self, folder, *settings):

@@ -1,4 +1,4 @@
-"""Fixtures and helpers that test_shares_cluster.py shares with other tests."""
+"""Fixtures and helpers that test_share_groups_cluster.py shares with other tests."""
 from confluent_kafka.admin import AdminClient
 from harness import until
 

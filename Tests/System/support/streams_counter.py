@@ -106,7 +106,7 @@ class Counter:
     def run(self):
         printed = None
         while True:
-            code = self.member.beat()
+            code = self.member.send_heartbeat()
             assert code in (None, 0, UNKNOWN_MEMBER, FENCED_EPOCH), self.member.message
             tasks = {"active": sorted(self.member.active), "standby": sorted(self.member.standby)}
             if tasks != printed:

@@ -107,7 +107,7 @@ class StreamsMember:
                 + struct.pack(">i", 300_000) + topology + encode_tasks(self.active) + encode_tasks(self.standby) + array([])
                 + text(self.process) + b"\xff" + array(None) * 3 + b"\0")
 
-    def beat(self, epoch=None):
+    def send_heartbeat(self, epoch=None):
         """Sends a heartbeat and returns the error code, or None if no coordinator responded."""
         try:
             self.coordinator = self.coordinator or self.find_coordinator()

@@ -47,7 +47,7 @@ class TlsBroker(Broker):
 
 
 @pytest.fixture
-def make_secured(tmp_path, certificates):
+def make_tls_broker(tmp_path, certificates):
     made = []
 
     def make(*settings):

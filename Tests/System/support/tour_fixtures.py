@@ -1,4 +1,4 @@
-"""Fixtures and helpers that test_tour.py shares with other tests."""
+"""Fixtures and helpers that test_readme_examples.py shares with other tests."""
 import os
 import re
 import subprocess

@@ -65,8 +65,8 @@ def schemas():
     return dict(sorted(found.items()))
 
 
-def variable(number):
-    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + variable(number >> 7)
+def uvarint(number):
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + uvarint(number >> 7)
 
 
 class WideRequest:
@@ -107,14 +107,14 @@ class WideRequest:
             return (b"\1" if is_optional else b"") + self.value(field, number, path)
         numbers = range(1, self.count + 1) if path == self.path else [number]
         self.parts += len(numbers)
-        head = variable(len(numbers) + 1) if self.is_flexible else struct.pack(">i", len(numbers))
+        head = uvarint(len(numbers) + 1) if self.is_flexible else struct.pack(">i", len(numbers))
         return head + b"".join(self.value(field, each, path) for each in numbers)
 
     def value(self, field, number, path):
         if field.kind in ("string", "bytes", "records"):
             content = f"n{number}".encode() if field.kind == "string" else b""
             size = ">h" if field.kind == "string" else ">i"
-            return (variable(len(content) + 1) if self.is_flexible else struct.pack(size, len(content))) + content
+            return (uvarint(len(content) + 1) if self.is_flexible else struct.pack(size, len(content))) + content
         if field.kind == "uuid":
             return struct.pack(">qq", 1, number)
         if field.kind not in NUMBERS:

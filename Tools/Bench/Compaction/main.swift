@@ -58,7 +58,8 @@ let clock = ContinuousClock()
 let begin = clock.now
 let range = try log.cleanableRange(stable: log.endOffset, now: now)
 let run = try CompactionRun(
-    log, range: range, table: CompactionRun.Table(bytes: 128 << 20, loadFactor: 0.9, seed: (1, 2)), now: now)
+    log, range: range, offsetMap: CompactionRun.OffsetMapOptions(bytes: 128 << 20, loadFactor: 0.9, seed: (1, 2)),
+    now: now)
 while try run.step().cleaned == nil {}
 let elapsed = begin.duration(to: clock.now)
 let seconds = Double(elapsed.wholeNanoseconds) / 1e9

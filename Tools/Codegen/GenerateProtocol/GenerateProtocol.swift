@@ -12,8 +12,7 @@ struct GenerateProtocol: BuildToolPlugin {
     private static let coreSchemas: Set<String> = [
         "api", "header", "metadata", "share-records", "transaction-records",
         "ConsumerGroupHeartbeat", "Heartbeat", "JoinGroup", "SyncGroup", "OffsetCommit", "OffsetFetch",
-        "GroupMetadataRecord", "OffsetCommitRecord",
-        "ShareAcknowledge", "ShareFetch", "WriteShareGroupState",
+        "GroupMetadataRecord", "OffsetCommitRecord", "ShareAcknowledge", "ShareFetch", "WriteShareGroupState",
         "AddOffsetsToTxn", "AddPartitionsToTxn", "EndTxn", "TxnOffsetCommit", "WriteTxnMarkers",
     ]
 

@@ -11,14 +11,11 @@ extension StructEmitter {
         "ListOffsetsResponse",
         "MetadataRequest", "MetadataResponse", "OffsetCommitRequest", "OffsetCommitResponse", "OffsetFetchRequest",
         "OffsetFetchResponse", "FindCoordinatorRequest", "FindCoordinatorResponse", "JoinGroupRequest",
-        "JoinGroupResponse",
-        "SyncGroupRequest", "SyncGroupResponse", "HeartbeatRequest", "HeartbeatResponse",
+        "JoinGroupResponse", "SyncGroupRequest", "SyncGroupResponse", "HeartbeatRequest", "HeartbeatResponse",
         "ConsumerGroupHeartbeatRequest",
         "ConsumerGroupHeartbeatResponse", "ApiVersionsRequest", "ApiVersionsResponse", "RequestHeader",
-        "ResponseHeader",
-        "TopicRecord", "PartitionRecord", "PartitionChangeRecord", "ConfigRecord", "OffsetCommitKey",
-        "OffsetCommitValue",
-        "GroupMetadataKey", "GroupMetadataValue",
+        "ResponseHeader", "TopicRecord", "PartitionRecord", "PartitionChangeRecord", "ConfigRecord", "OffsetCommitKey",
+        "OffsetCommitValue", "GroupMetadataKey", "GroupMetadataValue",
     ]
 
     /// Whether the struct gets only `walk`. The few structs with tagged fields (ordered by tag) or record batches

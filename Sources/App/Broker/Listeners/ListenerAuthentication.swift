@@ -14,13 +14,15 @@ import Security
 extension SaslAccount {
     /// The credentials this node uses to authenticate to other nodes on `listener`; nil if it needs none.
     init?(_ environment: Environment, node: NodeConfiguration, listener: String) throws(SecurityError) {
-        guard let own = node.outboundMechanism(for: listener)?.name, let mechanism = SaslMechanism(own) else {
+        guard let mechanismName = node.outboundMechanism(for: listener)?.name,
+            let mechanism = SaslMechanism(mechanismName)
+        else {
             return nil
         }
-        let entry = node.jaasEntry(listener, mechanism: own)
+        let entry = node.jaasEntry(listener, mechanism: mechanismName)
         guard entry?.account != nil || mechanism == .bearer && node.hasQuorumPeers else { return nil }
         try self.init(mechanism, entry: entry, files: environment.fileSystem, clock: environment.clock) {
-            node.value($0, for: listener, mechanism: own)?.value
+            node.value($0, for: listener, mechanism: mechanismName)?.value
         }
     }
 }
@@ -87,10 +89,10 @@ extension TokenValidator {
             let options = node.configuration.jaasEntry(listener, mechanism: SaslMechanism.bearer.name)?.options ?? [:]
             try request.trust(options[option], key: option, files: node.environment.fileSystem)
             request.setTimeouts(value)
-            let times = JwksCache.Intervals(
+            let intervals = JwksCache.Intervals(
                 refresh: max(time("refresh.ms"), .seconds(1)), retry: max(time("retry.backoff.ms"), .milliseconds(10)),
                 maxRetry: max(time("retry.backoff.max.ms"), .milliseconds(10)))
-            keys = JwksCache(request, intervals: times, on: node.controllerLoop, logger: node.logger)
+            keys = JwksCache(request, intervals: intervals, on: node.controllerLoop, logger: node.logger)
         } else {
             keys = JwksCache(fixed: [])
         }

@@ -12,7 +12,7 @@ import Synchronization
 /// Thread-safe.
 final class ListenerNetworks: ListenerSecurity {
     private struct Contexts: Sendable {
-        /// Nil for the listener of other nodes' controllers.
+        /// Nil if this node only connects to the listener, as a broker does to remote controllers.
         var server: TlsContext?
         var client: TlsContext
     }
@@ -24,7 +24,7 @@ final class ListenerNetworks: ListenerSecurity {
         var failureCounts: [String: Int] = [:]
     }
 
-    /// Shared with the connections, which count their failures.
+    /// Shared with the connections, which record their handshake failures here.
     private final class SharedState: Sendable {
         let value = Mutex(State())
     }
@@ -33,10 +33,10 @@ final class ListenerNetworks: ListenerSecurity {
     private let node: NodeConfiguration
     private let logger: Logger
     private let state: SharedState
-    /// By the name of the listener.
-    private let secure: [String: SecureNetwork]
+    /// TLS transports by listener name.
+    private let tlsNetworks: [String: SecureNetwork]
     let networks: [String: any Network]
-    /// One thread at a time reads certificates, so that the last one to do so has the newest settings.
+    /// Serializes certificate reloads, so the last reload always uses the latest settings.
     private let reloadLock = Mutex(())
 
     init(_ environment: Environment, node: NodeConfiguration, logger: Logger) throws(StartFailure) {
@@ -45,14 +45,14 @@ final class ListenerNetworks: ListenerSecurity {
         self.logger = logger
         let state = SharedState()
         self.state = state
-        var secure: [String: SecureNetwork] = [:]
+        var tlsNetworks: [String: SecureNetwork] = [:]
         for listener in node.encryptedListeners {
             do throws(SecurityError) {
                 let contexts = try ListenerNetworks.load(environment, node: node, listener: listener, changes: [:])
                 state.value.withLock { $0.contexts[listener] = contexts }
-                secure[listener] = SecureNetwork(
+                tlsNetworks[listener] = SecureNetwork(
                     environment.network, server: contexts.server, client: contexts.client,
-                    identify: try ListenerNetworks.identification(node, listener: listener)
+                    identify: try ListenerNetworks.principalMapper(node, listener: listener)
                 ) { peer, reason in
                     state.value.withLock { $0.failureCounts[listener, default: 0] += 1 }
                     logger.warning(
@@ -64,18 +64,18 @@ final class ListenerNetworks: ListenerSecurity {
                 throw .refused("the listener \(listener) cannot have TLS: \(error)")
             }
         }
-        self.secure = secure
-        networks = try ListenerNetworks.withAuthentication(secure, environment: environment, node: node)
+        self.tlsNetworks = tlsNetworks
+        networks = try ListenerNetworks.withAuthentication(tlsNetworks, environment: environment, node: node)
     }
 
     private static func withAuthentication(
-        _ secure: [String: SecureNetwork], environment: Environment, node: NodeConfiguration
+        _ tlsNetworks: [String: SecureNetwork], environment: Environment, node: NodeConfiguration
     ) throws(StartFailure) -> [String: any Network] {
-        var networks: [String: any Network] = secure
+        var networks: [String: any Network] = tlsNetworks
         for listener in node.saslListeners {
             do throws(SecurityError) {
                 guard let account = try SaslAccount(environment, node: node, listener: listener) else { continue }
-                networks[listener] = SaslNetwork(secure[listener] ?? environment.network, account: account)
+                networks[listener] = SaslNetwork(tlsNetworks[listener] ?? environment.network, account: account)
             } catch {
                 throw .refused("this node cannot log in at the listener \(listener) of others: \(error)")
             }
@@ -84,16 +84,16 @@ final class ListenerNetworks: ListenerSecurity {
     }
 
     /// Maps client certificates to principals. SASL listeners ignore the certificate's identity.
-    private static func identification(_ node: NodeConfiguration, listener: String) throws(SecurityError)
+    private static func principalMapper(_ node: NodeConfiguration, listener: String) throws(SecurityError)
         -> CertificatePrincipalMapper
     {
         if node.saslListeners.contains(listener) { return { _ in .anonymous } }
-        let given = node.value(BrokerKeys.sslPrincipalMappingRules.name, for: listener)
+        let setting = node.value(BrokerKeys.sslPrincipalMappingRules.name, for: listener)
         let rules: PrincipalRules
         do throws(SecurityError) {
-            rules = try PrincipalRules(given?.value ?? "DEFAULT")
+            rules = try PrincipalRules(setting?.value ?? "DEFAULT")
         } catch {
-            throw SecurityError("\(given?.name ?? ""): \(error)")
+            throw SecurityError("\(setting?.name ?? ""): \(error)")
         }
         return { (subject) throws(SecurityError) in
             try Principal(checked: try rules.user(for: try CertificateName.text(subject)))
@@ -110,10 +110,10 @@ final class ListenerNetworks: ListenerSecurity {
             client: try TlsContext(settings, isServer: false))
     }
 
-    /// What a client in this process needs to connect to `listener`. Without a trust store it trusts the listener's own
-    /// certificate alone.
-    func clientEncryption(of listener: String) throws(SecurityError) -> TlsContext? {
-        guard secure[listener] != nil else { return nil }
+    /// The TLS context that an in-process client needs for `listener`. Without a trust store, it trusts only the
+    /// listener's own certificate.
+    func clientTlsContext(of listener: String) throws(SecurityError) -> TlsContext? {
+        guard tlsNetworks[listener] != nil else { return nil }
         let changes = state.value.withLock { $0.changes }
         var settings = try TlsSettings(node, listener: listener, changes: changes, files: environment.fileSystem)
         if settings.trusted == nil {
@@ -123,50 +123,51 @@ final class ListenerNetworks: ListenerSecurity {
         return try TlsContext(settings, isServer: false)
     }
 
-    var encrypted: [EncryptedListener] {
+    var tlsListeners: [TlsListenerStatus] {
         state.value.withLock { state in
             state.contexts.compactMap { name, contexts in
                 contexts.server?.certificate.map {
-                    EncryptedListener(
-                        name: name, expiresAt: $0.expiresAt, failureCount: state.failureCounts[name, default: 0])
+                    TlsListenerStatus(
+                        name: name, expiresAt: $0.expiresAt, failedHandshakeCount: state.failureCounts[name, default: 0]
+                    )
                 }
             }
         }.sorted { $0.name < $1.name }
     }
 
-    // MARK: New certificates
+    // MARK: Certificate reloading
 
     func reloadCertificates() {
         reloadLock.withLock { _ in
-            for listener in secure.keys.sorted() { replace(listener, skipsChecks: true) }
+            for listener in tlsNetworks.keys.sorted() { reload(listener, skipsValidation: true) }
         }
     }
 
-    /// Applies this node's dynamic certificate settings. `isStart` means that it accepts no connections yet.
+    /// Applies this node's dynamic certificate settings. `isStart` means the node is not accepting connections yet.
     func apply(_ image: ClusterImage, isStart: Bool = false) {
         let changes = image.configuration(.broker, name: String(node.nodeId)).filter { ListenerKey.isStore($0.key) }
-        let before = state.value.withLock { state in
+        let previous = state.value.withLock { state in
             defer { state.changes = changes }
             return state.changes
         }
-        let changed = Set(before.keys).union(changes.keys).filter { before[$0] != changes[$0] }
-        let listeners = Set(changed.compactMap { ListenerKey($0)?.listener }).intersection(secure.keys).sorted()
+        let changed = Set(previous.keys).union(changes.keys).filter { previous[$0] != changes[$0] }
+        let listeners = Set(changed.compactMap { ListenerKey($0)?.listener }).intersection(tlsNetworks.keys).sorted()
         guard !listeners.isEmpty else { return }
-        guard !isStart else { return listeners.forEach { replace($0, skipsChecks: true) } }
+        guard !isStart else { return listeners.forEach { reload($0, skipsValidation: true) } }
         environment.pool.run {
-            self.reloadLock.withLock { _ in listeners.forEach { self.replace($0, skipsChecks: false) } }
+            self.reloadLock.withLock { _ in listeners.forEach { self.reload($0, skipsValidation: false) } }
         }
     }
 
-    /// Reads the certificates of a listener. If they cannot be used, the former ones stay. Without `skipsChecks` they
-    /// must also pass `validateReplacement`.
-    private func replace(_ listener: String, skipsChecks: Bool) {
-        let (before, changes) = state.value.withLock { ($0.contexts[listener], $0.changes) }
+    /// Reloads a listener's certificates, keeping the current ones if the new ones are unusable. Unless
+    /// `skipsValidation` is set, they must also pass `validateReplacement`.
+    private func reload(_ listener: String, skipsValidation: Bool) {
+        let (previous, changes) = state.value.withLock { ($0.contexts[listener], $0.changes) }
         do throws(SecurityError) {
             let next = try ListenerNetworks.load(environment, node: node, listener: listener, changes: changes)
-            if !skipsChecks, let before { try validateReplacement(next, after: before, listener: listener) }
+            if !skipsValidation, let previous { try validateReplacement(next, after: previous, listener: listener) }
             state.value.withLock { $0.contexts[listener] = next }
-            secure[listener]?.replace(server: next.server, client: next.client)
+            tlsNetworks[listener]?.replace(server: next.server, client: next.client)
             logger.info("broker", message: "read the certificates again", fields: [("listener", listener)])
         } catch {
             logger.error(
@@ -175,16 +176,16 @@ final class ListenerNetworks: ListenerSecurity {
         }
     }
 
-    func rejection(of settings: [String: String]) -> String? {
-        for listener in Set(settings.keys.compactMap { ListenerKey($0)?.listener }).union(secure.keys).sorted() {
-            guard let before = state.value.withLock({ $0.contexts[listener] }) else {
+    func validationError(of settings: [String: String]) -> String? {
+        for listener in Set(settings.keys.compactMap { ListenerKey($0)?.listener }).union(tlsNetworks.keys).sorted() {
+            guard let previous = state.value.withLock({ $0.contexts[listener] }) else {
                 let key = settings.keys.sorted().first { ListenerKey($0)?.listener == listener } ?? listener
                 return "\(key): \(listener) is no listener of this broker with TLS"
             }
             do throws(SecurityError) {
                 try validateReplacement(
                     try ListenerNetworks.load(environment, node: node, listener: listener, changes: settings),
-                    after: before, listener: listener)
+                    after: previous, listener: listener)
             } catch {
                 return "\(error)"
             }
@@ -192,28 +193,29 @@ final class ListenerNetworks: ListenerSecurity {
         return nil
     }
 
-    /// Throws if clients or other nodes could not connect any more.
-    private func validateReplacement(_ next: Contexts, after before: Contexts, listener: String) throws(SecurityError) {
+    /// Throws if the new certificates would lock out clients or other nodes.
+    private func validateReplacement(_ next: Contexts, after previous: Contexts, listener: String) throws(SecurityError)
+    {
         func isAllowed(_ key: String) -> Bool { node.value(key, for: listener).map { isTrue($0.value) } ?? false }
-        if let old = before.server?.certificate, let new = next.server?.certificate,
+        if let old = previous.server?.certificate, let new = next.server?.certificate,
             let rejection = old.rejection(
                 of: new, allowsOtherName: isAllowed(BrokerKeys.sslAllowDnChanges.name),
                 allowsFewerHostNames: isAllowed(BrokerKeys.sslAllowSanChanges.name))
         {
             throw SecurityError(rejection)
         }
-        if next.client.hasTrusted, !before.client.hasTrusted {
+        if next.client.hasTrusted, !previous.client.hasTrusted {
             throw SecurityError("the listener \(listener) has no trust store; one can only be added with a restart")
         }
-        // Nodes with old and with new certificates must reach each other.
-        guard node.hasQuorumPeers, node.outboundMechanism(for: listener) != nil, let oldServer = before.server,
+        // During a rolling change, nodes with old and new certificates must be able to connect to each other.
+        guard node.hasQuorumPeers, node.outboundMechanism(for: listener) != nil, let oldServer = previous.server,
             let newServer = next.server
         else {
             return
         }
         do throws(SecurityError) {
             try TlsContext.requireHandshake(client: next.client, server: oldServer)
-            try TlsContext.requireHandshake(client: before.client, server: newServer)
+            try TlsContext.requireHandshake(client: previous.client, server: newServer)
         } catch {
             throw SecurityError(
                 "nodes with the present and with the new certificates could not connect to each other: \(error)")

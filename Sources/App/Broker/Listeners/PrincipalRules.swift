@@ -36,7 +36,8 @@ package struct PrincipalRules: Sendable {
                 rest = rest.dropFirst("DEFAULT".count)
             } else if rest.hasPrefix("RULE:") {
                 rest = rest.dropFirst("RULE:".count)
-                guard let pattern = PrincipalRules.takePart(&rest), let replacement = PrincipalRules.takePart(&rest)
+                guard let pattern = PrincipalRules.consumeField(&rest),
+                    let replacement = PrincipalRules.consumeField(&rest)
                 else {
                     throw SecurityError(
                         "'\(start)' lacks a /; expected RULE:PATTERN/REPLACEMENT/, and \\/ for a / in them")
@@ -60,8 +61,8 @@ package struct PrincipalRules: Sendable {
         }
     }
 
-    /// Takes the text up to the next `/` that has no backslash.
-    private static func takePart(_ rest: inout Substring) -> String? {
+    /// Consumes and returns the text up to the next unescaped `/`.
+    private static func consumeField(_ rest: inout Substring) -> String? {
         var part = ""
         while let next = rest.popFirst() {
             if next == "/" { return part }
@@ -74,7 +75,8 @@ package struct PrincipalRules: Sendable {
         return nil
     }
 
-    /// Reads `$1` as Java does: with as many digits as there are groups for.
+    /// Parses a replacement string. As in Java, a group reference such as `$12` takes as many digits as still form a
+    /// valid group number.
     private static func parts(_ replacement: String, groupCount: Int) throws(SecurityError) -> [Part] {
         var parts: [Part] = []
         var text = ""
@@ -110,7 +112,7 @@ package struct PrincipalRules: Sendable {
         return parts + [.text(Array(text.utf8))]
     }
 
-    /// Returns the user whose certificate has `name`.
+    /// Maps a certificate's distinguished name to a user name.
     package func user(for name: String) throws(SecurityError) -> String {
         let bytes = Array(name.utf8)
         for rule in rules {
@@ -134,28 +136,28 @@ package struct PrincipalRules: Sendable {
         }
     }
 
-    /// Replaces every match, as Java does. An expression that also matches the empty text, such as `.*`, matches a
-    /// second time at the end of the name.
+    /// Replaces every match, as Java does. A pattern that also matches the empty string, such as `.*`, matches a second
+    /// time at the end of the name.
     private static func replaced(_ name: [UInt8], pattern: JavaPattern, parts: [Part]) throws(SecurityError) -> [UInt8]
     {
         var result: [UInt8] = []
-        var done = 0
+        var copiedEnd = 0
         var start = 0
         while start <= name.count,
             let groups = try checked({ () throws(NamePatternProblem) in try pattern.match(name, from: start) }),
             let match = groups[0]
         {
-            result += name[done..<match.lowerBound]
+            result += name[copiedEnd..<match.lowerBound]
             for part in parts {
                 switch part {
                 case .text(let text): result += text
                 case .group(let group): result += groups[group].map { name[$0] } ?? []
                 }
             }
-            done = match.upperBound
+            copiedEnd = match.upperBound
             start = match.isEmpty ? PrincipalRules.characterEnd(name, index: match.upperBound) : match.upperBound
         }
-        return result + name[done...]
+        return result + name[copiedEnd...]
     }
 
     /// Returns the end of the character that begins at `index`.

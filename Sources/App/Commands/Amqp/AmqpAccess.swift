@@ -54,14 +54,15 @@ enum AmqpAccess {
         guard ["--password-file", "--new-password", "--no-password"].count(where: arguments.has) <= 1 else {
             throw UsageError(description: "expected only one of --password-file, --new-password and --no-password")
         }
-        let given = try arguments.value("--password-file").map(PasswordFile.password)
+        let suppliedPassword = try arguments.value("--password-file").map(PasswordFile.password)
         let session = try Session(arguments)
-        let known = try session.find(["users", name])
+        let existingUser = try session.find(["users", name])
         let needsPassword =
-            arguments.has("--new-password") || known == nil && given == nil && !arguments.has("--no-password")
+            arguments.has("--new-password")
+            || existingUser == nil && suppliedPassword == nil && !arguments.has("--no-password")
         let generated = needsPassword ? PasswordFile.newPassword() : nil
-        var fields = [("tags", arguments.value("--tags").map(Json.string) ?? known?["tags"] ?? .array([]))]
-        if let password = given ?? generated {
+        var fields = [("tags", arguments.value("--tags").map(Json.string) ?? existingUser?["tags"] ?? .array([]))]
+        if let password = suppliedPassword ?? generated {
             // Only the hash is sent to the broker.
             guard let salted = SaltedPassword(.sha256, password: Array(password.utf8)) else {
                 throw Failure("passwords need OpenSSL: install libssl3")
@@ -71,7 +72,7 @@ enum AmqpAccess {
             fields.append(("password_hash", .string("")))
         }
         try session.send(.put, path: ["users", name], fields: fields)
-        if known == nil {
+        if existingUser == nil {
             session.printDiagnostic(
                 "created user \(name.printable); martlet amqp rights set lets it into a virtual host")
         }
@@ -86,8 +87,7 @@ enum AmqpAccess {
 
     private static let deleteUser = CommandSpec(
         name: "delete", aliases: ["rm"], summary: "Delete a user with its rights, which ends its connections.",
-        arguments: "NAME",
-        examples: [("martlet amqp user delete alice", "delete a user")]
+        arguments: "NAME", examples: [("martlet amqp user delete alice", "delete a user")]
     ) { arguments in
         let name = try arguments.only("NAME")
         try Session(arguments).send(.delete, path: ["users", name])
@@ -105,7 +105,8 @@ enum AmqpAccess {
             by at this topic exchange, as in rabbitmqctl set_topic_permissions.
             """,
         options: [
-            CommandSpec.hostOption, OptionSpec("--exchange", value: "NAME", help: "Set topic rights at this exchange."),
+            CommandSpec.virtualHostOption,
+            OptionSpec("--exchange", value: "NAME", help: "Set topic rights at this exchange."),
         ],
         examples: [
             ("martlet amqp rights set alice '.*' '.*' '.*'", "let alice do everything in /"),
@@ -130,20 +131,24 @@ enum AmqpAccess {
 
     private static let listPermissions = CommandSpec(
         name: "list", aliases: ["ls"], summary: "List the rights of all users.",
-        options: CommandSpec.hostListOptions + [OptionSpec("--topics", "List topic rights.")],
+        options: CommandSpec.virtualHostListOptions + [OptionSpec("--topics", "List topic rights.")],
         examples: [("martlet amqp rights list", "print them for all virtual hosts")]
     ) { arguments in
-        let isOfTopics = arguments.has("--topics")
-        let path = arguments.hostFilter.flatMap { ["vhosts", $0] } + [isOfTopics ? "topic-permissions" : "permissions"]
+        let listsTopicPermissions = arguments.has("--topics")
+        let path =
+            arguments.virtualHostFilter.flatMap { ["vhosts", $0] } + [
+                listsTopicPermissions ? "topic-permissions" : "permissions"
+            ]
         return try arguments.printList(
-            path, .field("vhost"), .field("user"), .field(isOfTopics ? "exchange" : "configure"), .field("write"),
+            path, .field("vhost"), .field("user"), .field(listsTopicPermissions ? "exchange" : "configure"),
+            .field("write"),
             .field("read"))
     }
 
     private static let deletePermissions = CommandSpec(
         name: "delete", summary: "Take the rights of a user away, which ends its connections.", arguments: "USER",
         options: [
-            CommandSpec.hostOption,
+            CommandSpec.virtualHostOption,
             OptionSpec("--exchange", value: "NAME", help: "Delete only its topic rights at this exchange."),
             OptionSpec(
                 "--topics", "Delete only its topic rights, at all exchanges. All routing keys are allowed then."),

@@ -8,17 +8,16 @@ import CommandKit
 
 enum AmqpClients {
     private static func path(_ list: String, arguments: Arguments) -> [String] {
-        arguments.hostFilter.flatMap { ["vhosts", $0] } + [list]
+        arguments.virtualHostFilter.flatMap { ["vhosts", $0] } + [list]
     }
 
     static let connections = CommandSpec(
-        name: "connections", summary: "List the connections of clients.", options: CommandSpec.hostListOptions,
+        name: "connections", summary: "List the connections of clients.", options: CommandSpec.virtualHostListOptions,
         examples: [("martlet amqp connections", "print those of all brokers")]
     ) { arguments in
         try arguments.printList(
             path("connections", arguments: arguments), .field("name"), .field("user"), .field("vhost"), .field("state"),
-            .field("channels"),
-            .field("ssl", heading: "TLS"), .field("node"),
+            .field("channels"), .field("ssl", heading: "TLS"), .field("node"),
             .time("SINCE", key: "connected_at") { $0["connected_at"]?.integer.map(timestamp) },
             .field("client_properties.product", heading: "CLIENT", key: "product"),
             .field("user_provided_name", heading: "CALLED"))
@@ -28,7 +27,7 @@ enum AmqpClients {
 
     static let channels = CommandSpec(
         name: "channels", summary: "List the channels, with their prefetch and what they hold.",
-        options: CommandSpec.hostListOptions,
+        options: CommandSpec.virtualHostListOptions,
         examples: [("martlet amqp channels", "find the worker that holds messages")]
     ) { arguments in
         try arguments.printList(
@@ -40,11 +39,11 @@ enum AmqpClients {
     }
 
     static let consumers = CommandSpec(
-        name: "consumers", summary: "List the consumers of queues.", options: CommandSpec.hostListOptions,
+        name: "consumers", summary: "List the consumers of queues.", options: CommandSpec.virtualHostListOptions,
         examples: [("martlet amqp consumers -p shop", "print those of one virtual host")]
     ) { arguments in
         try arguments.printList(
-            ["consumers"] + arguments.hostFilter, .field("queue.name", heading: "QUEUE", key: "queue"),
+            ["consumers"] + arguments.virtualHostFilter, .field("queue.name", heading: "QUEUE", key: "queue"),
             .field("queue.vhost", heading: "VHOST", key: "vhost"), .field("consumer_tag", heading: "TAG"),
             .field("prefetch_count", heading: "PREFETCH"),
             .field("ack_required", heading: "ACKS"), .field("active"),
@@ -79,11 +78,12 @@ enum AmqpClients {
         }
         var names = open.map { $0.text(of: "name") }
         if !requestedNames.isEmpty {
-            names = try requestedNames.flatMap { [names] word in
-                let found = names.filter { $0 == word || $0.hasPrefix(word + " -> ") }
+            names = try requestedNames.flatMap { [names] requestedName in
+                let found = names.filter { $0 == requestedName || $0.hasPrefix(requestedName + " -> ") }
                 guard found.isEmpty else { return found }
                 throw Failure(
-                    "there is no connection '\(word.printable)'; martlet amqp connections lists them", code: .notFound)
+                    "there is no connection '\(requestedName.printable)'; martlet amqp connections lists them",
+                    code: .notFound)
             }
         } else if !names.isEmpty {
             try arguments.confirm("Close \(counted(names.count, singular: "connection"))?")

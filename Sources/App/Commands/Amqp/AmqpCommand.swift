@@ -13,7 +13,7 @@ package enum AmqpCommand {
         subcommands: [
             CommandSpec(
                 name: "vhost", summary: "Add, list and delete virtual hosts.",
-                subcommands: [addHost, listHosts, deleteHost]),
+                subcommands: [addVirtualHost, listVirtualHosts, deleteVirtualHost]),
             AmqpAccess.users, AmqpAccess.permissions,
             CommandSpec(
                 name: "policy", summary: "Set limits for many queues at once.",
@@ -24,7 +24,7 @@ package enum AmqpCommand {
 
     // MARK: Virtual hosts
 
-    private static let addHost = CommandSpec(
+    private static let addVirtualHost = CommandSpec(
         name: "add", aliases: ["create"], summary: "Add a virtual host, or change it.", arguments: "NAME",
         options: [
             OptionSpec("--description", value: "TEXT", help: "What it is for."),
@@ -37,17 +37,17 @@ package enum AmqpCommand {
     ) { arguments in
         let name = try arguments.only("NAME")
         let session = try Session(arguments)
-        let known = try session.find(["vhosts", name])
+        let existing = try session.find(["vhosts", name])
         let fields = [
             ("description", "--description"), ("tags", "--tags"), ("default_queue_type", "--default-queue-type"),
         ]
         let body = fields.map { key, option in
-            (key, arguments.value(option).map(Json.string) ?? known?[key] ?? .null)
+            (key, arguments.value(option).map(Json.string) ?? existing?[key] ?? .null)
         }
         try session.send(.put, path: ["vhosts", name], fields: body)
     }
 
-    private static let listHosts = CommandSpec(
+    private static let listVirtualHosts = CommandSpec(
         name: "list", aliases: ["ls"], summary: "List the virtual hosts.", options: CommandSpec.listOptions,
         examples: [("martlet amqp vhost list", "print them with their messages")]
     ) { arguments in
@@ -57,7 +57,7 @@ package enum AmqpCommand {
             .field("default_queue_type", heading: "QUEUE-TYPE"), .field("tags"), .field("description"))
     }
 
-    private static let deleteHost = CommandSpec(
+    private static let deleteVirtualHost = CommandSpec(
         name: "delete", summary: "Delete a virtual host with its queues, messages and all else.", arguments: "NAME",
         options: [CommandSpec.yesOption],
         examples: [("martlet amqp vhost delete shop -y", "delete it without confirmation")]
@@ -83,7 +83,7 @@ package enum AmqpCommand {
             rabbitmqctl set_policy. Of several policies that match, only that with the highest priority counts.
             """,
         options: [
-            CommandSpec.hostOption, OptionSpec("--priority", value: "N", help: "Its priority. Default: 0."),
+            CommandSpec.virtualHostOption, OptionSpec("--priority", value: "N", help: "Its priority. Default: 0."),
             OptionSpec(
                 "--apply-to", value: "KIND",
                 choices: ["all", "queues", "classic_queues", "quorum_queues", "streams", "exchanges"],
@@ -116,25 +116,24 @@ package enum AmqpCommand {
 
     private static let listPolicies = CommandSpec(
         name: "list", aliases: ["ls"], summary: "List the policies.",
-        options: CommandSpec.hostListOptions + [operatorOption],
+        options: CommandSpec.virtualHostListOptions + [operatorOption],
         examples: [("martlet amqp policy list", "print them for all virtual hosts")]
     ) { arguments in
         try arguments.printList(
-            [policies(arguments)] + arguments.hostFilter, .field("vhost"), .field("name"), .field("pattern"),
-            .field("apply-to"),
-            .field("priority"), .field("definition"))
+            [policies(arguments)] + arguments.virtualHostFilter, .field("vhost"), .field("name"), .field("pattern"),
+            .field("apply-to"), .field("priority"), .field("definition"))
     }
 
     private static let deletePolicy = CommandSpec(
         name: "delete", summary: "Delete a policy.", arguments: "NAME",
-        options: [CommandSpec.hostOption, operatorOption],
+        options: [CommandSpec.virtualHostOption, operatorOption],
         examples: [("martlet amqp policy delete short", "delete the policy short of /")]
     ) { arguments in
         let name = try arguments.only("NAME")
         try Session(arguments).send(.delete, path: [policies(arguments), arguments.virtualHost, name])
     }
 
-    // MARK: All definitions
+    // MARK: Definitions export
 
     private static let export = CommandSpec(
         name: "export", summary: "Print all definitions, as rabbitmqctl export_definitions does.",
@@ -153,8 +152,8 @@ package enum AmqpCommand {
         ]
     ) { arguments in
         let session = try Session(arguments)
-        let document = try session.fetch(["definitions"] + arguments.hostFilter)
-        let origin = arguments.hostFilter.map { " \"\(DefinitionFile.originKey)\": \(Json.string($0).encoded)" }
+        let document = try session.fetch(["definitions"] + arguments.virtualHostFilter)
+        let origin = arguments.virtualHostFilter.map { " \"\(DefinitionFile.originKey)\": \(Json.string($0).encoded)" }
         let fields = document.namedValues.map { name, value in
             let lines = value.items.map { "\n  " + $0.encoded }.joined(separator: ",")
             return " \(Json.string(name).encoded): " + (lines.isEmpty ? value.encoded : "[\(lines)\n ]")

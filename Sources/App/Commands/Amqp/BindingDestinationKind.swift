@@ -1,4 +1,5 @@
-// `bind` and `unbind` of `martlet queue` and `martlet exchange`. As in AMQP, the destination comes first.
+// The `bind` and `unbind` subcommands of `martlet queue` and `martlet exchange`. As in AMQP, the destination comes
+// first.
 
 import AdminClient
 import Basics
@@ -21,7 +22,7 @@ enum BindingDestinationKind: String {
             arguments: "\(names[0]) \(names[1]) [KEY]",
             details:
                 "KEY is a routing key, or a pattern for a topic exchange. A headers exchange compares the arguments instead.",
-            options: [CommandSpec.argumentOption, CommandSpec.hostOption],
+            options: [CommandSpec.argumentOption, CommandSpec.virtualHostOption],
             examples: [("martlet \(rawValue) bind \(example)", "let it get the messages of orders whose keys match")]
         ) { arguments in
             let (path, key, table) = try binding(arguments)
@@ -34,18 +35,18 @@ enum BindingDestinationKind: String {
         CommandSpec(
             name: "unbind", summary: "Delete a binding.", arguments: "\(names[0]) \(names[1]) [KEY]",
             details: "--arg is needed only if several bindings have the key.",
-            options: [CommandSpec.argumentOption, CommandSpec.hostOption],
+            options: [CommandSpec.argumentOption, CommandSpec.virtualHostOption],
             examples: [("martlet \(rawValue) unbind \(example)", "let it get these messages no more")]
         ) { arguments in
             let (path, key, table) = try binding(arguments)
             let session = try Session(arguments)
             let all = try session.fetch(path).items
             let keyed = all.filter { $0.text(of: "routing_key") == key }
-            let wanted = Set(table.map { [$0.0, $0.1.encoded] })
-            let equal = keyed.first {
-                Set(($0["arguments"]?.namedValues ?? []).map { [$0.name, $0.value.encoded] }) == wanted
+            let requestedArguments = Set(table.map { [$0.0, $0.1.encoded] })
+            let exactMatch = keyed.first {
+                Set(($0["arguments"]?.namedValues ?? []).map { [$0.name, $0.value.encoded] }) == requestedArguments
             }
-            guard let found = equal ?? (keyed.count == 1 && table.isEmpty ? keyed[0] : nil) else {
+            guard let found = exactMatch ?? (keyed.count == 1 && table.isEmpty ? keyed[0] : nil) else {
                 let others = all.isEmpty ? "" : "; there are these:" + BindingDestinationKind.table(of: all).dropLast()
                 throw Failure(
                     "there is no binding with the key '\(key.printable)' and these arguments\(others)", code: .notFound)
@@ -58,14 +59,14 @@ enum BindingDestinationKind: String {
         try arguments.requireAtMost(3)
         let destination = try arguments.required(0, name: names[0])
         let source = try arguments.required(1, name: names[1])
-        let ends = ["e", ExchangeCommand.pathName(source), self == .queue ? "q" : "e", destination]
+        let endpoints = ["e", ExchangeCommand.pathName(source), self == .queue ? "q" : "e", destination]
         return (
-            ["bindings", arguments.virtualHost] + ends, arguments.positional.dropFirst(2).first ?? "",
+            ["bindings", arguments.virtualHost] + endpoints, arguments.positional.dropFirst(2).first ?? "",
             try arguments.amqpArguments()
         )
     }
 
-    /// Returns an empty line and a table of `bindings`; nothing if there are none.
+    /// Formats `bindings` as a table preceded by a blank line. Returns an empty string if there are none.
     static func table(of bindings: [Json]) -> String {
         var table = TextTable("FROM", "TO", "KIND", "KEY", "ARGUMENTS")
         table.rows = bindings.map { binding in

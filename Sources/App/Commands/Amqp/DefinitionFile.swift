@@ -9,16 +9,16 @@ import CommandKit
 struct DefinitionFile {
     /// Since RabbitMQ 4.1, a single-vhost export stores the virtual host's name under this key.
     static let originKey = "original_vhost_name"
-    private static let hostLists = [
+    private static let virtualHostLists = [
         "permissions", "topic_permissions", "parameters", "policies", "exchanges", "queues", "bindings",
     ]
-    /// In the order in which they are imported.
-    static let listNames = ["vhosts", "users", "global_parameters"] + hostLists
+    /// The names of the object lists, in import order.
+    static let listNames = ["vhosts", "users", "global_parameters"] + virtualHostLists
 
     private let text: LenientJson
     private let document: Json
     private(set) var lists: [String: [Json]] = [:]
-    /// The virtual host of all objects; nil if each names its own.
+    /// The virtual host that all objects are imported into, or nil if each object names its own.
     private(set) var target: String?
     /// Notices that tell the user how the file was interpreted.
     private(set) var notes: [String] = []
@@ -35,7 +35,7 @@ struct DefinitionFile {
         }
         for field in fields {
             switch (field.value, DefinitionFile.listNames.contains(field.name)) {
-            // A key may be there twice where two files were joined.
+            // A key can appear twice if two files were merged.
             case (.array(let items), true): lists[field.name, default: []] += items
             case (.null, _): break
             case (_, true):
@@ -56,32 +56,35 @@ struct DefinitionFile {
         try chooseTarget(host)
     }
 
-    private mutating func chooseTarget(_ wanted: String?) throws {
-        let objects = DefinitionFile.hostLists.flatMap { lists[$0] ?? [] }
-        let named = Set(objects.compactMap { $0["vhost"]?.text })
-        guard let wanted else {
-            guard named.isEmpty, !objects.isEmpty else { return }
+    private mutating func chooseTarget(_ requestedHost: String?) throws {
+        let objects = DefinitionFile.virtualHostLists.flatMap { lists[$0] ?? [] }
+        let referenced = Set(objects.compactMap { $0["vhost"]?.text })
+        guard let requestedHost else {
+            guard referenced.isEmpty, !objects.isEmpty else { return }
             target = document[DefinitionFile.originKey]?.text ?? "/"
             return notes.append(
                 "the file is that of one virtual host, and goes into '\((target ?? "").printable)'; -p names another")
         }
-        target = wanted
-        let all = named.union((lists["vhosts"] ?? []).compactMap { $0["name"]?.text })
-        guard let origin = all.contains(wanted) ? wanted : named.count == 1 ? named.first : nil else {
-            guard !named.isEmpty else { return }
+        target = requestedHost
+        let all = referenced.union((lists["vhosts"] ?? []).compactMap { $0["name"]?.text })
+        guard let origin = all.contains(requestedHost) ? requestedHost : referenced.count == 1 ? referenced.first : nil
+        else {
+            guard !referenced.isEmpty else { return }
             let known = all.sorted().map(\.printable).joined(separator: ", ")
-            throw Failure("the file has no virtual host '\(wanted.printable)', but these: \(known)", code: .notFound)
+            throw Failure(
+                "the file has no virtual host '\(requestedHost.printable)', but these: \(known)", code: .notFound)
         }
-        for list in DefinitionFile.hostLists { lists[list]?.removeAll { $0["vhost"]?.text ?? origin != origin } }
+        for list in DefinitionFile.virtualHostLists { lists[list]?.removeAll { $0["vhost"]?.text ?? origin != origin } }
         lists["vhosts"] = (lists["vhosts"] ?? []).filter { $0["name"]?.text == origin }.map { host in
             guard case .members(let fields) = host else { return host }
             return .members(
                 fields.map {
-                    $0.name == "name" ? Json.Member(name: $0.name, value: .string(wanted), source: $0.source) : $0
+                    $0.name == "name"
+                        ? Json.Member(name: $0.name, value: .string(requestedHost), source: $0.source) : $0
                 })
         }
-        if origin != wanted {
-            notes.append("the virtual host '\(origin.printable)' of the file goes into '\(wanted.printable)'")
+        if origin != requestedHost {
+            notes.append("the virtual host '\(origin.printable)' of the file goes into '\(requestedHost.printable)'")
         }
         guard all.count > 1 else { return }
         let users = Set((lists["permissions"] ?? []).compactMap { $0["user"]?.text })
@@ -92,7 +95,7 @@ struct DefinitionFile {
 
     /// Returns the source and destination exchanges and queues of `bindings`.
     func endpoints(of bindings: [Json]) -> [String: [Json]] {
-        let named = Set(
+        let referenced = Set(
             bindings.flatMap { binding in
                 ["source", "destination"].map { [binding.text(of: "vhost"), binding.text(of: $0)] }
             })
@@ -100,11 +103,11 @@ struct DefinitionFile {
             object.text(of: "vhost") == "/" || object["vhost"] == nil ? ["/", ""] : [object.text(of: "vhost")]
         }
         return lists.filter { ["exchanges", "queues"].contains($0.key) }.mapValues { objects in
-            objects.filter { object in hosts(object).contains { named.contains([$0, object.text(of: "name")]) } }
+            objects.filter { object in hosts(object).contains { referenced.contains([$0, object.text(of: "name")]) } }
         }
     }
 
-    /// Returns the body of a request that has `part` of the lists.
+    /// Builds the request body for a subset of the objects.
     func body(_ part: [String: [Json]]) -> [(String, Json)] {
         part.map { ($0.key, .array($0.value)) } + [("metadata", document["metadata"] ?? .null)]
     }

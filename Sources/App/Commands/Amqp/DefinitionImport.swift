@@ -121,8 +121,8 @@ struct DefinitionImport {
                 }
             }
         }
-        let named = Set(found.filter { $0.list == "vhosts" && $0.action != "skip" }.map(\.name))
-        return usedHosts.filter { !named.contains($0.name) } + found
+        let definedHosts = Set(found.filter { $0.list == "vhosts" && $0.action != "skip" }.map(\.name))
+        return usedHosts.filter { !definedHosts.contains($0.name) } + found
     }
 
     private func send(_ lists: [String: [Json]], mode: String) throws -> [Step] {
@@ -132,39 +132,40 @@ struct DefinitionImport {
             let index = Int(row["index"]?.integer ?? -1)
             return Step(
                 list: list, index: index, host: row.text(of: "vhost"), name: row.text(of: "name"),
-                action: row.text(of: "action"),
-                note: row.text(of: "note"))
+                action: row.text(of: "action"), note: row.text(of: "note"))
         }
     }
 
     /// Applies the plan. A virtual host that is referenced but not defined is created by the first batch that needs it.
     private mutating func applyPlan() throws {
-        let due = steps.indices.filter { steps[$0].isChange && steps[$0].index >= 0 }
-        var rest = due[...]
+        let pending = steps.indices.filter { steps[$0].isChange && steps[$0].index >= 0 }
+        var rest = pending[...]
         while let first = rest.first {
             let list = steps[first].list
             let batch = Array(rest.prefix(DefinitionImport.maxImportBatchSize).prefix { steps[$0].list == list })
             let objects = file.lists[list] ?? []
-            let doneCount = due.count - rest.count
+            let doneCount = pending.count - rest.count
             let results: [Step]
             do {
                 results = try send([list: batch.map { objects[steps[$0].index] }], mode: "report")
             } catch {
                 Diagnostics.print(
-                    "stopped after \(doneCount) of \(due.count) steps; run the command again to do the rest")
+                    "stopped after \(doneCount) of \(pending.count) steps; run the command again to do the rest")
                 throw error
             }
             // A planned step can still conflict with an earlier batch, or depend on a step that failed.
             for result in results where result.action == "fail" || result.action == "skip" {
                 let planned = steps.firstIndex { $0.list == result.list && $0.index < 0 && $0.name == result.name }
-                guard let place = batch.indices.contains(result.index) ? batch[result.index] : planned else { continue }
-                steps[place].action = "fail"
-                steps[place].note = result.note
+                guard let stepIndex = batch.indices.contains(result.index) ? batch[result.index] : planned else {
+                    continue
+                }
+                steps[stepIndex].action = "fail"
+                steps[stepIndex].note = result.note
             }
             rest = rest.dropFirst(batch.count)
             let reached = doneCount + batch.count
             if reached / 1000 > doneCount / 1000 {
-                session.printDiagnostic("\(reached) of \(due.count) steps are done")
+                session.printDiagnostic("\(reached) of \(pending.count) steps are done")
             }
         }
     }

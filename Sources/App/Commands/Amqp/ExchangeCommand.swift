@@ -15,17 +15,17 @@ package enum ExchangeCommand {
             publish, delete,
         ])
 
-    /// The name of the default exchange in a path.
+    /// The default exchange's name in management API paths.
     static let defaultName = "amq.default"
 
     static func pathName(_ name: String) -> String { name.isEmpty ? defaultName : name }
 
     private static let list = CommandSpec(
-        name: "list", aliases: ["ls"], summary: "List exchanges.", options: CommandSpec.hostListOptions,
+        name: "list", aliases: ["ls"], summary: "List exchanges.", options: CommandSpec.virtualHostListOptions,
         examples: [("martlet exchange list", "list those of all virtual hosts")]
     ) { arguments in
         try arguments.printList(
-            ["exchanges"] + arguments.hostFilter,
+            ["exchanges"] + arguments.virtualHostFilter,
             .both(
                 "EXCHANGE", key: "name", value: { .string($0.text(of: "name")) },
                 cell: { pathName($0.text(of: "name")) }), .field("type"),
@@ -35,7 +35,7 @@ package enum ExchangeCommand {
 
     private static let describe = CommandSpec(
         name: "describe", summary: "Show an exchange with its bindings.", arguments: "EXCHANGE",
-        options: [CommandSpec.hostOption, CommandSpec.outputOption],
+        options: [CommandSpec.virtualHostOption, CommandSpec.outputOption],
         examples: [("martlet exchange describe orders", "show where its messages go")]
     ) { arguments in
         let path = ["exchanges", arguments.virtualHost, pathName(try arguments.only("EXCHANGE"))]
@@ -58,15 +58,15 @@ package enum ExchangeCommand {
 
     private static let declare = CommandSpec(
         name: "declare", aliases: ["create"], summary: "Create exchanges, unless they are there.",
-        arguments: "EXCHANGE…",
-        details: "An exchange that exists with another type or other arguments is an error.",
+        arguments: "EXCHANGE…", details: "An exchange that exists with another type or other arguments is an error.",
         options: [
             OptionSpec(
                 "--type", value: "TYPE", choices: ["direct", "fanout", "topic", "headers", "x-consistent-hash"],
                 help: "direct (default), fanout, topic, headers or x-consistent-hash."),
             CommandSpec.argumentOption, OptionSpec("--internal", "Only other exchanges may send to it."),
             OptionSpec("--auto-delete", "Delete it when its last binding has gone."),
-            OptionSpec("--transient", "Declare it as not durable, for clients that do so."), CommandSpec.hostOption,
+            OptionSpec("--transient", "Declare it as not durable, for clients that do so."),
+            CommandSpec.virtualHostOption,
         ],
         examples: [
             ("martlet exchange declare orders --type topic", "route by patterns of keys"),
@@ -98,7 +98,7 @@ package enum ExchangeCommand {
         options: ProduceCommand.options.filter {
             ["-K", "--input", "--lines", "--text", "-D", "-k", "-H"].contains($0.names[0])
         }
-            + [MessageSender.propertyOption, CommandSpec.hostOption],
+            + [MessageSender.propertyOption, CommandSpec.virtualHostOption],
         examples: [
             ("echo 17 | martlet exchange publish orders -k eu.paid", "send a message with a routing key"),
             (
@@ -118,14 +118,15 @@ package enum ExchangeCommand {
         name: "delete", summary: "Delete exchanges with their bindings.", arguments: "EXCHANGE…",
         options: [
             OptionSpec("--if-exists", "Do not fail if an exchange does not exist."),
-            OptionSpec("--if-unused", "Fail if something is bound to it."), CommandSpec.hostOption,
+            OptionSpec("--if-unused", "Fail if something is bound to it."), CommandSpec.virtualHostOption,
             CommandSpec.yesOption,
         ],
         examples: [("martlet exchange delete orders -y", "delete an exchange without confirmation")]
     ) { arguments in
         _ = try arguments.required(0, name: "EXCHANGE")
         try arguments.confirm(
-            "Delete \(arguments.positional.joined(separator: ", ").printable)\(arguments.inHost) with all bindings?")
+            "Delete \(arguments.positional.joined(separator: ", ").printable)\(arguments.virtualHostSuffix) with all bindings?"
+        )
         let session = try Session(arguments)
         for name in arguments.positional {
             let path = ["exchanges", arguments.virtualHost, pathName(name)]

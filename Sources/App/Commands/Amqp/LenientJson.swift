@@ -21,9 +21,9 @@ struct LenientJson {
     }
 
     func read() throws -> Json {
-        let plain = try strictJsonBytes()
+        let strict = try strictJsonBytes()
         do throws(JsonError) {
-            return try JsonReader.read(ByteSlice(plain))
+            return try JsonReader.read(ByteSlice(strict))
         } catch {
             // The parser has already consumed the newline that it found inside a string.
             if error.reason.contains("control character"), [10, 13].contains(source[error.position - 1]) {
@@ -58,7 +58,7 @@ struct LenientJson {
     }
 
     private func strictJsonBytes() throws -> [UInt8] {
-        var plain = source
+        var strict = source
         var position = 0
         // The last significant byte, and the position of a possible trailing comma.
         var (previous, comma): (UInt8?, Int?)
@@ -67,17 +67,17 @@ struct LenientJson {
             if byte == 32 || byte == 9 || byte == 10 || byte == 13 {
                 position += 1
             } else if let end = try endOfIgnorableText(at: position, isFirst: previous == nil) {
-                for index in position..<end { plain[index] = 32 }
+                for index in position..<end { strict[index] = 32 }
                 position = end
             } else {
-                if let comma, "]}".utf8.contains(byte) { plain[comma] = 32 }
+                if let comma, "]}".utf8.contains(byte) { strict[comma] = 32 }
                 comma = byte == UInt8(ascii: ",") && !"[{,:".utf8.contains(previous ?? byte) ? position : nil
                 previous = byte
                 position = byte == UInt8(ascii: "\"") ? endOfString(at: position) : position + 1
             }
         }
         guard previous != nil else { throw failure("there is no JSON: no line begins with {", at: 0) }
-        return plain
+        return strict
     }
 
     /// Returns the end of the comment or other ignorable text at `position`, or nil if JSON starts there.

@@ -13,14 +13,14 @@ import Records
 
 final class MessageSender {
     /// The Base64-encoded body must fit in one request.
-    private static let maxBody = 512 << 10
+    private static let maxBodyBytes = 512 << 10
     static let propertyOption = OptionSpec(
         "--set", value: "NAME=VALUE",
         help: "Set a property of AMQP, such as content_type, priority or expiration. May be repeated.")
 
     let session: Session
     private let arguments: Arguments
-    private let maker: InputRecordParser
+    private let parser: InputRecordParser
     private let exchange: String
     /// If set, overrides the routing keys of the input.
     private let queue: String?
@@ -35,7 +35,7 @@ final class MessageSender {
         self.session = session
         self.exchange = exchange
         self.queue = queue
-        maker = try arguments.recordParser()
+        parser = try arguments.recordParser()
         for text in arguments.all("--set") {
             let name = Arguments.key(in: text).replacing("-", with: "_")
             guard ManagementCall.propertyNames.contains(name), text.contains("=") else {
@@ -57,7 +57,7 @@ final class MessageSender {
             throw error
         }
         guard unroutedCount == 0 else {
-            let remedy = queue == nil ? "; martlet exchange describe \(exchange.shellWord) shows its bindings" : ""
+            let remedy = queue == nil ? "; martlet exchange describe \(exchange.shellQuoted) shows its bindings" : ""
             throw Failure("\(unroutedCount) of \(counted(sentCount, singular: "message")) reached no queue\(remedy)")
         }
         if StandardStream.error.isTerminal {
@@ -69,7 +69,7 @@ final class MessageSender {
         let source =
             path == "-"
             ? InputSource.input : .file(try Failure.reading(path) { () throws(FileError) in try InputFile(path) })
-        var blocks = LineBlocks(source, isText: maker.readsJson || maker.isText, separator: try arguments.delimiter())
+        var blocks = LineBlocks(source, isText: parser.readsJson || parser.isText, separator: try arguments.delimiter())
         var number = 0
         while let lines = try blocks.next() {
             for line in lines {
@@ -81,20 +81,20 @@ final class MessageSender {
 
     private func sendFile(_ path: String) throws {
         let content = try Failure.reading(path) { () throws(FileError) in
-            try InputFile.contents(of: path == "-" ? "/dev/stdin" : path, limit: MessageSender.maxBody)
+            try InputFile.contents(of: path == "-" ? "/dev/stdin" : path, limit: MessageSender.maxBodyBytes)
         }
         guard let content else { throw Failure("\(path.printable): a message may have 512 KiB") }
         try send(
-            maker.readsJson || maker.isText ? ByteSlice(try decodeText(content.array).utf8) : content,
+            parser.readsJson || parser.isText ? ByteSlice(try decodeText(content.array).utf8) : content,
             from: path.printable)
     }
 
     private func send(_ input: ByteSlice, from location: String) throws {
-        let made: ProducerRecord?
-        do { made = try maker.record(input) } catch { throw Failure("\(location): \(error)") }
-        guard let record = made else { return }
+        let parsed: ProducerRecord?
+        do { parsed = try parser.record(input) } catch { throw Failure("\(location): \(error)") }
+        guard let record = parsed else { return }
         let body = record.value ?? .empty
-        guard body.count <= MessageSender.maxBody else { throw Failure("\(location): a message may have 512 KiB") }
+        guard body.count <= MessageSender.maxBodyBytes else { throw Failure("\(location): a message may have 512 KiB") }
         guard let key = queue ?? (record.key ?? .empty).validString else {
             throw Failure("\(location): a routing key must be UTF-8")
         }
@@ -104,9 +104,9 @@ final class MessageSender {
             + (headers.isEmpty ? [] : [("headers", .object(headers))])
         // Give the TTL header the same effect as when producing to a topic.
         if properties["expiration"] == nil,
-            let age = record.headers.last(where: { $0.key == "martlet-ttl" })?.value?.string
+            let ttl = record.headers.last(where: { $0.key == "martlet-ttl" })?.value?.string
         {
-            table.append(("expiration", .string(TimeExpression.duration(age).map { "\($0.wholeMilliseconds)" } ?? age)))
+            table.append(("expiration", .string(TimeExpression.duration(ttl).map { "\($0.wholeMilliseconds)" } ?? ttl)))
         }
         let fields: [(String, Json)] = [
             ("routing_key", .string(key)), ("properties", .object(table)),

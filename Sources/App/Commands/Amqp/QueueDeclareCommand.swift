@@ -16,7 +16,7 @@ enum QueueDeclareCommand {
             "--type", value: "TYPE", choices: types,
             help: "classic, quorum or stream. Default: that of the virtual host."),
         CommandSpec.argumentOption, OptionSpec("--auto-delete", "Delete it when its last consumer has gone."),
-        OptionSpec("--transient", "Declare it as not durable, for clients that do so."), CommandSpec.hostOption,
+        OptionSpec("--transient", "Declare it as not durable, for clients that do so."), CommandSpec.virtualHostOption,
     ]
 
     static let spec = CommandSpec(
@@ -38,9 +38,9 @@ enum QueueDeclareCommand {
     @Sendable private static func run(_ arguments: Arguments) throws {
         _ = try arguments.required(0, name: "QUEUE")
         let amqpOption = options.map { $0.names[0] }.first(where: arguments.has)
-        let areTopics = arguments.positional.allSatisfy { TopicName.validationError(for: $0) == nil }
+        let areValidTopicNames = arguments.positional.allSatisfy { TopicName.validationError(for: $0) == nil }
         let createOption = QueueCreation.spec.options.map { $0.names[0] }.first {
-            arguments.has($0) && ($0 != "--if-not-exists" || amqpOption == nil && areTopics)
+            arguments.has($0) && ($0 != "--if-not-exists" || amqpOption == nil && areValidTopicNames)
         }
         if let amqpOption, let createOption {
             throw UsageError(

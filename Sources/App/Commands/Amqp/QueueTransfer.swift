@@ -17,7 +17,7 @@ enum QueueTransfer {
             """,
         options: [
             OptionSpec("-n", "--max-messages", "--count", value: "N", help: "Move at most N messages. Default: all."),
-            CommandSpec.hostOption,
+            CommandSpec.virtualHostOption,
         ],
         examples: [("martlet queue move failed jobs -n 100", "try a hundred dead letters again")], run: runMove)
 
@@ -29,17 +29,18 @@ enum QueueTransfer {
         let session = try Session(arguments, defaultTimeout: .seconds(30))
         // Stop at the initial queue depth, so messages that return (by dead-lettering, for example) cannot keep the
         // command running.
-        let wanted = min(limit, max(1, try session.fetch(path)["messages_ready"]?.integer.map { Int($0) } ?? limit))
+        let targetCount = min(
+            limit, max(1, try session.fetch(path)["messages_ready"]?.integer.map { Int($0) } ?? limit))
         var movedCount = 0
         defer {
             if movedCount > 0 {
                 session.printDiagnostic("moved \(counted(movedCount, singular: "message")) to \(destination.printable)")
             }
         }
-        while movedCount < wanted {
+        while movedCount < targetCount {
             let result = try session.send(
                 .post, path: path + ["move"],
-                fields: [("destination", .string(destination)), ("count", .int(wanted - movedCount))])
+                fields: [("destination", .string(destination)), ("count", .int(targetCount - movedCount))])
             movedCount += Int(result["moved"]?.integer ?? 0)
             guard result["moved"]?.integer ?? 0 > 0, result["remaining"]?.integer ?? 0 > 0 else { break }
         }
@@ -54,9 +55,9 @@ enum QueueTransfer {
         // Reject an unsupported format before consuming a message.
         _ = try format.parts.map { try bytes(of: $0, message: .null, queue: queue, format: format) }
         let output = Output()
-        var takenCount = 0
+        var receivedCount = 0
         var hasMore = true
-        while takenCount < count, hasMore {
+        while receivedCount < count, hasMore {
             // Messages are acknowledged before they are printed. Fetch one at a time, so a failed write loses at most
             // one.
             let fields: [(String, Json)] = [
@@ -75,14 +76,16 @@ enum QueueTransfer {
                 }
             }
             try output.flush()
-            takenCount += messages.count
+            receivedCount += messages.count
             hasMore = messages.last?["message_count"]?.integer ?? 0 > 0
             // With `--requeue`, another request would return the same messages.
             guard requeues else { continue }
-            if hasMore, takenCount < count { session.printDiagnostic("--requeue shows at most 1000 messages or 4 MiB") }
+            if hasMore, receivedCount < count {
+                session.printDiagnostic("--requeue shows at most 1000 messages or 4 MiB")
+            }
             break
         }
-        if takenCount == 0 { session.printDiagnostic("queue \(queue.name.printable) has no message ready") }
+        if receivedCount == 0 { session.printDiagnostic("queue \(queue.name.printable) has no message ready") }
     }
 
     /// Formats a message as JSON with the key and value fields of a record, so `publish --input json` can read it.
@@ -98,7 +101,7 @@ enum QueueTransfer {
     ) throws
         -> [UInt8]
     {
-        func shown(_ bytes: [UInt8], _ encoding: RecordFormat.Encoding = .plain) -> [UInt8] {
+        func encoded(_ bytes: [UInt8], _ encoding: RecordFormat.Encoding = .plain) -> [UInt8] {
             switch encoding {
             case .plain: format.isForTerminal ? Array(String(decoding: bytes, as: UTF8.self).printable.utf8) : bytes
             case .hex: bytes.flatMap { (($0 < 16 ? "0" : "") + String($0, radix: 16)).utf8 }
@@ -107,19 +110,19 @@ enum QueueTransfer {
         }
         switch part {
         case .literal(let text): return text.array
-        case .topic(let encoding): return shown(Array(queue.name.utf8), encoding)
-        case .key(let encoding): return shown(Array(message.text(of: "routing_key").utf8), encoding)
+        case .topic(let encoding): return encoded(Array(queue.name.utf8), encoding)
+        case .key(let encoding): return encoded(Array(message.text(of: "routing_key").utf8), encoding)
         case .value(let encoding):
             let payload = Array(message.text(of: "payload").utf8)
-            return shown(
+            return encoded(
                 message.text(of: "payload_encoding") == "base64" ? Base64.decode(payload) ?? [] : payload, encoding)
         case .headers:
             let pairs = (message["properties"]?["headers"]?.namedValues ?? []).map {
                 "\($0.name)=\($0.value.cell)"
             }
-            return shown(Array(pairs.joined(separator: ",").utf8))
-        case .keyCount: return Array("\(message.text(of: "routing_key").utf8.count)".utf8)
-        case .valueCount: return Array(message.text(of: "payload_bytes").utf8)
+            return encoded(Array(pairs.joined(separator: ",").utf8))
+        case .keySize: return Array("\(message.text(of: "routing_key").utf8.count)".utf8)
+        case .valueSize: return Array(message.text(of: "payload_bytes").utf8)
         case .time, .partition, .offset, .timestamp, .timestampType, .date:
             throw UsageError(
                 description: "-f: with --requeue, and for a temporary queue, there are only %t, %k, %s, %h, %K and %S")

@@ -56,24 +56,23 @@ enum RabbitTools {
         "environment": "config check", "drain": "cluster drain", "rebalance": "cluster elect",
         "grow": "cluster reassign",
         "shrink": "cluster drain --replicas", "publish": "exchange publish", "get": "queue get",
-        "export": "amqp export",
-        "import": "amqp import",
+        "export": "amqp export", "import": "amqp import",
     ]
 
     /// Returns the Martlet equivalent of `tokens`, which may start with a RabbitMQ tool name or a Martlet AMQP command.
     static func replacement(for tokens: [String]) -> String? {
         let tokens = tokens.map { $0.hasSuffix(".bat") ? String($0.dropLast(4)) : $0 }
         let tool = tokens.prefix(2).lazy.compactMap { tools[$0] }.first
-        // Options and their values may stand between a tool and its command.
-        let isOurs = ["amqp", "queue", "exchange"].contains(tokens.first)
-        let rest = tool != nil ? Array(tokens.dropFirst()) : Array(tokens.dropFirst(isOurs ? 1 : 0).prefix(2))
-        for (word, next) in zip(rest, rest.dropFirst() + [""]) {
-            for name in [word, "\(word)_\(next)", "\(next)_\(word)"].map(singular) {
+        // Options and their values may appear between the tool name and its subcommand.
+        let isMartletCommand = ["amqp", "queue", "exchange"].contains(tokens.first)
+        let rest = tool != nil ? Array(tokens.dropFirst()) : Array(tokens.dropFirst(isMartletCommand ? 1 : 0).prefix(2))
+        for (token, next) in zip(rest, rest.dropFirst() + [""]) {
+            for name in [token, "\(token)_\(next)", "\(next)_\(token)"].map(singular) {
                 let found = table.first { $0.names.split(separator: " ").contains { singular(String($0)) == name } }
                 if let found, tool != nil || name.contains("_") { return found.command }
             }
             guard tool != nil else { return nil }
-            if let command = toolSubcommands[word] { return command }
+            if let command = toolSubcommands[token] { return command }
         }
         return tool
     }

@@ -10,16 +10,16 @@ import Configuration
 import KafkaProtocol
 
 struct ResolvedQueue {
-    /// Nil for a temporary queue, and for a stream.
-    let log: TopicInfo?
+    /// The backing topic. Nil for temporary queues and streams.
+    let backingTopic: TopicInfo?
     /// The management API's queue object; nil if it was not requested or is unavailable.
     var definition: Json?
     var report: QueueReport?
 
-    var topic: String? { log?.name ?? definition?["topic"]?.text }
-    var name: String { definition?["name"]?.text ?? QueueReport.name(ofTopic: log?.name ?? "") }
+    var topic: String? { backingTopic?.name ?? definition?["topic"]?.text }
+    var name: String { definition?["name"]?.text ?? QueueReport.name(ofTopic: backingTopic?.name ?? "") }
     /// The virtual host; nil if only the backing topic is known and its name does not identify the host.
-    var host: String? { definition?["vhost"]?.text ?? (log?.name.hasPrefix("queue-") == true ? nil : "/") }
+    var host: String? { definition?["vhost"]?.text ?? (backingTopic?.name.hasPrefix("queue-") == true ? nil : "/") }
     var isStream: Bool { definition?["type"]?.text == "stream" }
     var path: [String] { ["queues", host ?? "/", name] }
 
@@ -38,14 +38,17 @@ struct ResolvedQueue {
         let topics = [QueueReport.prefix + name, name].filter {
             isDefaultHost && TopicName.validationError(for: $0) == nil
         }
-        let found = try logs(among: topics, session: session)
-        if let log = found.first(where: { $0.name == QueueReport.prefix + name }) { return ResolvedQueue(log: log) }
+        let found = try backingTopics(among: topics, session: session)
+        if let backingTopic = found.first(where: { $0.name == QueueReport.prefix + name }) {
+            return ResolvedQueue(backingTopic: backingTopic)
+        }
         let path = ["queues", arguments.virtualHost, name]
         let definition = topics.isEmpty ? try session.find(path) : try ignoringRejection { try session.find(path) }
-        guard let definition else { return isExact ? nil : found.first.map { ResolvedQueue(log: $0) } }
-        let own = definition["type"]?.text == "stream" ? nil : definition["topic"]?.text
+        guard let definition else { return isExact ? nil : found.first.map { ResolvedQueue(backingTopic: $0) } }
+        let topicName = definition["type"]?.text == "stream" ? nil : definition["topic"]?.text
         return ResolvedQueue(
-            log: try logs(among: own.map { [$0] } ?? [], session: session).first, definition: definition)
+            backingTopic: try backingTopics(among: topicName.map { [$0] } ?? [], session: session).first,
+            definition: definition)
     }
 
     /// Throws if the queue does not exist. Destructive commands pass `isExact`, because `queue.orders` can be both one
@@ -62,12 +65,12 @@ struct ResolvedQueue {
         let host = arguments.virtualHost
         guard host != "/" else {
             throw Failure(
-                "there is no queue '\(name.printable)'; martlet queue \(verb(for: name)) \(name.shellWord) makes it",
+                "there is no queue '\(name.printable)'; martlet queue \(verb(for: name)) \(name.shellQuoted) makes it",
                 code: .notFound)
         }
         // Throws a more specific error if the virtual host does not exist.
         _ = try session.fetch(["vhosts", host])
-        let remedy = "martlet queue declare -p \(host.shellWord) \(name.shellWord) makes it"
+        let remedy = "martlet queue declare -p \(host.shellQuoted) \(name.shellQuoted) makes it"
         throw Failure("there is no queue '\(name.printable)' in '\(host.printable)'; \(remedy)", code: .notFound)
     }
 
@@ -75,34 +78,35 @@ struct ResolvedQueue {
         TopicName.validationError(for: name) == nil ? "create" : "declare"
     }
 
-    /// Returns the queues of the virtual host of `-p`, or of all, with their reports.
+    /// Returns the queues in the `-p` virtual host (default: all virtual hosts), with their reports.
     static func all(_ arguments: Arguments, session: Session) throws -> [ResolvedQueue] {
-        let wanted = arguments.value("-p")
-        let path = ["queues"] + arguments.hostFilter
-        let logs = try logs(among: nil, session: session)
+        let requestedHost = arguments.value("-p")
+        let path = ["queues"] + arguments.virtualHostFilter
+        let backingTopics = try backingTopics(among: nil, session: session)
         let objects =
-            (wanted ?? "/" == "/" ? try ignoringRejection { try session.fetch(path) } : try session.fetch(path))?.items
+            (requestedHost ?? "/" == "/" ? try ignoringRejection { try session.fetch(path) } : try session.fetch(path))?
+            .items
             ?? []
         let byTopic = Dictionary(objects.map { ($0.text(of: "topic"), $0) }) { first, _ in first }
-        var queues = logs.map { ResolvedQueue(log: $0, definition: byTopic[$0.name]) }.filter {
-            wanted == nil || $0.host == wanted
+        var queues = backingTopics.map { ResolvedQueue(backingTopic: $0, definition: byTopic[$0.name]) }.filter {
+            requestedHost == nil || $0.host == requestedHost
         }
-        let counted = queues.compactMap(\.log)
-        let reports = try Failure.wrapping { try QueueReport.all(counted, client: session) }
+        let reportedTopics = queues.compactMap(\.backingTopic)
+        let reports = try Failure.wrapping { try QueueReport.all(reportedTopics, client: session) }
         for (index, report) in reports.enumerated() { queues[index].report = report }
-        let topics = Set(counted.map(\.name))
+        let topics = Set(reportedTopics.map(\.name))
         queues += objects.filter { !topics.contains($0.text(of: "topic")) }.map {
-            ResolvedQueue(log: nil, definition: $0)
+            ResolvedQueue(backingTopic: nil, definition: $0)
         }
         return queues.map { (key: ($0.host ?? "", $0.name), queue: $0) }.sorted { $0.key < $1.key }.map(\.queue)
     }
 
     mutating func fetchReport(_ session: Session) throws {
-        guard let log else { return }
-        report = try Failure.wrapping { try QueueReport.all([log], client: session) }.first
+        guard let backingTopic else { return }
+        report = try Failure.wrapping { try QueueReport.all([backingTopic], client: session) }.first
     }
 
-    /// Adds the definition to a queue that was found by its log, if the user may see it.
+    /// Fetches the definition of a queue that was found by its backing topic, if the user is authorized to see it.
     mutating func fetchDefinition(_ session: Session) throws {
         guard definition == nil, let topic else { return }
         let objects = try ResolvedQueue.ignoringRejection {
@@ -111,7 +115,7 @@ struct ResolvedQueue {
         definition = objects?.first { $0.text(of: "topic") == topic }
     }
 
-    private static func logs(among topics: [String]?, session: Session) throws -> [TopicInfo] {
+    private static func backingTopics(among topics: [String]?, session: Session) throws -> [TopicInfo] {
         guard topics != [] else { return [] }
         return try Failure.wrapping { try QueueReport.queues(among: topics, client: session) }
     }

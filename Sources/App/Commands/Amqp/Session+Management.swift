@@ -42,22 +42,22 @@ extension Session {
 }
 
 extension CommandSpec {
-    static let hostOption = OptionSpec("-p", "--vhost", value: "NAME", help: "The virtual host. Default: /.")
+    static let virtualHostOption = OptionSpec("-p", "--vhost", value: "NAME", help: "The virtual host. Default: /.")
     static let argumentOption = OptionSpec(
         "--arg", "--argument", value: "KEY=VALUE",
         help: #"An argument. Numbers, true and false are no texts; '"5"' is. May be repeated."#
     )
-    static let hostListOptions =
+    static let virtualHostListOptions =
         [OptionSpec("-p", "--vhost", value: "NAME", help: "Only this virtual host. Default: all.")] + listOptions
 }
 
 extension Arguments {
     var virtualHost: String { value("-p") ?? "/" }
     /// The suffix for confirmation prompts about a queue or exchange.
-    var inHost: String { " in the virtual host \(virtualHost.printable)" }
+    var virtualHostSuffix: String { " in the virtual host \(virtualHost.printable)" }
 
-    /// The part of a path that narrows a list to the virtual host of `-p`.
-    var hostFilter: [String] { Array(all("-p").suffix(1)) }
+    /// The path component that restricts a list to the `-p` virtual host. Empty without `-p`.
+    var virtualHostFilter: [String] { Array(all("-p").suffix(1)) }
 
     /// Returns the values of `--arg`.
     func amqpArguments() throws(UsageError) -> [(String, Json)] {
@@ -96,11 +96,11 @@ extension Json {
     /// Shows an empty string as `""`, so every table row has the same number of fields.
     var nonEmptyCell: String { cell.isEmpty ? #""""# : cell }
 
-    /// The fields of an object; none for other values.
+    /// An object's fields. Empty for other JSON values.
     var namedValues: [(name: String, value: Json)] {
         if case .members(let fields) = self { fields.map { ($0.name, $0.value) } } else { [] }
     }
 
-    /// The text of a field; empty if there is none.
+    /// A field's text, or an empty string if it is missing.
     func text(of name: String) -> String { self[name]?.text ?? "" }
 }

@@ -1,4 +1,4 @@
-// `martlet acl add` and `martlet acl remove`.
+// `martlet acl add` and `martlet acl remove`: create and delete ACLs.
 
 import Acl
 import AdminClient
@@ -38,36 +38,37 @@ extension AclCommand {
             throw UsageError(description: "--allow USER or --deny USER is missing: whom the rule is for")
         }
         try validateRoleOptions(arguments)
-        let subjects = try resourcePatterns(arguments)
-        guard !subjects.isEmpty else {
+        let patterns = try resourcePatterns(arguments)
+        guard !patterns.isEmpty else {
             throw UsageError(
                 description: "--topic, --group, --transactional-id or --cluster is missing: what the rule is about")
         }
         let host = arguments.value("--host") ?? "*"
-        guard HostPattern(host) != .nobody else {
+        guard HostPattern(host) != .invalid else {
             throw UsageError(
                 description: "--host \(host): expected an address such as 10.1.2.3, or a network such as 10.0.0.0/8")
         }
-        var rules: [AccessRule] = []
-        for subject in subjects {
-            let operations = try operations(arguments, for: subject.resource.type)
+        var rules: [AclBinding] = []
+        for resourcePattern in patterns {
+            let operations = try operations(arguments, for: resourcePattern.resource.type)
             guard !operations.isEmpty else {
                 throw UsageError(
-                    description: "--operation is missing: what the user may do to the \(cliName(subject.resource.type))"
+                    description:
+                        "--operation is missing: what the user may do to the \(cliName(resourcePattern.resource.type))"
                 )
             }
             for (permission, principal) in principals {
                 rules += operations.map { operation in
-                    AccessRule(
-                        permission, principal: principal, operation: operation, type: subject.resource.type,
-                        name: subject.resource.name, pattern: subject.pattern, host: host)
+                    AclBinding(
+                        permission, principal: principal, operation: operation, type: resourcePattern.resource.type,
+                        name: resourcePattern.resource.name, pattern: resourcePattern.pattern, host: host)
                 }
             }
         }
         let session = try Session(arguments)
-        let made = rules
-        try session.admin { $0.createAcls(made, completion: $1) }
-        for rule in made { session.printDiagnostic("created: \(rule)") }
+        let newRules = rules
+        try session.admin { $0.createAcls(newRules, completion: $1) }
+        for rule in newRules { session.printDiagnostic("created: \(rule)") }
     }
 
     // MARK: Remove
@@ -86,35 +87,35 @@ extension AclCommand {
             ("martlet acl remove --principal alice", "delete all rules for a user"),
         ], run: runRemove)
 
-    /// Returns a filter for each rule or set of rules that the options describe.
-    private static func filters(_ arguments: Arguments) throws -> [AccessFilter] {
+    /// Builds the DeleteAcls filters from the options.
+    private static func filters(_ arguments: Arguments) throws -> [AclFilter] {
         var principals: [(Permission?, Principal?)] = try arguments.all("--principal").map { (nil, try principal($0)) }
         principals += try arguments.all("--allow").map { (.allow, try principal($0)) }
         principals += try arguments.all("--deny").map { (.deny, try principal($0)) }
         if principals.isEmpty { principals = [(nil, nil)] }
-        let subjects = try resourcePatterns(arguments)
-        guard !subjects.isEmpty || !arguments.has("--operation") else {
+        let patterns = try resourcePatterns(arguments)
+        guard !patterns.isEmpty || !arguments.has("--operation") else {
             throw UsageError(description: "--operation needs --topic, --group, --transactional-id or --cluster")
         }
-        var filters: [AccessFilter] = []
+        var filters: [AclFilter] = []
         for (permission, principal) in principals {
-            func add(_ subject: ResourcePattern?, _ operation: AccessOperation?) {
+            func add(_ resourcePattern: ResourcePattern?, _ operation: AclOperation?) {
                 filters.append(
-                    AccessFilter(
-                        type: subject?.resource.type, name: subject?.resource.name,
-                        pattern: subject.map { .exactly($0.pattern) } ?? .any,
+                    AclFilter(
+                        type: resourcePattern?.resource.type, name: resourcePattern?.resource.name,
+                        pattern: resourcePattern.map { .exactly($0.pattern) } ?? .any,
                         principal: principal, host: arguments.value("--host"), operation: operation,
                         permission: permission))
             }
-            for subject in subjects {
-                let operations = try operations(arguments, for: subject.resource.type)
+            for resourcePattern in patterns {
+                let operations = try operations(arguments, for: resourcePattern.resource.type)
                 if operations.isEmpty {
-                    add(subject, nil)
+                    add(resourcePattern, nil)
                 } else {
-                    for operation in operations { add(subject, operation) }
+                    for operation in operations { add(resourcePattern, operation) }
                 }
             }
-            if subjects.isEmpty { add(nil, nil) }
+            if patterns.isEmpty { add(nil, nil) }
         }
         return filters
     }

@@ -27,7 +27,7 @@ extension AclCommand {
                 "martlet acl explain alice describe cluster --host 10.1.2.3",
                 "say whether alice may describe the cluster from this address"
             ),
-        ], runForCode: runExplain)
+        ], runReturningExitCode: runExplain)
 
     private static func resource(_ text: String) throws(UsageError) -> Resource {
         let parts = text.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
@@ -49,7 +49,7 @@ extension AclCommand {
         let name = try arguments.required(1, name: "OPERATION")
         let resource = try resource(try arguments.required(2, name: "RESOURCE"))
         try arguments.requireAtMost(3)
-        guard let operation = AccessOperation(name), resource.type.operations.contains(operation) else {
+        guard let operation = AclOperation(name), resource.type.operations.contains(operation) else {
             let known = resource.type.operations.map(cliName).joined(separator: ", ")
             throw UsageError(description: "'\(name)' is no operation on a \(cliName(resource.type)); expected \(known)")
         }
@@ -59,9 +59,9 @@ extension AclCommand {
         }
         let isJson = try arguments.wantsJson()
         let session = try Session(arguments)
-        let rules = try session.admin { $0.listAcls(AccessFilter(type: resource.type), completion: $1) }
+        let rules = try session.admin { $0.listAcls(AclFilter(type: resource.type), completion: $1) }
         let policy = try session.admin { $0.accessPolicy(completion: $1) }
-        let decision = Authorizer(AccessRules(rules), policy: policy).decide(
+        let decision = Authorizer(AclIndex(rules), policy: policy).authorize(
             user, from: host.flatMap(HostAddress.init), operation: operation, resource: resource)
         if isJson {
             let rule = decision.rule.map { listing([$0]).objects[0] } ?? .null

@@ -1,4 +1,4 @@
-// `martlet acl list`.
+// `martlet acl list`: prints the ACLs that match a filter.
 
 import Acl
 import AdminClient
@@ -22,19 +22,19 @@ extension AclCommand {
             ("martlet acl list --principal alice -o json", "print the rules for a user as JSON"),
         ], run: runList)
 
-    private static func filter(_ arguments: Arguments) throws -> AccessFilter {
-        let subjects = try resourcePatterns(arguments)
-        guard subjects.count <= 1 else {
+    private static func filter(_ arguments: Arguments) throws -> AclFilter {
+        let patterns = try resourcePatterns(arguments)
+        guard patterns.count <= 1 else {
             throw UsageError(description: "expected one topic, group or other resource at a time")
         }
         let kind = arguments.value("--permission")
         guard kind == nil || kind.flatMap({ Permission($0) }) != nil else {
             throw UsageError(description: "--permission \(kind ?? ""): expected allow or deny")
         }
-        let subject = subjects.first
-        return AccessFilter(
-            type: subject?.resource.type, name: subject?.resource.name,
-            pattern: subject.map { $0.pattern == .prefixed ? .exactly(.prefixed) : .covering } ?? .any,
+        let resourcePattern = patterns.first
+        return AclFilter(
+            type: resourcePattern?.resource.type, name: resourcePattern?.resource.name,
+            pattern: resourcePattern.map { $0.pattern == .prefixed ? .exactly(.prefixed) : .covering } ?? .any,
             principal: try arguments.value("--principal").map { text throws(UsageError) in try principal(text) },
             permission: kind.flatMap { Permission($0) })
     }
@@ -43,8 +43,8 @@ extension AclCommand {
         let filter = try filter(arguments)
         let operationNames = arguments.all("--operation").flatMap { $0.split(separator: ",") }
         let operations = try operationNames.map { name throws(UsageError) in
-            guard let operation = AccessOperation(String(name)) else {
-                let known = AccessOperation.allCases.map(cliName).joined(separator: ", ")
+            guard let operation = AclOperation(String(name)) else {
+                let known = AclOperation.allCases.map(cliName).joined(separator: ", ")
                 throw UsageError(description: "--operation \(name): expected one of \(known)")
             }
             return operation
@@ -56,7 +56,7 @@ extension AclCommand {
     }
 
     /// JSON output uses Kafka's spelling of the names.
-    static func listing(_ rules: [AccessRule]) -> Listing<AccessRule> {
+    static func listing(_ rules: [AclBinding]) -> Listing<AclBinding> {
         Listing(
             rules,
             .both(

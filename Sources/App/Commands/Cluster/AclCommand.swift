@@ -44,15 +44,15 @@ package enum AclCommand {
     }
 
     /// Returns the command-line spelling of a name, such as `describe-configs` for DESCRIBE_CONFIGS.
-    static func cliName(_ name: some AccessName) -> String { name.name.lowercased().replacing("_", with: "-") }
+    static func cliName(_ name: some AclNameConvertible) -> String { name.name.lowercased().replacing("_", with: "-") }
 
-    /// One resource, or all resources whose names begin with the name of `resource`.
+    /// A literal resource name or a name prefix.
     struct ResourcePattern {
         var resource: Resource
         var pattern: PatternType
     }
 
-    /// The resources that the options name.
+    /// Parses the resource options.
     static func resourcePatterns(_ arguments: Arguments) throws(UsageError) -> [ResourcePattern] {
         let types: [(String, ResourceType)] = [
             ("--topic", .topic), ("--group", .group), ("--transactional-id", .transactionalId),
@@ -97,11 +97,11 @@ package enum AclCommand {
     }
 
     /// Returns the distinct operations that `--operation`, `--producer` and `--consumer` select for a resource type.
-    static func operations(_ arguments: Arguments, for type: ResourceType) throws(UsageError) -> [AccessOperation] {
-        var operations: [AccessOperation] = []
+    static func operations(_ arguments: Arguments, for type: ResourceType) throws(UsageError) -> [AclOperation] {
+        var operations: [AclOperation] = []
         for name in arguments.all("--operation").flatMap({ $0.split(separator: ",") }) {
             let known = (type.operations + [.all]).map(cliName).joined(separator: ", ")
-            guard let operation = AccessOperation(String(name)),
+            guard let operation = AclOperation(String(name)),
                 operation == .all || type.operations.contains(operation)
             else {
                 throw UsageError(description: "--operation \(name): a rule for a \(cliName(type)) can have \(known)")
@@ -113,10 +113,10 @@ package enum AclCommand {
         return operations.enumerated().filter { operations.firstIndex(of: $0.element) == $0.offset }.map(\.element)
     }
 
-    private static let producerOperations: [ResourceType: [AccessOperation]] = [
+    private static let producerOperations: [ResourceType: [AclOperation]] = [
         .topic: [.write, .describe, .create], .transactionalId: [.write, .describe],
     ]
-    private static let consumerOperations: [ResourceType: [AccessOperation]] = [
+    private static let consumerOperations: [ResourceType: [AclOperation]] = [
         .topic: [.read, .describe], .group: [.read],
     ]
 }

@@ -56,7 +56,7 @@ enum ClusterBalance {
             ])
         }
         func change(_ broker: BalanceReport.Broker, _ text: (BalanceReport.Load) -> String) -> String {
-            let now = text(broker.now)
+            let now = text(broker.current)
             let planned = text(broker.planned)
             return now == planned || report.state == .paused ? now : "\(now) -> \(planned)"
         }
@@ -70,7 +70,7 @@ enum ClusterBalance {
             .table("USED") { broker in change(broker) { BalanceReport.percent($0.bytes, of: broker.capacity) } },
             .table("REPLICAS") { change($0) { "\($0.replicas)" } },
             .table("LEADERS") { change($0) { "\($0.leaders)" } },
-            .table("TRAFFIC") { change($0) { size($0.traffic) + "/s" } }, .json("now") { load($0.now) },
+            .table("TRAFFIC") { change($0) { size($0.traffic) + "/s" } }, .json("now") { load($0.current) },
             .json("planned") { load($0.planned) })
     }
 
@@ -96,7 +96,7 @@ enum ClusterBalance {
         lines.append(report.summary)
         if report.bytesToCopy > 0 {
             lines.append(
-                "cost: \(size(report.bytesToCopy)) to copy, in \(TimeExpression.text(report.leastTime)) or more at "
+                "cost: \(size(report.bytesToCopy)) to copy, in \(TimeExpression.text(report.minimumDuration)) or more at "
                     + "\(size(report.bytesPerSecond))/s for each broker")
         }
         if report.state == .off, report.reason.isEmpty {
@@ -116,7 +116,7 @@ enum ClusterBalance {
         }
         let cost = Json.object([
             ("bytes", .int(report.bytesToCopy)), ("bytesPerSecond", .int(report.bytesPerSecond)),
-            ("leastMs", .number("\(report.leastTime.wholeMilliseconds)")),
+            ("leastMs", .number("\(report.minimumDuration.wholeMilliseconds)")),
         ])
         return .object([
             ("mode", .string(report.mode.rawValue)), ("state", .string(report.state.rawValue)),

@@ -1,4 +1,4 @@
-// `martlet cluster …`: commands for the whole cluster.
+// `martlet cluster …`: cluster-wide commands. This file defines the `metrics` and `quorum` subcommands.
 
 import AdminClient
 import Basics
@@ -31,17 +31,17 @@ package enum ClusterCommand {
 
     @Sendable private static func runMetrics(_ arguments: Arguments) throws {
         _ = try arguments.wantsJson()
-        let wanted = try arguments.int("--node", in: 0...Int(Int32.max)).map { NodeId(Int32(clamping: $0)) }
+        let requestedNode = try arguments.int("--node", in: 0...Int(Int32.max)).map { NodeId(Int32(clamping: $0)) }
         let session = try Session(arguments)
         let cluster: ClusterDescription = try session.admin { $0.describeCluster(completion: $1) }
-        if let wanted, !cluster.brokers.contains(where: { $0.id == wanted }) {
-            throw Failure("broker \(wanted) does not exist or is not running", code: .notFound)
+        if let requestedNode, !cluster.brokers.contains(where: { $0.id == requestedNode }) {
+            throw Failure("broker \(requestedNode) does not exist or is not running", code: .notFound)
         }
-        let nodes = wanted.map { [$0] } ?? cluster.brokers.map(\.id).sorted()
+        let nodes = requestedNode.map { [$0] } ?? cluster.brokers.map(\.id).sorted()
         var metrics: [(node: NodeId, name: String, value: String)] = []
         for node in nodes {
             let entries: [ConfigEntry] = try session.admin { $0.describeConfigs(.metrics(node), completion: $1) }
-            for entry in entries where isWanted(entry.name, parts: arguments.positional) {
+            for entry in entries where matchesFilter(entry.name, parts: arguments.positional) {
                 metrics.append((node, entry.name, entry.value ?? "0"))
             }
         }
@@ -83,7 +83,7 @@ package enum ClusterCommand {
         return replica.isVoter ? "follower" : "observer"
     }
 
-    private static func isWanted(_ name: String, parts: [String]) -> Bool {
+    private static func matchesFilter(_ name: String, parts: [String]) -> Bool {
         parts.isEmpty || parts.contains { name.contains($0) }
     }
 }

@@ -1,7 +1,7 @@
-// `martlet cluster drain` and `decommission`: move leaders and replicas away from a broker, and unregister it.
+// `martlet cluster drain` and `decommission`: move leaders and replicas off a broker, and unregister it.
 //
-// A drained broker stays drained: it becomes the last replica of partitions whose first replica it was, so that no
-// preferred election gives it the leadership back.
+// Draining moves the broker to the end of the replica list wherever it was the preferred leader, so preferred leader
+// elections do not hand leadership back.
 
 import AdminClient
 import Balance
@@ -64,7 +64,9 @@ enum ClusterDrain {
         guard try moves.show(session, arguments: arguments) else { return }
         try keepDrained(broker, of: arguments.has("--replicas") ? .replicas : .leaders, session: session)
         guard try moves.execute(session, arguments: arguments) else { return }
-        guard try moves.elect(session) else { throw Failure("broker \(broker) still leads some partitions") }
+        guard try moves.electPreferredLeaders(session) else {
+            throw Failure("broker \(broker) still leads some partitions")
+        }
         guard plan.stuck.isEmpty else {
             throw Failure("broker \(broker) keeps \(plan.stuck.count) partitions that no other broker can take")
         }
@@ -123,15 +125,15 @@ enum ClusterDrain {
         guard plan.stuck.isEmpty else { throw Failure("some replicas cannot be moved; nothing was changed") }
         if state.nodes.contains(where: { $0.broker.id == broker && !$0.isFenced }) { cordon(broker, session: session) }
         guard try moves.execute(session, arguments: arguments) else { return }
-        try moves.elect(session)
+        try moves.electPreferredLeaders(session)
         guard try moveRemainingReplicas(broker, session: session, arguments: arguments) else { return }
         // The broker must still be running: in a two-voter quorum, removing a voter needs both.
         try removeVoter(broker, session: session)
         try awaitStopped(broker, session: session, waitLimit: try arguments.duration("--wait") ?? .seconds(600))
         guard try moveRemainingReplicas(broker, session: session, arguments: arguments) else { return }
-        // The node may have joined the voters again by itself.
+        // The node may have automatically rejoined the voter set.
         try removeVoter(broker, session: session)
-        // Another broker may get the same id later, and must be neither cordoned nor drained.
+        // A later broker may reuse this ID, and must not start out cordoned or drained.
         for key in [cordonKey, drainKey] {
             try? alter(broker, change: ConfigChange(key, operation: .delete, value: nil), by: .any, session: session)
         }
@@ -139,7 +141,7 @@ enum ClusterDrain {
         session.printDiagnostic("broker \(broker) was removed from the cluster")
     }
 
-    /// The broker's setting for log directories that get no new replicas (KIP-1066).
+    /// The broker setting that lists the log directories that accept no new replicas (KIP-1066).
     private static let cordonKey = "cordoned.log.dirs"
 
     private static func alter(
@@ -169,7 +171,8 @@ enum ClusterDrain {
         }
     }
 
-    /// Moves replicas that the broker got since the plan was made. Returns false if the command does not wait.
+    /// Moves any replicas assigned to the broker since the plan was made. Returns false if the command does not wait
+    /// for completion.
     private static func moveRemainingReplicas(_ broker: NodeId, session: Session, arguments: Arguments) throws -> Bool {
         while true {
             var plan = try ClusterState(session).plan(session)
@@ -180,8 +183,8 @@ enum ClusterDrain {
             guard !plan.moves.isEmpty || !plan.pending.isEmpty else { return true }
             let moves = PlannedMoves(plan: plan)
             guard try moves.execute(session, arguments: arguments) else { return false }
-            try moves.elect(session)
-            // The next broker that is asked may have older metadata.
+            try moves.electPreferredLeaders(session)
+            // Let the metadata propagate, since the next request may reach a broker that is behind.
             session.wait(.milliseconds(200))
         }
     }
@@ -190,9 +193,9 @@ enum ClusterDrain {
         let state = try ClusterState(session)
         guard let quorum = state.quorum else { throw state.noQuorum }
         guard let voter = quorum.voter(node) else { return }
-        let ended: Result<Void, ClientError> = session.result { $0.removeVoter(voter, completion: $1) }
-        if case .failure(let error) = ended {
-            // Voters without a directory id come from the configuration (controller.quorum.voters).
+        let removal: Result<Void, ClientError> = session.result { $0.removeVoter(voter, completion: $1) }
+        if case .failure(let error) = removal {
+            // Voters without a directory ID are statically configured in controller.quorum.voters.
             guard !error.isUnsupported, voter.directory != .zero else {
                 try state.requireMajority(without: node)
                 return Diagnostics.print(
@@ -209,14 +212,14 @@ enum ClusterDrain {
     /// Waits until the broker is stopped: a running broker would register again.
     private static func awaitStopped(_ broker: NodeId, session: Session, waitLimit: Duration) throws {
         let clock = SystemClock()
-        let end = clock.now + waitLimit
+        let deadline = clock.now + waitLimit
         var hasPrompted = false
         while true {
             let nodes: [NodeInfo] = try session.admin { $0.describeNodes(completion: $1) }
             guard nodes.contains(where: { $0.broker.id == broker && !$0.isFenced }) else { return }
             if !hasPrompted { session.printDiagnostic("broker \(broker) has no replicas left; stop its process now") }
             hasPrompted = true
-            guard clock.now < end else {
+            guard clock.now < deadline else {
                 throw Failure(
                     "broker \(broker) is still running; stop it and run the same command again", code: .unreachable)
             }

@@ -1,4 +1,4 @@
-// `martlet cluster elect`: elections of partition leaders (KIP-460).
+// `martlet cluster elect`: triggers preferred or unclean leader elections (KIP-460).
 
 import AdminClient
 import Basics
@@ -21,7 +21,7 @@ enum ClusterElect {
             ("martlet cluster elect preferred", "give restarted brokers their leadership back"),
             ("martlet cluster elect unclean logs:3", "accept data loss when all in-sync replicas are lost"),
         ],
-        runForCode: run)
+        runReturningExitCode: run)
 
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
         let kind: ElectionType
@@ -50,13 +50,13 @@ enum ClusterElect {
 
     /// Parses `TOPIC` (all partitions) and `TOPIC:PARTITION`.
     private static func partitions(_ scope: [String], session: Session) throws -> [TopicPartition] {
-        let state: [TopicInfo] = try session.admin { $0.listTopics(completion: $1) }
+        let topics: [TopicInfo] = try session.admin { $0.listTopics(completion: $1) }
         return try scope.flatMap { text in
             let parts = text.split(separator: ":", omittingEmptySubsequences: false)
             guard parts.count <= 2 else {
                 throw UsageError(description: "'\(text)': expected TOPIC or TOPIC:PARTITION")
             }
-            guard let topic = state.first(where: { $0.name == parts[0] }) else {
+            guard let topic = topics.first(where: { $0.name == parts[0] }) else {
                 throw Failure("topic '\(parts[0])' does not exist", code: .notFound)
             }
             guard parts.count == 2 else { return topic.topicPartitions }

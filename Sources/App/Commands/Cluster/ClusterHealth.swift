@@ -1,5 +1,5 @@
-// `martlet cluster health` prints the problems of the cluster and sets an exit code; `martlet cluster status` prints
-// counts.
+// `martlet cluster health` lists the cluster's problems and reports their severity in its exit code. `martlet cluster
+// status` prints summary counts.
 
 import AdminClient
 import Basics
@@ -31,12 +31,11 @@ enum ClusterHealth {
             ("martlet cluster health -q --wait 2m", "wait before you restart the next node"),
             ("martlet cluster health --node", "check whether the node of this machine serves clients"),
         ],
-        runForCode: runHealth)
+        runReturningExitCode: runHealth)
 
     static let status = CommandSpec(
         name: "status", aliases: ["info"], summary: "Print counts of brokers, topics, partitions and replicas.",
-        options: CommandSpec.listOptions,
-        examples: [("martlet cluster status", "print the counts")], run: runStatus)
+        options: CommandSpec.listOptions, examples: [("martlet cluster status", "print the counts")], run: runStatus)
 
     @Sendable private static func runHealth(_ arguments: Arguments) throws -> Int32 {
         if arguments.has("--node") { return try NodeHealth.run(arguments) }
@@ -44,15 +43,17 @@ enum ClusterHealth {
         let waitLimit = try arguments.duration("--wait") ?? .zero
         let session = try Session(arguments)
         let clock = SystemClock()
-        let end = clock.now + waitLimit
+        let deadline = clock.now + waitLimit
         while true {
             do {
                 let problems = try ClusterState(session).condition(session, waitLimit: .seconds(3)).problems
                 let isHealthy = problems.allSatisfy { $0.severity == .warning }
-                if isHealthy || clock.now >= end {
+                if isHealthy || clock.now >= deadline {
                     return try report(problems, session: session, arguments: arguments, json: json)
                 }
-            } catch let failure as Failure where clock.now < end && ![.unauthorized, .usage].contains(failure.code) {
+            } catch let failure as Failure
+                where clock.now < deadline && ![.unauthorized, .usage].contains(failure.code)
+            {
                 // Brokers may still be starting, so the next attempt may succeed.
             } catch let failure as Failure where failure.code == .noQuorum {
                 let problem = ClusterProblem(.noQuorum, kind: "no-quorum", text: failure.description)
@@ -71,11 +72,11 @@ enum ClusterHealth {
             func list(areWarnings: Bool) -> Json {
                 .array(listing(rows.filter { ($0.severity == .warning) == areWarnings }).objects)
             }
-            let whole = Json.object([
+            let document = Json.object([
                 ("healthy", .bool(code == 0)), ("code", .int(code)), ("problems", list(areWarnings: false)),
                 ("warnings", list(areWarnings: true)),
             ])
-            try whole.print()
+            try document.print()
             return code
         }
         // With exit code 0, any problems are only warnings.
@@ -100,7 +101,7 @@ enum ClusterHealth {
         let json = try arguments.wantsJson()
         let session = try Session(arguments)
         let state = try ClusterState(session)
-        let missing = state.missing
+        let unhealthy = state.unhealthyPartitions
         let statistics: [(name: String, value: Json, text: String)] = [
             ("cluster", .string(state.clusterId), state.clusterId),
             (
@@ -111,8 +112,8 @@ enum ClusterHealth {
             statistic("fencedBrokers", count: state.nodes.count { $0.isFenced }),
             statistic("topics", count: state.topics.count), statistic("partitions", count: state.partitions.count),
             statistic("replicas", count: state.partitions.reduce(0) { $0 + $1.info.replicas.count }),
-            statistic("underReplicated", count: missing.underReplicatedCount),
-            statistic("offline", count: missing.offline.count),
+            statistic("underReplicated", count: unhealthy.underReplicatedCount),
+            statistic("offline", count: unhealthy.offline.count),
             (
                 "moves", state.reassignments.map { .int($0.count) } ?? .null,
                 state.reassignments.map { "\($0.count)" } ?? "unknown"

@@ -44,33 +44,34 @@ enum ClusterReassign {
         run: run)
 
     @Sendable private static func run(_ arguments: Arguments) throws {
-        var wanted: [(TopicPartition, [NodeId])] = []
+        var assignments: [(TopicPartition, [NodeId])] = []
         var directories: [DirectoryMove] = []
-        for text in arguments.all("--assign") { wanted.append(try assignment(text)) }
+        for text in arguments.all("--assign") { assignments.append(try assignment(text)) }
         if let path = arguments.value("--from-file") {
-            for entry in try file(path) {
-                wanted.append((entry.partition, entry.replicas))
+            for entry in try readPlanFile(path) {
+                assignments.append((entry.partition, entry.replicas))
                 directories += entry.directories
             }
         }
         let allowed = try arguments.value("--to").map { try Arguments.nodes($0) }
         let factor = try arguments.int("--replication-factor", in: 1...Int(Int16.max))
-        guard allowed == nil || wanted.isEmpty else {
+        guard allowed == nil || assignments.isEmpty else {
             throw UsageError(description: "--to cannot be combined with --assign or --from-file")
         }
         let session = try Session(arguments)
         if arguments.has("--cancel") { return try cancel(session, arguments: arguments) }
         if arguments.has("--clear-throttle") { return try clearThrottle(session, arguments: arguments) }
-        guard allowed != nil || !wanted.isEmpty else { return try list(session, arguments: arguments) }
+        guard allowed != nil || !assignments.isEmpty else { return try list(session, arguments: arguments) }
         let state = try ClusterState(session)
         var plan = try state.plan(session)
-        for (partition, replicas) in wanted { plan.assign(partition, to: replicas) }
+        for (partition, replicas) in assignments { plan.assign(partition, to: replicas) }
         if let allowed {
             try state.requireTopics(arguments.positional)
             for id in allowed { try state.requireBroker(id) }
             plan.spread(arguments.positional, on: allowed, factor: factor)
         }
-        let moves = PlannedMoves(plan: plan, directories: directories, changesFactor: allowed == nil || factor != nil)
+        let moves = PlannedMoves(
+            plan: plan, directories: directories, allowsReplicationFactorChange: allowed == nil || factor != nil)
         let throttle = try ReassignThrottle(arguments, moves: plan.moves + plan.pending)
         guard try moves.show(session, arguments: arguments) else { return }
         guard plan.stuck.isEmpty else { throw Failure("some partitions cannot be moved; nothing was changed") }
@@ -78,7 +79,7 @@ enum ClusterReassign {
         let isComplete = try moves.execute(session, arguments: arguments)
         if isComplete {
             try throttle?.end(session)
-            try moves.elect(session)
+            try moves.electPreferredLeaders(session)
         } else if throttle != nil {
             session.printDiagnostic(
                 "the reassignments stay throttled; remove the throttle afterwards with --clear-throttle")
@@ -131,7 +132,7 @@ enum ClusterReassign {
         session.printDiagnostic("\(outcomes.count) reassignments cancelled")
     }
 
-    /// Returns the reassignments in progress of the given topics, or of all.
+    /// Returns the ongoing reassignments of the given topics, or of all topics if none is given.
     private static func moves(_ session: Session, arguments: Arguments) throws -> [OngoingReassignment] {
         let state = try ClusterState(session)
         let names = arguments.positional
@@ -158,9 +159,9 @@ enum ClusterReassign {
 
     /// Reads the file format of Kafka's tool: `{"partitions": [{"topic": …, "partition": …, "replicas": […],
     /// "log_dirs": […]}]}`. `log_dirs` contains a directory or "any" for each replica. The default is "any".
-    private static func file(_ path: String) throws -> [Entry] {
-        let whole = try Json(path: path)
-        guard case .array(let items)? = whole["partitions"] else {
+    private static func readPlanFile(_ path: String) throws -> [Entry] {
+        let document = try Json(path: path)
+        guard case .array(let items)? = document["partitions"] else {
             throw Failure("\(path): 'partitions' is missing", code: .usage)
         }
         return try items.map { item in

@@ -1,4 +1,4 @@
-// The state of the cluster according to its brokers and its metadata quorum.
+// A snapshot of the cluster's brokers, topics, metadata quorum and reassignments, for the `martlet cluster` commands.
 
 import AdminClient
 import Basics
@@ -15,7 +15,8 @@ struct ClusterState: Sendable {
     var reassignments: [OngoingReassignment]?
     private var reassignmentsFailure: Failure?
 
-    /// Requests the state from any broker and, through it, from the leader of the quorum. Throws if no broker responds.
+    /// Fetches the state from any broker, which forwards quorum requests to the active controller. Throws if no broker
+    /// responds.
     init(_ session: Session) throws {
         let cluster: Result<ClusterDescription, ClientError> = session.result { $0.describeCluster(completion: $1) }
         switch cluster {
@@ -25,8 +26,8 @@ struct ClusterState: Sendable {
         }
         nodes = try session.admin { $0.describeNodes(completion: $1) }
         quorumResult = session.result { $0.describeQuorum(completion: $1) }
-        // Without a controller further requests would fail. A broker that does not support the request may have a
-        // controller.
+        // Listing reassignments needs a controller. A broker that merely does not support DescribeQuorum may still have
+        // one.
         var hasController = true
         switch quorumResult {
         case .success: break
@@ -41,7 +42,7 @@ struct ClusterState: Sendable {
             case .failure(let error): reassignmentsFailure = Failure(error)
             }
         }
-        // The topics are requested last: a reassignment that has completed since then already shows in them.
+        // Fetch the topics last, so they reflect any reassignment that has just completed.
         topics = try session.admin { $0.listTopics(completion: $1) }
     }
 
@@ -58,23 +59,23 @@ struct ClusterState: Sendable {
     /// Nil if the quorum has no leader.
     var quorum: QuorumDescription? { try? quorumResult.get() }
 
-    /// Partitions without a leader, or without all of their replicas.
-    var missing: UnhealthyPartitions { UnhealthyPartitions(topics, reassignments: reassignments ?? []) }
+    /// The offline and under-replicated partitions.
+    var unhealthyPartitions: UnhealthyPartitions { UnhealthyPartitions(topics, reassignments: reassignments ?? []) }
 
     /// Evaluates cluster health from this state and the brokers' status reports.
     func condition(_ session: Session, waitLimit: Duration) -> ClusterCondition {
         let reports = session.nodeReports(nodes.alive, waitLimit: waitLimit)
-        return ClusterCondition(nodes: nodes, quorum: quorumResult, partitions: missing, reports: reports)
+        return ClusterCondition(nodes: nodes, quorum: quorumResult, partitions: unhealthyPartitions, reports: reports)
     }
 
     // MARK: Planning and preconditions
 
-    /// Makes an empty plan.
+    /// Creates an empty reassignment plan.
     func plan(_ session: Session) throws -> ReassignmentPlan {
         ReassignmentPlan(topics, nodes: nodes, ongoing: try knownReassignments, cordoned: cordoned(session))
     }
 
-    /// Returns the brokers that get no new replicas.
+    /// Returns the cordoned brokers, which accept no new replicas.
     func cordoned(_ session: Session) -> Set<NodeId> {
         Set(session.call(within: session.timeout) { $0.cordoned(nodes.alive, completion: $1) })
     }
@@ -92,11 +93,11 @@ struct ClusterState: Sendable {
         return Failure("the metadata quorum does not respond: \(reason)", code: .noQuorum)
     }
 
-    /// Throws unless the voters that follow the leader of the quorum have a majority without `node`.
+    /// Throws unless the responsive voters still form a majority without `node`.
     func requireMajority(without node: NodeId) throws(Failure) {
         let voters = (quorum?.replicas ?? []).filter(\.isVoter).map(\.node)
-        let silent = quorum?.silentVoters ?? []
-        guard voters.count(where: { $0 != node && !silent.contains($0) }) * 2 > voters.count else {
+        let unresponsive = quorum?.silentVoters ?? []
+        guard voters.count(where: { $0 != node && !unresponsive.contains($0) }) * 2 > voters.count else {
             throw Failure(
                 "node \(node) must keep running, since the metadata quorum has no majority without it", code: .noQuorum)
         }
@@ -116,7 +117,7 @@ struct ClusterState: Sendable {
 }
 
 extension ClientError {
-    /// Whether a broker accepted the connection but did not respond until the deadline.
+    /// Whether a broker accepted the connection but did not respond before the deadline.
     fileprivate var isUnresponsive: Bool {
         guard case .timedOut(_, let last?) = self else { return false }
         return last.isResponseTimeout

@@ -72,7 +72,7 @@ package enum ConfigCommand {
     }
 
     private static func rows(_ node: NodeConfiguration) -> [Row] {
-        // Keys of listeners and plug-ins are not in the table.
+        // Listener-prefixed and plugin settings are not in the table.
         let others = node.configured.keys.filter { KeyTable.broker[$0] == nil }
         return (KeyTable.broker.keys.map(\.name) + others).sorted().map { name in
             let isHidden = node[name] != nil && KeyTable.broker.isSecret(name)

@@ -1,5 +1,5 @@
-// `martlet doctor`: finds unsafe settings of a cluster, and prints for each the command that corrects it. Current
-// problems, such as a broker that is down, are in `martlet cluster health`.
+// `martlet doctor`: audits a cluster's configuration for unsafe settings and suggests a fix for each. Runtime problems,
+// such as a broker being down, are reported by `martlet cluster health`.
 
 import AdminClient
 import Basics
@@ -21,15 +21,15 @@ package enum DoctorCommand {
             CommandSpec.outputOption,
         ],
         examples: [("martlet doctor", "check the cluster"), ("martlet doctor -o json", "print the findings as JSON")],
-        runForCode: run)
+        runReturningExitCode: run)
 
-    /// A difference from a safe set-up.
+    /// A risk or recommendation found by a check.
     struct Finding {
         var isRisk: Bool
-        /// A stable name for programs, such as `open-to-everybody`.
+        /// A stable, machine-readable identifier, such as `open-to-everybody`.
         var kind: String
         var text: String
-        /// The command that corrects it, or a setting and where it must be changed.
+        /// The command or configuration change that fixes the finding.
         var remedy: String
     }
 
@@ -188,17 +188,17 @@ struct DoctorChecks {
             )
         }
         let protocols = setting("listener.security.protocol.map")
-        let plain = remote.filter { listener in
+        let unencrypted = remote.filter { listener in
             let name = listener.prefix { $0 != ":" }
             return protocols.split(separator: ",").contains {
                 $0 == "\(name):PLAINTEXT" || $0 == "\(name):SASL_PLAINTEXT"
             }
         }
-        if !plain.isEmpty {
+        if !unencrypted.isEmpty {
             found.append(
                 Finding(
                     isRisk: false, kind: "no-encryption",
-                    text: "\(plain.joined(separator: ", ")) does not encrypt what it carries",
+                    text: "\(unencrypted.joined(separator: ", ")) does not encrypt what it carries",
                     remedy: "set ssl.keystore.location, and the protocol SSL or SASL_SSL for the listener"))
         }
         if setting("martlet.oauthbearer.accept.unsigned") == "true" {
@@ -249,26 +249,28 @@ struct DoctorChecks {
         var found: [Finding] = []
         let brokers = state.nodes.map { "\($0.broker.id)" }.joined(separator: ",")
         let factor = min(3, state.nodes.count)
-        let single = state.topics.filter { $0.partitions.contains { $0.replicas.count == 1 } }.map(\.name)
-        if !single.isEmpty {
+        let unreplicated = state.topics.filter { $0.partitions.contains { $0.replicas.count == 1 } }.map(\.name)
+        if !unreplicated.isEmpty {
             found.append(
                 Finding(
                     isRisk: true, kind: "single-replica",
-                    text: "\(DoctorChecks.names(single)): the only copy of some partitions is on one broker",
+                    text: "\(DoctorChecks.names(unreplicated)): the only copy of some partitions is on one broker",
                     remedy:
-                        "martlet cluster reassign \(single[0]) --to \(brokers) --replication-factor \(factor) --execute"
+                        "martlet cluster reassign \(unreplicated[0]) --to \(brokers) --replication-factor \(factor) --execute"
                 ))
         }
-        // Older releases left stopped brokers out when a queue was declared.
+        // Older releases assigned no replicas to brokers that were stopped when a queue was declared.
         let queues = state.topics.filter { $0.name.hasPrefix("queue.") || $0.name.hasPrefix("queue-") }
-        let short = queues.filter { $0.partitions.contains { $0.replicas.count > 1 && $0.replicas.count < factor } }
-            .map(\.name)
-        if let first = short.first {
+        let underReplicated = queues.filter {
+            $0.partitions.contains { $0.replicas.count > 1 && $0.replicas.count < factor }
+        }
+        .map(\.name)
+        if let first = underReplicated.first {
             found.append(
                 Finding(
                     isRisk: true, kind: "few-queue-replicas",
                     text:
-                        "\(DoctorChecks.names(short)): a queue with two replicas has no redundancy while one broker is down",
+                        "\(DoctorChecks.names(underReplicated)): a queue with two replicas has no redundancy while one broker is down",
                     remedy:
                         "martlet cluster reassign \(first) --to \(brokers) --replication-factor \(factor) --execute, "
                         + "then martlet topic set \(first) min.insync.replicas=2"))
@@ -311,11 +313,11 @@ struct DoctorChecks {
                 guard let free = directory.usableBytes, let total = directory.totalBytes,
                     Double(free) < Double(total) * DoctorChecks.minFreeDiskFraction
                 else { return nil }
-                let left = ProgressMeter.size(Int(free))
+                let freeText = ProgressMeter.size(Int(free))
                 let size = ProgressMeter.size(Int(total))
                 return Finding(
                     isRisk: true, kind: "little-space",
-                    text: "the disk of \(directory.path) at broker \(report.node) has \(left) left of \(size)",
+                    text: "the disk of \(directory.path) at broker \(report.node) has \(freeText) left of \(size)",
                     remedy: "martlet cluster set log.retention.ms=3d, or enlarge the disk")
             }
         }

@@ -53,8 +53,8 @@ enum NodeHealth {
             values += ImageDefaults.configurationFiles.lazy.compactMap { try? BrokerOptions.read($0) }.first ?? []
         }
         values.removeAll { $0.key != key }
-        if let given = arguments.value("--admin") {
-            values.append(ConfiguredValue(key: key, value: given, origin: .flag, source: "--admin"))
+        if let adminUrl = arguments.value("--admin") {
+            values.append(ConfiguredValue(key: key, value: adminUrl, origin: .flag, source: "--admin"))
         }
         let found: Listener?
         do throws(InvalidConfiguration) {

@@ -19,21 +19,21 @@ struct PlannedMoves: Sendable {
     ]
 
     let plan: ReassignmentPlan
-    /// Replicas that move to another log directory of their broker.
+    /// Moves between log directories within a broker.
     var directories: [DirectoryMove] = []
-    /// Whether partitions may get another number of replicas. If false, the controller rejects a change of the number:
-    /// the plan would be based on outdated metadata.
-    var changesFactor = false
+    /// Whether the plan may change a replication factor. If false, the controller rejects such a change, which would
+    /// mean that the plan was based on stale metadata.
+    var allowsReplicationFactorChange = false
 
     private var isEmpty: Bool { plan.moves.isEmpty && plan.pending.isEmpty && directories.isEmpty }
 
-    /// The change of each partition with its kind.
+    /// Each partition's reassignment, labeled with its kind.
     private var steps: [(move: PlannedReassignment, kind: String)] {
         plan.moves.map { ($0, $0.copiesData ? "copy" : $0.from.count == $0.to.count ? "leader" : "remove") }
             + plan.pending.map { ($0, $0.from == $0.to ? "leader" : "in progress") }
     }
 
-    /// Prints the plan. Returns whether it must be applied.
+    /// Prints the plan and returns whether it should be executed.
     func show(_ session: Session, arguments: Arguments) throws -> Bool {
         let shouldExecute = arguments.shouldExecute
         let listing = Listing(
@@ -54,12 +54,11 @@ struct PlannedMoves: Sendable {
                     ("node", .int(move.broker.rawValue)), ("folder", .string(move.directory)),
                 ])
             }
-            let whole = Json.object([
+            let document = Json.object([
                 ("executed", .bool(shouldExecute)), ("moves", .array(listing.objects)),
-                ("folders", .array(directories)),
-                ("stuck", .array(stuck)),
+                ("folders", .array(directories)), ("stuck", .array(stuck)),
             ])
-            try whole.print()
+            try document.print()
         } else {
             var table = listing.table
             table.rows += directories.map {
@@ -94,17 +93,17 @@ struct PlannedMoves: Sendable {
     /// Starts the reassignments and waits until they are complete. Returns false if the command does not wait. Moves
     /// between log directories continue in the background.
     func execute(_ session: Session, arguments: Arguments) throws -> Bool {
-        // The log directories come first: a broker creates each new replica in the directory that is set for it.
-        for move in directories { try begin(move, session: session) }
+        // Request the log directories first, so each new replica is created directly in its target directory.
+        for move in directories { try startDirectoryMove(move, session: session) }
         if !directories.isEmpty {
             session.printDiagnostic("the moves between log directories have started and continue in the background")
         }
         guard !steps.isEmpty else { return true }
         let targets = plan.moves.map { (partition: $0.partition, replicas: Optional($0.to)) }
-        let begun: [PartitionOutcome] = try session.admin {
-            $0.reassign(targets, changesFactor: changesFactor, completion: $1)
+        let started: [PartitionOutcome] = try session.admin {
+            $0.reassign(targets, changesFactor: allowsReplicationFactorChange, completion: $1)
         }
-        if let error = begun.compactMap(\.error).first { throw Failure(error) }
+        if let error = started.compactMap(\.error).first { throw Failure(error) }
         let waitLimit = try arguments.duration("--wait") ?? .seconds(600)
         guard waitLimit > .zero else {
             session.printDiagnostic("the reassignments continue in the background; martlet cluster reassign lists them")
@@ -114,10 +113,10 @@ struct PlannedMoves: Sendable {
         return true
     }
 
-    private func begin(_ move: DirectoryMove, session: Session) throws {
+    private func startDirectoryMove(_ move: DirectoryMove, session: Session) throws {
         let isNew = plan.moves.contains { $0.partition == move.partition && !$0.from.contains(move.broker) }
-        let begun: Result<Void, ClientError> = session.result { $0.moveReplica(move, completion: $1) }
-        if case .failure(let error) = begun {
+        let started: Result<Void, ClientError> = session.result { $0.moveReplica(move, completion: $1) }
+        if case .failure(let error) = started {
             guard isNew, case .refused(.replicaNotAvailable, _) = error else { throw Failure(error) }
         }
         session.printDiagnostic("\(move.partition) moves to \(move.directory) on broker \(move.broker)")
@@ -125,20 +124,20 @@ struct PlannedMoves: Sendable {
 
     private func awaitCompletion(_ session: Session, waitLimit: Duration) throws {
         let clock = SystemClock()
-        let end = clock.now + waitLimit
-        let own = Set(steps.map(\.move.partition))
+        let deadline = clock.now + waitLimit
+        let planned = Set(steps.map(\.move.partition))
         var reported = -1
         while true {
             let moves: [OngoingReassignment] = try session.admin { $0.listReassignments(completion: $1) }
-            let left = moves.count { own.contains($0.partition) }
-            if left != reported {
-                session.printDiagnostic("\(own.count - left) of \(own.count) partitions are complete")
+            let remaining = moves.count { planned.contains($0.partition) }
+            if remaining != reported {
+                session.printDiagnostic("\(planned.count - remaining) of \(planned.count) partitions are complete")
             }
-            reported = left
-            if left == 0 { return }
-            guard clock.now < end else {
+            reported = remaining
+            if remaining == 0 { return }
+            guard clock.now < deadline else {
                 throw Failure(
-                    "\(left) reassignments are still in progress; run the same command again to wait for them",
+                    "\(remaining) reassignments are still in progress; run the same command again to wait for them",
                     code: .unreachable)
             }
             session.wait(.milliseconds(500))
@@ -147,7 +146,7 @@ struct PlannedMoves: Sendable {
 
     /// Elects the preferred leaders after the reassignments. Returns false if an election has failed.
     @discardableResult
-    func elect(_ session: Session) throws -> Bool {
+    func electPreferredLeaders(_ session: Session) throws -> Bool {
         guard !steps.isEmpty else { return true }
         let partitions = steps.map(\.move.partition)
         let outcomes: [PartitionOutcome] = try session.admin {

@@ -47,7 +47,7 @@ package enum ProfileCommand {
 
     @Sendable private static func runAdd(_ arguments: Arguments) throws {
         let name = try arguments.only("NAME")
-        try Profiles.check(name)
+        try Profiles.validateName(name)
         for pair in arguments.all("-X") {
             let key = String(pair.prefix { $0 != "=" })
             guard !isSecret(key) else {
@@ -81,9 +81,9 @@ package enum ProfileCommand {
         }
         try makePathsAbsolute(&properties)
         // Report invalid security properties now rather than on first use.
-        let real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
+        let runtime = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
         do throws(SecurityError) {
-            _ = try SecurityProperties.secured(real.environment, properties: properties)
+            _ = try SecurityProperties.secured(runtime.environment, properties: properties)
         } catch {
             throw UsageError(description: "\(error)")
         }
@@ -92,7 +92,8 @@ package enum ProfileCommand {
         try profiles.save(properties, as: name)
         if isFirst { try profiles.use(name) }
         let state =
-            profiles.current == name ? "commands use it" : "martlet profile use \(name.shellWord) makes commands use it"
+            profiles.current == name
+            ? "commands use it" : "martlet profile use \(name.shellQuoted) makes commands use it"
         if !arguments.has("-q") { Diagnostics.print("saved the profile \(name); \(state)") }
     }
 
@@ -107,7 +108,7 @@ package enum ProfileCommand {
         }
     }
 
-    // MARK: Others
+    // MARK: Use, list and remove
 
     private static let use = CommandSpec(
         name: "use", summary: "Make commands use a profile.", arguments: "[NAME]",

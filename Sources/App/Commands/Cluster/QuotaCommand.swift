@@ -10,11 +10,11 @@ package enum QuotaCommand {
     package static let spec = CommandSpec(
         name: "quota", summary: "Set, list and remove limits for clients.", subcommands: [set, list, remove])
 
-    /// A quota with its name on the command line and its key in the protocol.
+    /// A quota type, with its command-line name and its Kafka protocol key.
     private struct Quota {
         let name: String
         let key: String
-        /// The text after the limit. For sizes, `ByteSize` adds the unit before it, as in `10MB/s`.
+        /// The suffix printed after the limit. For sizes it follows the byte unit, as in `10MB/s`.
         let unit: String
         let option: OptionSpec
 
@@ -27,14 +27,14 @@ package enum QuotaCommand {
             option = OptionSpec("--" + name, value: value, help: help)
         }
 
-        /// Returns a text such as `10MB/s` or `50% of a thread`.
+        /// Formats a limit, such as `10MB/s` or `50% of a thread`.
         func text(_ limit: Double) -> String {
             let size = isSize ? Int64(exactly: limit).map { ByteSize.exactText($0) } : nil
             return (size ?? QuotaCommand.text(limit)) + unit
         }
     }
 
-    /// The only quota of an IP address.
+    /// The only quota that applies to IP addresses.
     private static let connections = "connection_creation_rate"
 
     private static let quotas = [
@@ -65,7 +65,7 @@ package enum QuotaCommand {
         OptionSpec("--default-ip", "Every IP address without a quota of its own."),
     ]
 
-    /// Returns the entity that the options name: a name for each entity type of the protocol, or nil for the default.
+    /// Parses the quota entity from the options. Maps each entity type to a name, or to nil for the default entity.
     private static func entity(_ arguments: Arguments) throws(UsageError) -> [String: String?] {
         var names: [String: String?] = [:]
         for type in ["user", "client-id", "ip"] {
@@ -144,10 +144,10 @@ package enum QuotaCommand {
                 description: "no limit is given; expected " + quotas.map { "--" + $0.name }.joined(separator: ", "))
         }
         let session = try Session(arguments)
-        let wanted = values
-        try session.admin { $0.alterQuotas(of: names, values: wanted, completion: $1) }
+        let requested = values
+        try session.admin { $0.alterQuotas(of: names, values: requested, completion: $1) }
         for quota in quotas {
-            guard let value = wanted[quota.key].flatMap(\.self) else { continue }
+            guard let value = requested[quota.key].flatMap(\.self) else { continue }
             session.printDiagnostic("\(quota.name) of \(QuotaInfo.text(names)): \(quota.text(value))")
         }
     }
@@ -200,18 +200,18 @@ package enum QuotaCommand {
 
     @Sendable private static func runRemove(_ arguments: Arguments) throws {
         let names = try requiredEntity(arguments)
-        var wanted: [String] = []
-        for word in arguments.positional {
-            guard let quota = quotas.first(where: { $0.name == word || $0.key == word }) else {
+        var requested: [String] = []
+        for argument in arguments.positional {
+            guard let quota = quotas.first(where: { $0.name == argument || $0.key == argument }) else {
                 throw UsageError(
-                    description: "unknown quota '\(word)'; expected " + quotas.map(\.name).joined(separator: ", "))
+                    description: "unknown quota '\(argument)'; expected " + quotas.map(\.name).joined(separator: ", "))
             }
-            wanted.append(quota.key)
+            requested.append(quota.key)
         }
         let session = try Session(arguments)
         let present =
             try matchingQuotas(session, of: names).first { $0.names.count == names.count }?.values.keys.sorted() ?? []
-        let removed = present.filter { wanted.isEmpty || wanted.contains($0) }
+        let removed = present.filter { requested.isEmpty || requested.contains($0) }
         guard !removed.isEmpty else {
             throw Failure("there is no such limit for \(QuotaInfo.text(names))", code: .notFound)
         }

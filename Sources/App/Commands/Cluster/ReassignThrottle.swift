@@ -1,6 +1,6 @@
-// Limits the replication traffic of a reassignment (KIP-73). Each involved broker gets the rate, each topic the list of
-// throttled replicas. The command sets them before the reassignments start and removes them when they are complete.
-// After an interruption, the next command or `--clear-throttle` removes them.
+// Throttles the replication traffic of a reassignment (KIP-73) by setting a rate on each affected broker and the
+// throttled-replica lists on each topic. The settings are applied before the reassignments start and removed when they
+// complete. After an interruption, rerunning the command or passing `--clear-throttle` removes them.
 
 import Basics
 import ClientCore
@@ -8,9 +8,9 @@ import CommandKit
 import Configuration
 
 struct ReassignThrottle {
-    private static let rates = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"]
-    private static let leaders = "leader.replication.throttled.replicas"
-    private static let followers = "follower.replication.throttled.replicas"
+    private static let rateKeys = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"]
+    private static let leaderReplicasKey = "leader.replication.throttled.replicas"
+    private static let followerReplicasKey = "follower.replication.throttled.replicas"
 
     static let options = [
         OptionSpec(
@@ -22,7 +22,7 @@ struct ReassignThrottle {
     let bytesPerSecond: Int64
     let moves: [PlannedReassignment]
 
-    /// Makes the throttle for the options. Returns nil without `--throttle`.
+    /// Returns nil unless `--throttle` is given.
     init?(_ arguments: Arguments, moves: [PlannedReassignment]) throws(UsageError) {
         guard let text = arguments.value("--throttle") else { return nil }
         guard let rate = ByteSize.bytes(text), rate > 0 else {
@@ -32,21 +32,21 @@ struct ReassignThrottle {
         self.moves = moves.filter(\.copiesData)
     }
 
-    // MARK: Setting
+    // MARK: Applying and clearing
 
     func begin(_ session: Session) throws {
         guard !moves.isEmpty else { return }
         for (topic, moves) in byTopic {
             let changes = [
-                ConfigChange(ReassignThrottle.leaders, operation: .set, value: replicas(moves) { $0.from }),
+                ConfigChange(ReassignThrottle.leaderReplicasKey, operation: .set, value: replicas(moves) { $0.from }),
                 ConfigChange(
-                    ReassignThrottle.followers, operation: .set,
+                    ReassignThrottle.followerReplicasKey, operation: .set,
                     value: replicas(moves) { move in move.to.filter { !move.from.contains($0) } }),
             ]
             try ReassignThrottle.alter(session, resource: .topic(topic), changes: changes)
         }
         for broker in brokers {
-            let changes = ReassignThrottle.rates.map {
+            let changes = ReassignThrottle.rateKeys.map {
                 ConfigChange($0, operation: .set, value: String(bytesPerSecond))
             }
             try ReassignThrottle.alter(session, resource: .broker(broker), changes: changes)
@@ -63,9 +63,9 @@ struct ReassignThrottle {
     /// Removes the throttled-replica lists of `topics`, and the rate limit of each of `brokers` that throttles no other
     /// topic.
     static func clear(_ session: Session, topics: [String], brokers: [NodeId]) throws {
-        let lists = [leaders, followers].map { ConfigChange($0, operation: .delete, value: nil) }
+        let lists = [leaderReplicasKey, followerReplicasKey].map { ConfigChange($0, operation: .delete, value: nil) }
         for topic in topics { try alter(session, resource: .topic(topic), changes: lists) }
-        let values = rates.map { ConfigChange($0, operation: .delete, value: nil) }
+        let values = rateKeys.map { ConfigChange($0, operation: .delete, value: nil) }
         let others = try throttledReplicas(session, except: topics)
         let needed = brokers.filter { broker in others.contains { $0.includes(broker: broker.rawValue) } }
         for broker in brokers where !needed.contains(broker) {
@@ -79,7 +79,7 @@ struct ReassignThrottle {
     private static func throttledReplicas(_ session: Session, except names: [String]) throws -> [ThrottledReplicas] {
         let topics: [TopicInfo] = try session.admin { $0.listTopics(completion: $1) }
         let others = topics.map(\.name).filter { !names.contains($0) }.map { ConfigResource.topic($0) }
-        return try [leaders, followers].flatMap { key in
+        return try [leaderReplicasKey, followerReplicasKey].flatMap { key in
             try session.values(of: key, for: others).values.compactMap { ThrottledReplicas($0) }
         }
     }

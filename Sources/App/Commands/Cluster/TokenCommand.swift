@@ -94,8 +94,8 @@ package enum TokenCommand {
         guard let token = try tokens(session).first(where: { $0.id == id }) else {
             throw Failure("there is no token \(id) that you may change", code: .notFound)
         }
-        let end = try session.admin { admin, done in change(admin, token.secret, period, done) }
-        session.printDiagnostic("token \(id) is valid until \(TimeExpression.text(end))")
+        let expiry = try session.admin { admin, done in change(admin, token.secret, period, done) }
+        session.printDiagnostic("token \(id) is valid until \(TimeExpression.text(expiry))")
     }
 
     private static let list = CommandSpec(

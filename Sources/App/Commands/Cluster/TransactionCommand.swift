@@ -32,7 +32,7 @@ package enum TransactionCommand {
             ("martlet transaction list --state ongoing --older-than 5m", "print what is open for long"),
         ], run: runList)
 
-    /// Kafka's name of a state: `PrepareCommit` for `prepare-commit`.
+    /// Converts a command-line state name to Kafka's, such as `prepare-commit` to `PrepareCommit`.
     private static func stateName(_ text: String) -> String {
         text.split(separator: "-").map { $0.prefix(1).uppercased() + $0.dropFirst() }.joined()
     }
@@ -109,8 +109,7 @@ package enum TransactionCommand {
             """,
         options: [
             OptionSpec("--topic", value: "TOPIC", help: "Only the partitions of this topic. May be repeated."),
-            ageOption,
-            CommandSpec.outputOption, CommandSpec.headersOption,
+            ageOption, CommandSpec.outputOption, CommandSpec.headersOption,
         ],
         examples: [("martlet transaction find-hanging", "search the whole cluster")], run: runFindHanging)
 
@@ -154,7 +153,7 @@ package enum TransactionCommand {
         guard let text = arguments.value("--partition") else {
             let id = try arguments.required(0, name: "ID")
             let session = try Session(arguments)
-            // The id must exist: the coordinator would create an unknown one.
+            // Check that the ID exists first, because fencing an unknown ID would create it.
             let known = try session.transaction(id)
             guard known.state == "Ongoing" else {
                 return session.printDiagnostic("\(id.printable) has no open transaction; its state is \(known.state)")
@@ -198,8 +197,7 @@ extension Session {
         return try admin { $0.openTransactions(in: partitions, completion: $1) }
     }
 
-    /// Returns the open transactions whose last record is older than `age`, and that their coordinator does not know or
-    /// has ended.
+    /// Returns the open transactions whose last record is older than `age` and that their coordinator no longer tracks.
     fileprivate func hangingTransactions(in topics: [String], age: Duration) throws -> [OpenTransaction] {
         let found: [TopicInfo] = try admin {
             topics.isEmpty ? $0.listTopics(completion: $1) : $0.describeTopics(topics, completion: $1)

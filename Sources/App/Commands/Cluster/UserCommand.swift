@@ -50,25 +50,24 @@ package enum UserCommand {
         let iterations =
             try arguments.int("--iterations", in: ScramMechanism.iterations) ?? ScramCredential.defaultIterations
         let mechanisms = try mechanisms(arguments)
-        let given = try arguments.value("--password-file").map(PasswordFile.password)
+        let suppliedPassword = try arguments.value("--password-file").map(PasswordFile.password)
         let generated = PasswordFile.newPassword()
         let passwords = try mechanisms.map { mechanism in
             let salt = secureRandomBytes(ScramCredential.saltSize)
             return NewPassword(
                 mechanism: mechanism.rawValue, salt: salt,
-                saltedPassword: try mechanism.salted(given ?? generated, salt: salt, iterations: iterations),
+                saltedPassword: try mechanism.salted(suppliedPassword ?? generated, salt: salt, iterations: iterations),
                 iterations: Int32(clamping: iterations))
         }
         let session = try Session(arguments)
         try session.admin { $0.alterUser(name, passwords: passwords, removed: [], completion: $1) }
         session.printDiagnostic("user \(name) can log in with \(mechanisms.map(\.name).joined(separator: " and "))")
-        if given == nil { try TextTable.printText(generated + "\n") }
+        if suppliedPassword == nil { try TextTable.printText(generated + "\n") }
     }
 
     private static let list = CommandSpec(
         name: "list", aliases: ["ls"], summary: "List the users with their mechanisms.",
-        options: CommandSpec.listOptions,
-        examples: [("martlet user list", "print all users")], run: runList)
+        options: CommandSpec.listOptions, examples: [("martlet user list", "print all users")], run: runList)
 
     private static func users(_ session: Session) throws -> [UserInfo] {
         try session.admin { $0.listUsers(completion: $1) }
@@ -94,8 +93,9 @@ package enum UserCommand {
     @Sendable private static func runDelete(_ arguments: Arguments) throws {
         let name = try arguments.only("NAME")
         let session = try Session(arguments)
-        let wanted = try mechanisms(arguments).map(\.rawValue)
-        let removed = try users(session).filter { $0.name == name && wanted.contains($0.mechanism) }.map(\.mechanism)
+        let selectedMechanisms = try mechanisms(arguments).map(\.rawValue)
+        let removed = try users(session).filter { $0.name == name && selectedMechanisms.contains($0.mechanism) }.map(
+            \.mechanism)
         guard !removed.isEmpty else { throw Failure("there is no user \(name)", code: .notFound) }
         try session.admin { $0.alterUser(name, passwords: [], removed: removed, completion: $1) }
         session.printDiagnostic("deleted user \(name)")

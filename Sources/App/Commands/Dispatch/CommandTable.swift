@@ -1,4 +1,4 @@
-// Finds the command that the arguments name, runs it, or prints help.
+// Dispatches a command line to its command, and handles help, version and usage errors.
 
 import Basics
 import Bytes
@@ -8,10 +8,10 @@ import Reactor
 package struct CommandTable: Sendable {
     let all: [CommandSpec]
 
-    /// `commands` in the order of the help; `completion` is added.
+    /// `commands` are listed in the help in this order. The `completion` command is appended.
     package init(_ commands: [CommandSpec]) { all = commands + [CompletionCommand.spec(for: commands)] }
 
-    /// Runs the command that `tokens` begin with and returns its exit code.
+    /// Runs the command named by the leading `tokens` and returns its exit code.
     package func run(_ tokens: [String], revision: String) -> Int32 {
         guard let first = tokens.first else {
             Diagnostics.print(Help.overview(all))
@@ -30,15 +30,15 @@ package struct CommandTable: Sendable {
 
     /// Returns a suggestion for a command line whose first token matches none of `commands`.
     private func hint(_ tokens: ArraySlice<String>, commands: [CommandSpec], path: [String] = []) -> String {
-        let word = tokens.first ?? ""
-        if let command = Arguments.kcatModes[word] { return "; martlet \(command) does what kcat does with it" }
+        let token = tokens.first ?? ""
+        if let command = Arguments.kcatModes[token] { return "; martlet \(command) does what kcat does with it" }
         if let command = OtherTools.replacement(for: path + tokens) { return "; martlet \(command) does that" }
         let help = (["martlet"] + path + ["--help"]).joined(separator: " ")
-        return closest(to: word, known: commands.map(\.name)).map { "; did you mean \($0)?" } ?? "; see \(help)"
+        return closest(to: token, known: commands.map(\.name)).map { "; did you mean \($0)?" } ?? "; see \(help)"
     }
 
     private func run(_ command: CommandSpec, path: [String], tokens: ArraySlice<String>) -> Int32 {
-        guard command.run == nil else { return call(command, path: path, tokens: tokens) }
+        guard command.run == nil else { return parseAndRun(command, path: path, tokens: tokens) }
         guard let first = tokens.first, !["-h", "--help"].contains(first) else {
             let text = Help.text(command, path: path)
             guard tokens.isEmpty else { return show(text) }
@@ -52,7 +52,7 @@ package struct CommandTable: Sendable {
         return run(sub, path: path + [sub.name], tokens: tokens.dropFirst())
     }
 
-    private func call(_ command: CommandSpec, path: [String], tokens: ArraySlice<String>) -> Int32 {
+    private func parseAndRun(_ command: CommandSpec, path: [String], tokens: ArraySlice<String>) -> Int32 {
         do throws(UsageError) {
             let arguments = try Arguments(command, path: path, tokens: tokens)
             if arguments.wantsHelp { return show(Help.text(command, path: path)) }
@@ -89,8 +89,8 @@ package struct CommandTable: Sendable {
             return show(Help.overview(all))
         }
         var path = [command.name]
-        for word in tokens.dropFirst() {
-            guard let sub = command.subcommands.first(where: { $0.hasName(word) }) else { break }
+        for token in tokens.dropFirst() {
+            guard let sub = command.subcommands.first(where: { $0.hasName(token) }) else { break }
             command = sub
             path.append(sub.name)
         }

@@ -1,6 +1,5 @@
-// Computes the candidates for the completion scripts of the shells. Commands, options and values come from the command
-// table; topics, groups and brokers come from the cluster. If the cluster does not respond quickly, there are no
-// candidates and no message.
+// Computes shell completion candidates. Commands, options and values come from the command table; topics, groups and
+// brokers come from the cluster. If the cluster does not respond quickly, completion silently offers nothing.
 
 import AdminClient
 import Basics
@@ -13,7 +12,7 @@ import RecordCommands
 struct Completion {
     struct Candidate: Hashable {
         var word: String
-        var meaning = ""
+        var summary = ""
     }
 
     enum Result: Equatable {
@@ -22,7 +21,7 @@ struct Completion {
         case files
     }
 
-    /// The kind of a value, derived from its name in the usage of the command.
+    /// The kind of value to complete, inferred from its placeholder in the command's usage.
     private enum Kind {
         case none, files, topics, groups, nodes
         case words([String])
@@ -32,26 +31,25 @@ struct Completion {
     /// Timeout of requests to the cluster.
     private static let timeout = "500ms"
 
-    /// The beginning of the word to complete.
+    /// The partial word being completed.
     private let current: String
-    /// The words between the name of the program and the word to complete.
-    private let before: ArraySlice<String>
+    /// The words between the program name and the word being completed.
+    private let precedingWords: ArraySlice<String>
 
-    /// All commands of the program.
-    private let known: [CommandSpec]
+    private let allCommands: [CommandSpec]
 
     init(_ words: [String], of commands: [CommandSpec]) {
-        known = commands
+        allCommands = commands
         current = words.last ?? ""
-        before = words.dropLast()
+        precedingWords = words.dropLast()
     }
 
     /// Returns the candidates for the last word.
     func result() -> Result {
-        var rest = before
+        var rest = precedingWords
         var command: CommandSpec?
         var path: [String] = []
-        var commands = known
+        var commands = allCommands
         while let word = rest.first, let next = commands.first(where: { $0.hasName(word) }) {
             command = next
             commands = next.subcommands
@@ -59,21 +57,21 @@ struct Completion {
             rest = rest.dropFirst()
         }
         guard let command else {
-            guard before.isEmpty else { return .candidates([]) }
+            guard precedingWords.isEmpty else { return .candidates([]) }
             return list(
-                known.map { Candidate(word: $0.name, meaning: $0.summary) }
+                allCommands.map { Candidate(word: $0.name, summary: $0.summary) }
                     + ["--help", "--version"].map { Candidate(word: $0) })
         }
         guard command.run != nil else {
             return rest.isEmpty
-                ? list(commands.map { Candidate(word: $0.name, meaning: $0.summary) } + options(command))
+                ? list(commands.map { Candidate(word: $0.name, summary: $0.summary) } + options(command))
                 : .candidates([])
         }
         return argument(of: command, path: path, words: rest)
     }
 
     private func options(_ command: CommandSpec) -> [Candidate] {
-        command.allOptions.flatMap { option in option.names.map { Candidate(word: $0, meaning: option.help) } }
+        command.allOptions.flatMap { option in option.names.map { Candidate(word: $0, summary: option.help) } }
     }
 
     private func list(_ candidates: [Candidate]) -> Result {
@@ -116,7 +114,7 @@ struct Completion {
 
     private func kind(of option: OptionSpec) -> Kind {
         guard option.choices.isEmpty else { return .words(option.choices) }
-        // The names of client properties and the keys of records cannot be completed.
+        // Client property names and record keys cannot be completed.
         return ["KEY", "NAME"].contains(option.value) || option.names.contains("-X")
             ? .none : kind(of: option.value ?? "")
     }
@@ -156,13 +154,13 @@ struct Completion {
         case .topics, .groups, .nodes:
             found = names(kind, path: path, words: words).filter { !positional.contains($0.word) }
         }
-        return list(found.map { Candidate(word: prefix + $0.word, meaning: $0.meaning) })
+        return list(found.map { Candidate(word: prefix + $0.word, summary: $0.summary) })
     }
 
-    /// Returns configuration keys such as `retention.ms=`, or the values of a key with a fixed set of values.
+    /// Returns setting names such as `retention.ms=`, or the allowed values of an enumerated setting.
     private func settings(_ path: [String], withValue: Bool) -> [Candidate] {
         let table: KeyTable = path.first == "group" ? .group : path.first == "topic" ? .topic : .broker
-        guard withValue else { return table.keys.map { Candidate(word: $0.name, meaning: $0.summary) } }
+        guard withValue else { return table.keys.map { Candidate(word: $0.name, summary: $0.summary) } }
         if let equals = current.firstIndex(of: "="), let key = table[String(current[..<equals])] {
             let choices: [String] =
                 switch key.range {
@@ -171,15 +169,17 @@ struct Completion {
                 }
             return choices.map { Candidate(word: "\(key.name)=\($0)") }
         }
-        // Keys that a node reads only at its start cannot be changed at run time.
+        // Omit read-only broker settings, which cannot be changed dynamically.
         return table.keys.filter { $0.mode != .readOnly || path.first != "cluster" }.map {
-            Candidate(word: $0.name + "=", meaning: $0.summary)
+            Candidate(word: $0.name + "=", summary: $0.summary)
         }
     }
 
-    /// Returns names from the cluster. Names that a shell would need quotes for are left out.
+    /// Fetches topic names, group IDs or broker IDs from the cluster, omitting any that would need shell quoting.
     private func names(_ kind: Kind, path: [String], words: ArraySlice<String>) -> [Candidate] {
-        guard let list = known.first(where: { $0.name == "topic" })?.subcommands.first(where: { $0.name == "list" }),
+        guard
+            let list = allCommands.first(where: { $0.name == "topic" })?.subcommands.first(where: { $0.name == "list" }
+            ),
             let connection = connectionArguments(path, words: words),
             let arguments = try? Arguments(
                 list, path: [], tokens: (connection + ["--timeout", Completion.timeout, "-q"])[...]),
@@ -191,19 +191,19 @@ struct Completion {
             case .groups: try? session.admin { $0.listGroups(completion: $1) }.map(\.id)
             default: try? session.admin { $0.describeNodes(completion: $1) }.map { "\($0.broker.id)" }
             }
-        let plain = (names ?? []).filter { name in
+        let shellSafe = (names ?? []).filter { name in
             name.unicodeScalars.allSatisfy {
                 $0.properties.isAlphabetic || $0.properties.numericType != nil || "._-:/@+".unicodeScalars.contains($0)
             }
         }
-        return plain.map { Candidate(word: $0) }
+        return shellSafe.map { Candidate(word: $0) }
     }
 
     /// Returns the connection options of the partial command line. Returns nil if it cannot be parsed, to avoid
     /// querying the wrong cluster.
     private func connectionArguments(_ path: [String], words: ArraySlice<String>) -> [String]? {
         var command: CommandSpec?
-        for name in path { command = (command?.subcommands ?? known).first { $0.name == name } }
+        for name in path { command = (command?.subcommands ?? allCommands).first { $0.name == name } }
         // The word to complete may be the value of an option.
         return command.flatMap { try? Arguments($0, path: path, tokens: words + [current]) }?.connectionArguments
     }

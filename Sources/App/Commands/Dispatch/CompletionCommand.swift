@@ -5,7 +5,7 @@ import CommandKit
 import Reactor
 
 enum CompletionCommand {
-    /// The command completes `commands` and itself.
+    /// Returns the `completion` command, which completes `commands` and itself.
     static func spec(for commands: [CommandSpec]) -> CommandSpec {
         CommandSpec(
             name: "completion", summary: "Print a completion script for a shell.", arguments: "bash|zsh|fish",
@@ -34,7 +34,7 @@ enum CompletionCommand {
             case .files: try TextTable.printText(":files\n")
             case .candidates(let found):
                 try TextTable.printText(
-                    found.map { $0.meaning.isEmpty ? $0.word + "\n" : "\($0.word)\t\($0.meaning)\n" }.joined())
+                    found.map { $0.summary.isEmpty ? $0.word + "\n" : "\($0.word)\t\($0.summary)\n" }.joined())
             }
             return
         }

@@ -54,9 +54,9 @@ struct ErrorAdvice {
     /// Returns the existing name closest to the one that the error message `text` reports as unknown.
     private func similarName(in text: String, names: (Session) throws -> [String]) -> String? {
         guard let session = try? Session(arguments, isForAdvice: true), let known = try? names(session),
-            let wrong = arguments.resourceNames.first(where: { text.contains($0) && !known.contains($0) })
+            let unknownName = arguments.resourceNames.first(where: { text.contains($0) && !known.contains($0) })
         else { return nil }
-        return closest(to: wrong, known: known)
+        return closest(to: unknownName, known: known)
     }
 
     private func similarSetting(in text: String) -> String? {
@@ -64,8 +64,8 @@ struct ErrorAdvice {
         guard let table = arguments.path.first.flatMap({ tables[$0] }) else { return nil }
         let settingNames = (arguments.positional + arguments.all("--config")).filter { $0.contains("=") }.map(
             Arguments.key)
-        guard let wrong = settingNames.first(where: { table[$0] == nil && text.contains($0) }) else { return nil }
-        return closest(to: wrong, known: table.keys.map(\.name))
+        guard let unknownName = settingNames.first(where: { table[$0] == nil && text.contains($0) }) else { return nil }
+        return closest(to: unknownName, known: table.keys.map(\.name))
     }
 }
 

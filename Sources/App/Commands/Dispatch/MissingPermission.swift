@@ -27,11 +27,11 @@ struct MissingPermission {
             type = Self.operations[.topic]?[.write]?.contains(path) ?? false ? .topic : .cluster
         default: return nil
         }
-        let named =
+        let resourceName =
             arguments.resourceNames.first(where: text.contains)
             ?? (type == .topic ? arguments.resourceNames.first : nil)
         // The broker does not reveal which of a streams group's topics was denied.
-        name = text.contains("group uses topics") ? nil : named
+        name = text.contains("group uses topics") ? nil : resourceName
         let topic = type == .topic ? name : arguments.positional.first
         membership =
             if ["consume", "work"].contains(path), let topic, !topic.hasPrefix("^"), let group = arguments.value("-g") {
@@ -42,12 +42,11 @@ struct MissingPermission {
     }
 
     /// The ACL operation that each command needs. Unlisted commands need Describe.
-    private static let operations: [ResourceType: [AccessOperation: Set<String>]] = [
+    private static let operations: [ResourceType: [AclOperation: Set<String>]] = [
         .topic: [
             .read: [
                 "consume", "work", "bench consume", "topic grep", "topic export", "group reset", "group delete-offsets",
-                "dlq peek",
-                "dlq redrive", "scheduled list",
+                "dlq peek", "dlq redrive", "scheduled list",
             ],
             .write: ["produce", "bench produce", "topic import", "transaction abort"],
             .create: ["topic create"],
@@ -64,19 +63,18 @@ struct MissingPermission {
             .create: ["topic create"],
             .alter: [
                 "acl add", "acl remove", "user create", "user delete", "cluster reassign", "cluster elect",
-                "cluster drain",
-                "cluster decommission",
+                "cluster drain", "cluster decommission",
             ],
             .alterConfigs: ["cluster set", "cluster unset", "quota set", "quota remove"],
             .describeConfigs: ["cluster settings", "quota list"],
         ],
     ]
 
-    private var operation: AccessOperation {
+    private var operation: AclOperation {
         if type == .cluster {
-            let words = path.split(separator: " ")
-            if ["amqp", "exchange", "queue"].contains(words.first) {
-                let reads = ["list", "describe", "export", "connections", "channels", "consumers"].contains(words.last)
+            let tokens = path.split(separator: " ")
+            if ["amqp", "exchange", "queue"].contains(tokens.first) {
+                let reads = ["list", "describe", "export", "connections", "channels", "consumers"].contains(tokens.last)
                 return reads ? .describeConfigs : .alterConfigs
             }
         }
@@ -88,11 +86,11 @@ struct MissingPermission {
     private var options: String {
         let option = "--" + AclCommand.cliName(type)
         guard type != .cluster else { return "--operation \(AclCommand.cliName(operation)) \(option)" }
-        let resource = "\(option) \(name?.shellWord ?? "NAME")"
+        let resource = "\(option) \(name?.shellQuoted ?? "NAME")"
         if type == .topic, operation == .write { return "--producer \(resource)" }
         // A group member needs both topic and group permissions.
         if let membership {
-            return "--consumer --topic \(membership.topic.shellWord) --group \(membership.group.shellWord)"
+            return "--consumer --topic \(membership.topic.shellQuoted) --group \(membership.group.shellQuoted)"
         }
         return "--operation \(AclCommand.cliName(operation)) \(resource)"
     }
@@ -100,8 +98,9 @@ struct MissingPermission {
     func text(for user: String?, code: ErrorCode) -> String {
         var resource = type == .cluster ? "the cluster" : "\(AclCommand.cliName(type)) \(name?.printable ?? "")"
         if type == .topic, name == nil, path.hasPrefix("group ") { resource = "a topic that the group uses" }
-        let who = user?.printable ?? "this client"
-        return "\(who) may not \(AclCommand.cliName(operation)) \(resource) (\(code)); an administrator allows it by: "
-            + "martlet acl add --allow \(user?.shellWord ?? "USER") \(options)"
+        let principal = user?.printable ?? "this client"
+        return
+            "\(principal) may not \(AclCommand.cliName(operation)) \(resource) (\(code)); an administrator allows it by: "
+            + "martlet acl add --allow \(user?.shellQuoted ?? "USER") \(options)"
     }
 }

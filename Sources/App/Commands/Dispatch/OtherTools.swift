@@ -24,7 +24,7 @@ enum OtherTools {
         guard var first = words.first else { return nil }
         if first.hasPrefix("kafka-") { first.removeFirst("kafka-".count) }
         if first.hasSuffix(".sh") { first.removeLast(".sh".count) }
-        let plain = [first] + words.dropFirst()
-        return replacements.first { plain.starts(with: $0.words) }?.command ?? RabbitTools.replacement(for: words)
+        let normalized = [first] + words.dropFirst()
+        return replacements.first { normalized.starts(with: $0.words) }?.command ?? RabbitTools.replacement(for: words)
     }
 }

@@ -17,7 +17,7 @@ package enum GroupCommand {
             deleteOffsets,
         ])
 
-    /// The states and types of groups.
+    /// The accepted values of `--state` and, below, of `--type`.
     private static let states = [
         "Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling", "NotReady", "Dead",
     ]
@@ -80,7 +80,7 @@ package enum GroupCommand {
             ("martlet group delete readers -y", "delete a group without confirmation"),
             ("martlet group delete --all-groups", "delete all empty groups"),
         ],
-        runForCode: runDelete)
+        runReturningExitCode: runDelete)
 
     private static let deleteOffsets = CommandSpec(
         name: "delete-offsets", aliases: ["offset-delete"],
@@ -139,13 +139,14 @@ package enum GroupCommand {
         let session = try Session(arguments)
         let names = try groups(arguments, session: session)
         guard !names.isEmpty else { return 0 }
-        let marked = names.compactMap { RedriveGroup.topic(of: $0) }.filter {
+        let deadLetterTopics = names.compactMap { RedriveGroup.topic(of: $0) }.filter {
             (try? DeadLetterTopic($0, client: session)) != nil
         }
-        let loss =
-            marked.isEmpty
-            ? "" : " All dead letters of \(marked.joined(separator: ", ")) will wait again, also those that are back."
-        try arguments.confirm("Delete \(names.joined(separator: ", ")) with their offsets?\(loss)")
+        let redriveWarning =
+            deadLetterTopics.isEmpty
+            ? ""
+            : " All dead letters of \(deadLetterTopics.joined(separator: ", ")) will wait again, also those that are back."
+        try arguments.confirm("Delete \(names.joined(separator: ", ")) with their offsets?\(redriveWarning)")
         return try session.forEachGroup(names) { name in
             let coordinator = session.coordinator(of: name)
             try session.admin { $0.deleteGroup(coordinator.value, completion: $1) }
@@ -206,8 +207,8 @@ extension Session {
             .filter { includingRedriveGroups || !$0.isRedriveGroup }.map(\.id).sorted()
     }
 
-    /// Calls `body` for each group and returns the exit code. If one of several groups fails, the error is printed and
-    /// the next group follows. An interruption skips the remaining groups.
+    /// Calls `body` for each group and returns the exit code. With several groups, a failure is printed and processing
+    /// continues. An interrupt skips the remaining groups.
     func forEachGroup(_ groups: [String], unless interruption: Interruption? = nil, body: (String) throws -> Void)
         throws -> Int32
     {

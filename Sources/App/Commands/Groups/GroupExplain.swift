@@ -20,8 +20,7 @@ enum GroupExplain {
             """,
         options: [
             OptionSpec("--group", value: "GROUP", help: "A group, like the argument. May be repeated."),
-            CommandSpec.outputOption,
-            CommandSpec.headersOption,
+            CommandSpec.outputOption, CommandSpec.headersOption,
         ],
         examples: [
             ("martlet group explain readers", "say why the group is behind"),
@@ -40,8 +39,8 @@ enum GroupExplain {
             guard !json else { continue }
             session.printDiagnostic(
                 "group \(name) is \(history.type), \(history.state)\(history.isPaused ? ", paused" : "")")
-            var watch = GroupLagSampler(session, coordinator: session.coordinator(of: name))
-            if let note = GroupListing.note(try watch.fetchLag()) { session.printDiagnostic(note) }
+            var sampler = GroupLagSampler(session, coordinator: session.coordinator(of: name))
+            if let note = GroupListing.note(try sampler.fetchLag()) { session.printDiagnostic(note) }
             if history.type == "share" {
                 for note in try session.shareReport(of: name).notes { session.printDiagnostic(note) }
             }

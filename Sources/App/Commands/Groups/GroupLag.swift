@@ -13,7 +13,7 @@ import Reactor
 struct GroupLagSampler {
     struct Report {
         var lag: GroupLagReport
-        /// Why the records of a share group are not finished.
+        /// For a share group, the states of its unfinished records.
         var shares = ShareReport()
     }
 
@@ -26,7 +26,7 @@ struct GroupLagSampler {
         self.coordinator = coordinator
     }
 
-    /// Returns the current lag, for `topics` only if there are any.
+    /// Returns the current lag, restricted to `topics` unless that is empty.
     mutating func fetchLag(topics: [String] = []) throws -> Report {
         var report = Report(
             lag: try Failure.wrapping { try GroupLagReport(coordinator, client: session, topics: topics) })
@@ -44,7 +44,7 @@ extension Session {
     /// Returns whether the group is a share group. False for a group that does not exist.
     func isShareGroup(_ coordinator: Confined<CoordinatorClient>) throws -> Bool {
         if let type = try type(of: coordinator) { return type == "share" }
-        // The group of a queue that only AMQP clients consume has an offset, but no member has created it.
+        // A queue consumed only by AMQP clients has a share offset, even though no member has ever created its group.
         let offsets: [ShareOffset]? = try? admin { admin, done in
             if coordinator.value.key.hasPrefix("queue") {
                 admin.shareOffsets(coordinator.value, completion: done)

@@ -1,4 +1,5 @@
-// The options and the loop of `group describe` and `offsets -g`, which print the lag once or repeatedly.
+// The options and output loop shared by `martlet group describe` and `martlet offsets -g`, which print consumer lag
+// once or continuously.
 
 import AdminClient
 import Basics
@@ -20,7 +21,7 @@ enum GroupLagOptions {
         OptionSpec("--topics", value: "TOPIC,…", help: "Show only these topics."),
     ]
 
-    /// Prints the lag in `topics` and those of `--topics`, or in all if there are none.
+    /// Prints the lag for `topics` plus those in `--topics`, or for all topics if none is given.
     static func run(_ arguments: Arguments, topics: [String] = [], groups: (Session) throws -> [String]) throws {
         let json = try arguments.wantsJson()
         let session = try Session(arguments)
@@ -45,7 +46,7 @@ enum GroupLagOptions {
                     .joined(
                         separator: "\n")
             let repeats = arguments.has("--watch")
-            // A terminal shows only the newest report; other outputs get all of them.
+            // On a terminal, clear the screen so only the latest report shows.
             try TextTable.printText(repeats && StandardStream.output.isTerminal ? "\u{1b}[H\u{1b}[2J" + text : text)
             if !json { for note in reports.compactMap(GroupListing.note) { session.printDiagnostic(note) } }
             let found = Set(reports.flatMap(\.lag.partitions).map(\.partition.topic))

@@ -11,22 +11,23 @@ enum GroupListing {
     // MARK: Lag
 
     /// Returns a message to print beside the table, or nil.
-    static func note(_ watched: GroupLagSampler.Report) -> String? {
-        let report = watched.lag
+    static func note(_ sample: GroupLagSampler.Report) -> String? {
+        let report = sample.lag
         if let topic = report.group.redriveTopic {
             return
                 "group \(report.group.id): its offsets mark the dead letters of \(topic) that were brought back; leave it as it is"
         }
         if let note = GroupTasks.note(report.group, history: report.history) { return note }
         let lag = report.lag
-        let isRead = !report.group.members.isEmpty
-        let behind = report.partitions.count { $0.lag > 0 }
+        let hasMembers = !report.group.members.isEmpty
+        let laggingCount = report.partitions.count { $0.lag > 0 }
         let notes =
-            (behind > 1 ? ["\(lag) records wait in \(behind) partitions"] : []) + uncommittedPartitionNotes(report)
-            + watched.shares.notes
+            (laggingCount > 1 ? ["\(lag) records wait in \(laggingCount) partitions"] : [])
+            + uncommittedPartitionNotes(report)
+            + sample.shares.notes
             + (report.isPaused ? ["\(report.group.state) (paused)"] : []) + report.stalls.map(\.text)
             + report.stalls.prefix(1).map { $0.advice(for: report.group.id.printable) }
-            + (lag > 0 && !isRead && report.stalls.isEmpty ? ["it has no members; start its consumers"] : [])
+            + (lag > 0 && !hasMembers && report.stalls.isEmpty ? ["it has no members; start its consumers"] : [])
         return notes.isEmpty ? nil : notes.map { "group \(report.group.id): \($0)" }.joined(separator: "\n")
     }
 
@@ -35,9 +36,9 @@ enum GroupListing {
         let partitions = report.unstarted
         guard let first = partitions.first else { return [] }
         let records = partitions.reduce(0) { $0 + $1.lag }
-        let place = partitions.count == 1 ? "\(first.partition)" : "\(partitions.count) partitions"
+        let location = partitions.count == 1 ? "\(first.partition)" : "\(partitions.count) partitions"
         return [
-            "it has committed nothing in \(place), so all \(records) records there count; with auto.offset.reset=latest it leaves them "
+            "it has committed nothing in \(location), so all \(records) records there count; with auto.offset.reset=latest it leaves them "
                 + "out"
         ]
     }
@@ -68,8 +69,8 @@ enum GroupListing {
             .both("CLIENT-ID", key: "client") { .optional($0.reader?.clientId) })
     }
 
-    static func lagDocument(_ watched: GroupLagSampler.Report) -> Json {
-        let report = watched.lag
+    static func lagDocument(_ sample: GroupLagSampler.Report) -> Json {
+        let report = sample.lag
         return .object(
             [
                 ("group", .string(report.group.id)), ("type", .string(report.group.type)),
@@ -78,7 +79,7 @@ enum GroupListing {
                 ("standstills", .array(report.stalls.map { .string($0.text) })),
             ]
                 + (report.group.type == "share"
-                    ? watched.shares.fields : GroupTasks.fields(report.group, history: report.history)))
+                    ? sample.shares.fields : GroupTasks.fields(report.group, history: report.history)))
     }
 
     private static func rate(_ value: Double) -> Json {
@@ -110,9 +111,9 @@ enum GroupListing {
 
     static func members(_ group: DescribedGroup, history: GroupHistory) -> Listing<DescribedMember> {
         func lastHeartbeatText(_ member: DescribedMember) -> String {
-            let known = history.members[member.id]
-            return (known?.timeSinceHeartbeat.map { TimeExpression.text($0) } ?? "-")
-                + (known?.isStale == true ? " (stale)" : "")
+            let status = history.members[member.id]
+            return (status?.timeSinceHeartbeat.map { TimeExpression.text($0) } ?? "-")
+                + (status?.isStale == true ? " (stale)" : "")
         }
         func names(_ partitions: [TopicPartition]) -> Json { .array(partitions.map { .string("\($0)") }) }
         let isStreams = group.type == "streams"
@@ -151,7 +152,7 @@ enum GroupListing {
             ] + GroupTasks.fields(group, history: history))
     }
 
-    /// Returns a text such as `logs:0,1,2 users:0`.
+    /// Formats partitions compactly, such as `logs:0,1,2 users:0`.
     static func text(_ partitions: [TopicPartition]) -> String {
         var parts: [String] = []
         var topic: String?

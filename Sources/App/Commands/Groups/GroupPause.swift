@@ -65,19 +65,19 @@ enum GroupPause {
     }
 }
 
-/// Records an interrupt signal for a command that must clean up before it ends. A process may have one instance.
+/// Records an interrupt signal for a command that must clean up before exiting. Create at most one per process.
 final class Interruption: Sendable {
     private let wasReceived = Atomic(false)
 
     var isInterrupted: Bool { wasReceived.load(ordering: .acquiring) }
 
-    init(_ real: RealEnvironment) throws {
-        try real.onSignal { _ in self.wasReceived.store(true, ordering: .releasing) }
+    init(_ runtime: RealEnvironment) throws {
+        try runtime.onSignal { _ in self.wasReceived.store(true, ordering: .releasing) }
     }
 }
 
 extension Session {
-    /// Returns those of `groups` that are paused.
+    /// Returns the subset of `groups` that are paused.
     func pausedGroups(of groups: [String]) throws -> Set<String> {
         let now = SystemClock().wallClock.milliseconds
         let values = try values(of: Admin.pauseKey, for: groups.map { .group($0) }).compactMapValues { Int64($0) }
@@ -96,37 +96,37 @@ extension Session {
         _ group: String, waitLimit: Duration, interruption: Interruption, body: () throws -> Value
     ) throws -> Value {
         try requirePausable(of: group)
-        let before = try values(of: Admin.pauseKey, for: [.group(group)])[group]
+        let previousPause = try values(of: Admin.pauseKey, for: [.group(group)])[group]
         let end = SystemClock().wallClock.milliseconds + (waitLimit + .seconds(60)).wholeMilliseconds
         let coordinator = coordinator(of: group)
         var fence = GroupFence(waitLimit: waitLimit)
         fence.isInterrupted = { interruption.isInterrupted }
-        var watch = GroupLagSampler(self, coordinator: coordinator)
-        fence.hanging = Set(((try? watch.fetchLag())?.lag.stalls ?? []).compactMap(\.member?.id))
+        var sampler = GroupLagSampler(self, coordinator: coordinator)
+        fence.hanging = Set(((try? sampler.fetchLag())?.lag.stalls ?? []).compactMap(\.member?.id))
         printDiagnostic("pausing group \(group) and waiting until its members have revoked their partitions")
         do {
             try admin { $0.setPause(of: group, end: "\(end)", completion: $1) }
             try awaitIdle(group, coordinator: coordinator, fence: fence)
             let value = try body()
-            try endPause(of: group, before: before)
+            try endPause(of: group, previousPause: previousPause)
             return value
         } catch let failure {
             do {
-                try endPause(of: group, before: before)
+                try endPause(of: group, previousPause: previousPause)
             } catch {
                 let until = TimeExpression.text(Timestamp(milliseconds: end))
                 throw Failure(
-                    "\(failure); the group may stay paused until \(until); resume it with martlet group resume \(group.shellWord)",
+                    "\(failure); the group may stay paused until \(until); resume it with martlet group resume \(group.shellQuoted)",
                     code: Failure.Code(rawValue: Failure.exitCode(of: failure)) ?? .failure)
             }
             throw failure
         }
     }
 
-    /// Restores `before`, the group's previous pause setting.
-    private func endPause(of group: String, before: String?) throws {
-        try admin { $0.setPause(of: group, end: before, completion: $1) }
-        printDiagnostic("group \(group) \(before == nil ? "was resumed" : "stays paused, as before")")
+    /// Restores `previousPause`, the group's previous pause setting.
+    private func endPause(of group: String, previousPause: String?) throws {
+        try admin { $0.setPause(of: group, end: previousPause, completion: $1) }
+        printDiagnostic("group \(group) \(previousPause == nil ? "was resumed" : "stays paused, as before")")
     }
 
     private func awaitIdle(_ group: String, coordinator: Confined<CoordinatorClient>, fence: GroupFence) throws {
@@ -141,7 +141,7 @@ extension Session {
         case .busy:
             throw Failure(
                 "members of group \(group) have not revoked their partitions; no offsets were changed; "
-                    + "martlet group members \(group.shellWord) names them")
+                    + "martlet group members \(group.shellQuoted) names them")
         }
     }
 }

@@ -1,6 +1,6 @@
-// `martlet group reset`: changes the committed offsets of groups. Prints the changes; `--execute` applies them.
+// `martlet group reset`: resets the committed offsets of groups. Prints the changes, and applies them with `--execute`.
 //
-// An offset outside of a partition becomes its start or end. The new offsets are in `ResetTarget`.
+// `ResetTarget` describes the requested offsets. An out-of-range offset is clamped to the partition's start or end.
 
 import AdminClient
 import Basics
@@ -52,14 +52,14 @@ enum GroupReset {
             ("martlet group reset --all-groups --to-current --export >offsets.csv", "save the offsets of all groups"),
             ("martlet group reset --from-file offsets.csv --execute", "restore them"),
         ],
-        runForCode: run)
+        runReturningExitCode: run)
 
     /// The new offset of a partition.
     private struct OffsetChange {
         var partition: TopicPartition
-        var position: ReadingPosition
+        var position: ConsumerLagPosition
         var to: Offset
-        /// The commit metadata, if the offset stays the one with which it was committed.
+        /// The commit metadata, preserved only if the new offset is the one it was committed with.
         var metadata = ""
     }
 
@@ -69,10 +69,10 @@ enum GroupReset {
         var scope: TopicScope
         /// Whether the command line names exactly one group.
         var isSingleGroup = false
-        /// Whether the command line names the groups. Then it is an error if a group has no offsets to reset.
+        /// Whether the groups were named explicitly, in which case a group with no offsets to reset is an error.
         var areNamed = false
-        /// Whether to reset topics of which a group has no committed offsets.
-        var allowsNew = true
+        /// Whether to reset topics for which a group has no committed offsets.
+        var allowsNewTopics = true
     }
 
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
@@ -82,9 +82,9 @@ enum GroupReset {
         let session = try Session(arguments)
         let selection = try selection(arguments, target: target, session: session)
         let shouldExecute = arguments.shouldExecute
-        var moved: [(group: String, moves: [OffsetChange])] = []
+        var changesByGroup: [(group: String, moves: [OffsetChange])] = []
         // The members commit when their partitions are revoked, so the current offsets are known only during the pause.
-        let interruption = shouldExecute && arguments.has("--fence") ? try Interruption(session.real) : nil
+        let interruption = shouldExecute && arguments.has("--fence") ? try Interruption(session.runtime) : nil
         let code = try session.forEachGroup(selection.groups, unless: interruption) { group in
             let coordinator = session.coordinator(of: group)
             func move() throws -> [OffsetChange] {
@@ -97,39 +97,39 @@ enum GroupReset {
                 try interruption.map {
                     try session.whilePaused(group, waitLimit: waitLimit, interruption: $0, body: move)
                 } ?? move()
-            moved.append((group, found))
+            changesByGroup.append((group, found))
         }
         let text: String
         if arguments.has("--export") {
-            text = csv(moved, namesGroups: !selection.isSingleGroup, withMetadata: arguments.has("--metadata"))
-            let count = moved.reduce(0) { $0 + $1.moves.count { !$0.metadata.isEmpty } }
+            text = csv(changesByGroup, namesGroups: !selection.isSingleGroup, withMetadata: arguments.has("--metadata"))
+            let count = changesByGroup.reduce(0) { $0 + $1.moves.count { !$0.metadata.isEmpty } }
             if count > 0, !arguments.has("--metadata") {
                 session.printDiagnostic("\(count) offsets have commit metadata; --metadata exports it, too")
             }
         } else if json {
-            let documents = moved.map { document($0.group, moves: $0.moves, shouldExecute: shouldExecute) }
+            let documents = changesByGroup.map { document($0.group, moves: $0.moves, shouldExecute: shouldExecute) }
             text = (selection.isSingleGroup ? documents.first ?? .null : .array(documents)).encoded + "\n"
         } else {
-            text = listing(moved).table.text(withHeadings: !arguments.has("--no-headers"))
+            text = listing(changesByGroup).table.text(withHeadings: !arguments.has("--no-headers"))
         }
         try TextTable.printText(text)
         if !arguments.has("--export") {
-            printImpact(moved, session: session)
+            printImpact(changesByGroup, session: session)
             if selection.isSingleGroup, selection.scope.isEmpty, !json {
                 warnAboutUncommittedPartitions(selection.groups[0], target: target, session: session)
             }
         }
-        if !shouldExecute, !arguments.has("--export"), moved.contains(where: { !$0.moves.isEmpty }) {
+        if !shouldExecute, !arguments.has("--export"), changesByGroup.contains(where: { !$0.moves.isEmpty }) {
             session.printDiagnostic("nothing was changed; --execute applies the changes")
         } else if shouldExecute, !json {
-            session.printDiagnostic("changed \(moved.reduce(0) { $0 + $1.moves.count }) offsets")
+            session.printDiagnostic("changed \(changesByGroup.reduce(0) { $0 + $1.moves.count }) offsets")
         }
         return code
     }
 
     /// Prints how many records the groups will skip or reread.
-    private static func printImpact(_ moved: [(group: String, moves: [OffsetChange])], session: Session) {
-        let changes = moved.flatMap(\.moves).map { $0.position.change(to: $0.to) }
+    private static func printImpact(_ changesByGroup: [(group: String, moves: [OffsetChange])], session: Session) {
+        let changes = changesByGroup.flatMap(\.moves).map { $0.position.change(to: $0.to) }
         let skipped = changes.reduce(0) { $0 + $1.skipped }
         let repeated = changes.reduce(0) { $0 + $1.repeated }
         if skipped > 0 { session.printDiagnostic("\(counted(skipped, singular: "unread record")) will be left out") }
@@ -154,7 +154,7 @@ enum GroupReset {
     private static func selection(_ arguments: Arguments, target: ResetTarget, session: Session) throws -> Selection {
         let named = arguments.all("--group")
         let topics = arguments.all("--topic")
-        let allowsNew = arguments.has("--allow-new-topics")
+        let allowsNewTopics = arguments.has("--allow-new-topics")
         if arguments.has("--all-groups") {
             guard named.isEmpty else {
                 throw UsageError(description: "--group and --all-groups cannot be combined")
@@ -162,14 +162,13 @@ enum GroupReset {
             return Selection(
                 groups: try session.allGroups(includingRedriveGroups: arguments.has("--export")),
                 scope: try TopicScope(arguments.positional + topics),
-                allowsNew: allowsNew)
+                allowsNewTopics: allowsNewTopics)
         }
         if !named.isEmpty {
             let isSingleGroup = named.count == 1
             return Selection(
                 groups: named, scope: try TopicScope(arguments.positional + topics), isSingleGroup: isSingleGroup,
-                areNamed: true,
-                allowsNew: isSingleGroup || allowsNew)
+                areNamed: true, allowsNewTopics: isSingleGroup || allowsNewTopics)
         }
         if case .table(let table) = target, arguments.positional.isEmpty, !table.names.isEmpty {
             return Selection(groups: table.names, scope: try TopicScope(topics))
@@ -206,25 +205,25 @@ enum GroupReset {
         let scope = selection.scope
         let current = try committed(session, coordinator: coordinator)
         var known = Set(current.keys.map(\.topic))
-        var wanted: [TopicPartition: OffsetTable.Entry] = [:]
+        var targetOffsets: [TopicPartition: OffsetTable.Entry] = [:]
         switch target {
         case .table(let table):
-            wanted = table.offsets(of: group)
+            targetOffsets = table.offsets(of: group)
             known.formUnion(table.groups[group]?.keys.map(\.topic) ?? [])
-        case .group(let other): wanted = try committed(session, coordinator: session.coordinator(of: other))
+        case .group(let other): targetOffsets = try committed(session, coordinator: session.coordinator(of: other))
         default: break
         }
-        if !scope.isEmpty { wanted = wanted.filter { scope.contains($0.key) } }
+        if !scope.isEmpty { targetOffsets = targetOffsets.filter { scope.contains($0.key) } }
         var partitions: [TopicPartition] =
             switch target {
-            case .table, .group: wanted.keys.sorted()
+            case .table, .group: targetOffsets.keys.sorted()
             default: scope.isEmpty ? current.keys.sorted() : try scope.partitions(session)
             }
         if partitions.isEmpty, selection.areNamed {
             throw Failure("group '\(group)' has no committed offsets of these partitions", code: .notFound)
         }
-        if !selection.allowsNew { partitions.removeAll { !known.contains($0.topic) } }
-        let found = try find(session, partitions: partitions, target: target)
+        if !selection.allowsNewTopics { partitions.removeAll { !known.contains($0.topic) } }
+        let found = try listOffsets(session, partitions: partitions, target: target)
         return try partitions.compactMap { partition in
             let bounds = found[partition] ?? [:]
             guard let start = bounds[.start], let end = bounds[.end] else {
@@ -239,19 +238,20 @@ enum GroupReset {
                 to = from + min(max(count, start - from), end - from)
             case .current: to = current[partition]?.offset ?? end
             case .table, .group:
-                guard let entry = wanted[partition] else { return nil }
+                guard let entry = targetOffsets[partition] else { return nil }
                 to = entry.offset
             }
-            let inside = min(max(to, start), end)
-            let source = wanted[partition] ?? current[partition]
+            let clamped = min(max(to, start), end)
+            let source = targetOffsets[partition] ?? current[partition]
             return OffsetChange(
                 partition: partition,
-                position: ReadingPosition(committed: current[partition]?.offset, start: start, end: end), to: inside,
-                metadata: source?.offset == inside ? source?.metadata ?? "" : "")
+                position: ConsumerLagPosition(committed: current[partition]?.offset, start: start, end: end),
+                to: clamped,
+                metadata: source?.offset == clamped ? source?.metadata ?? "" : "")
         }
     }
 
-    private static func find(
+    private static func listOffsets(
         _ session: Session, partitions: [TopicPartition], target: ResetTarget
     ) throws -> [TopicPartition: [OffsetSpec: Offset]] {
         var specs: [OffsetSpec] = [.start, .end]
@@ -287,10 +287,12 @@ enum GroupReset {
         let history = (try? session.history(coordinator)) ?? GroupHistory()
         let texts = group.members.prefix(5).map { member in
             let name = "\(member.clientId) at \(member.address)"
-            guard let known = history.members[member.id], let silence = known.timeSinceHeartbeat else { return name }
-            let heard = TimeExpression.text(silence)
-            let removal = TimeExpression.text(known.sessionTimeout)
-            return "\(name) (last heard \(heard) ago, removed after \(removal))"
+            guard let known = history.members[member.id], let heartbeatAge = known.timeSinceHeartbeat else {
+                return name
+            }
+            let ageText = TimeExpression.text(heartbeatAge)
+            let timeoutText = TimeExpression.text(known.sessionTimeout)
+            return "\(name) (last heard \(ageText) ago, removed after \(timeoutText))"
         }
         return ": " + texts.joined(separator: ", ")
             + (group.members.count > 5 ? " and \(group.members.count - 5) more" : "")
@@ -310,7 +312,7 @@ enum GroupReset {
 
     // MARK: Printing
 
-    private static func listing(_ moved: [(group: String, moves: [OffsetChange])]) -> Listing<
+    private static func listing(_ changesByGroup: [(group: String, moves: [OffsetChange])]) -> Listing<
         (group: String, move: OffsetChange)
     > {
         func change(_ move: OffsetChange) -> String {
@@ -318,17 +320,19 @@ enum GroupReset {
             return change > 0 ? "+\(change)" : "\(change)"
         }
         return Listing(
-            moved.flatMap { group, moves in moves.map { (group, $0) } }, .table("GROUP", cell: \.group),
+            changesByGroup.flatMap { group, moves in moves.map { (group, $0) } }, .table("GROUP", cell: \.group),
             .both("TOPIC", key: "topic") { .string($0.move.partition.topic) },
             .both("PARTITION", key: "partition") { .int($0.move.partition.partition) },
             .both("CURRENT-OFFSET", key: "current") { .optional($0.move.position.committed?.rawValue) },
             .both("NEW-OFFSET", key: "new") { .int($0.move.to.rawValue) }, .table("CHANGE") { change($0.move) })
     }
 
-    private static func csv(_ moved: [(group: String, moves: [OffsetChange])], namesGroups: Bool, withMetadata: Bool)
+    private static func csv(
+        _ changesByGroup: [(group: String, moves: [OffsetChange])], namesGroups: Bool, withMetadata: Bool
+    )
         -> String
     {
-        moved.flatMap { group, moves in
+        changesByGroup.flatMap { group, moves in
             moves.map { move in
                 let fields = [move.partition.topic, "\(move.partition.partition)", "\(move.to)"]
                 if withMetadata { return SeparatedText.row([group] + fields + [move.metadata]) + "\n" }

@@ -1,5 +1,5 @@
-// The states of the unfinished records of a share group, and the number of its dead letters. `martlet group describe`
-// prints them beside the lag.
+// Reports the states of a share group's unfinished records and its dead-letter count, which `martlet group describe`
+// prints with the lag.
 
 import AdminClient
 import Basics
@@ -45,7 +45,7 @@ struct ShareReport {
 }
 
 extension ShareRecords {
-    /// A text such as `3 unacked, 1 delayed after a failure`. Nil if there are no such records.
+    /// A summary such as `3 unacked, 1 delayed after a failure`, or nil if all counts are zero.
     fileprivate var countText: String? {
         let texts = [
             (acquired, "unacked"), (available, "to be delivered again"), (delayed, "delayed after a failure"),

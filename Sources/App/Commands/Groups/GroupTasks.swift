@@ -28,7 +28,7 @@ enum GroupTasks {
         ]
     }
 
-    /// The fields of a group in JSON; none unless it is a streams group.
+    /// The JSON fields specific to streams groups. Empty for other group types.
     static func fields(_ group: DescribedGroup, history: GroupHistory?) -> [(String, Json)] {
         guard group.type == "streams" else { return [] }
         let parts = group.subtopologies.map { part in

@@ -1,11 +1,10 @@
-// Offsets of partitions as text, for `group reset --export` and `--from-file`.
+// Parses the offset files that `group reset --export` writes and `--from-file` reads.
 //
-//     [GROUP,]TOPIC,PARTITION,OFFSET         Kafka's format; semicolons or tabs may separate the fields, as in spreadsheets
+//     [GROUP,]TOPIC,PARTITION,OFFSET         Kafka's format; also with semicolons or tabs, as in spreadsheets
 //     GROUP,TOPIC,PARTITION,OFFSET,METADATA  with the commit metadata
-//     TOPIC PARTITION OFFSET                 the format of rpk
+//     TOPIC PARTITION OFFSET                 rpk's format
 //
-// The first line may contain the names of the columns. `topic delete-records` also reads the JSON of
-// kafka-delete-records.
+// The first line may be a header row. `topic delete-records` also accepts the JSON format of kafka-delete-records.
 
 import Basics
 import Bytes
@@ -21,7 +20,8 @@ struct OffsetTable {
     /// The offsets by group. Lines without a group are under nil.
     private(set) var groups: [String?: [TopicPartition: Entry]] = [:]
 
-    /// `allowsEnd` also allows the JSON of kafka-delete-records, in which the offset -1 means the end.
+    /// `allowsEnd` also accepts the JSON format of kafka-delete-records, in which offset -1 means the end of the
+    /// partition.
     init(path: String, allowsEnd: Bool = false) throws {
         let text = try TextFile.read(path)
         if allowsEnd, text.first(where: { !$0.isWhitespace }) == "{" {
@@ -42,7 +42,7 @@ struct OffsetTable {
 
     // MARK: Lines
 
-    /// Parses the rows with the separator that makes most of them valid.
+    /// Parses the text with whichever separator yields the most valid rows.
     private mutating func read(rows text: String, path: String) throws {
         let start = text.hasPrefix("sep=") ? text.firstIndex(where: \.isNewline) : text.startIndex
         var best: (rows: [SeparatedRow], columns: Columns, good: Int)?
@@ -75,20 +75,20 @@ struct OffsetTable {
         return "\(shown): expected [group,] topic, partition, offset"
     }
 
-    /// The positions of the fields, from the first row or by the number of fields.
+    /// The column layout, taken from the header row or inferred from the number of fields.
     private struct Columns {
         private var indexes: [String: Int] = [:]
 
         init() {}
 
-        /// Returns nil if the row does not contain the names of the columns.
+        /// Returns nil if the row is not a header row.
         init?(_ headings: [String]) {
             for (index, heading) in headings.enumerated() { indexes[heading.lowercased()] = index }
             guard indexes["topic"] != nil, indexes["partition"] != nil, indexes["offset"] != nil else { return nil }
         }
 
-        /// Parses whole numbers, also in the form `5.0`, which some programs write for columns with empty cells.
-        private static func whole(_ text: String) -> Int64? {
+        /// Parses an integer, also accepting `5.0`, which some programs write for columns that have empty cells.
+        private static func integer(_ text: String) -> Int64? {
             Int64(text.hasSuffix(".0") ? text.dropLast(2) : text[...])
         }
 
@@ -103,9 +103,8 @@ struct OffsetTable {
             guard !indexes.isEmpty || (3...5).contains(fields.count) else { return nil }
             let first = fields.count == 3 ? 0 : 1
             guard let topic = field("topic", first), !topic.isEmpty,
-                let partition = field("partition", first + 1).flatMap(Columns.whole).flatMap({ Int32(exactly: $0) }),
-                partition >= 0,
-                let offset = field("offset", first + 2).flatMap(Columns.whole), offset >= 0
+                let partition = field("partition", first + 1).flatMap(Columns.integer).flatMap({ Int32(exactly: $0) }),
+                partition >= 0, let offset = field("offset", first + 2).flatMap(Columns.integer), offset >= 0
             else { return nil }
             let metadata = field("metadata", first + 3) ?? ""
             return (
@@ -118,8 +117,8 @@ struct OffsetTable {
     // MARK: JSON
 
     private mutating func read(json text: String, path: String) throws {
-        let whole = try Json(text: text, path: path)
-        guard case .array(let items)? = whole["partitions"] else {
+        let document = try Json(text: text, path: path)
+        guard case .array(let items)? = document["partitions"] else {
             throw Failure("\(path): 'partitions' is missing", code: .usage)
         }
         for item in items {

@@ -1,4 +1,4 @@
-// The options of `martlet group reset` for the new offsets, including the names in Kafka's tools and in rpk.
+// Parses the target of `martlet group reset`, accepting the option names of Kafka's tools and rpk.
 
 import Basics
 import ClientCore

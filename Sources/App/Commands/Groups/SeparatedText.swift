@@ -1,7 +1,7 @@
-// Parses and writes rows of fields, separated by commas, semicolons, tabs or spaces, as in spreadsheets, Kafka's tools
-// and rpk. As in RFC 4180, a quoted field may contain separators, line ends, and "" for a quotation mark.
+// Reads and writes CSV-style rows delimited by commas, semicolons, tabs or spaces, as produced by spreadsheets, Kafka's
+// tools and rpk. As in RFC 4180, a quoted field may contain separators, newlines, and "" for a quotation mark.
 
-/// A row with the number of its first line.
+/// A parsed row and the line number on which it starts.
 struct SeparatedRow {
     var line: Int
     var fields: [String]
@@ -11,7 +11,7 @@ enum SeparatedText {
     /// The supported separators, the most common first. A space stands for any number of spaces and tabs.
     static let separators: [Unicode.Scalar] = [",", ";", "\t", " "]
 
-    /// Returns the rows of a text without empty rows and comments, which begin with `#`.
+    /// Parses `text` into rows, skipping empty rows and `#` comments.
     static func rows(_ text: String, separator: Unicode.Scalar) -> [SeparatedRow] {
         var reader = RowReader(separator: separator)
         for scalar in text.unicodeScalars { reader.append(scalar) }
@@ -19,7 +19,7 @@ enum SeparatedText {
         return reader.rows
     }
 
-    /// Returns a row with commas, without a line end. `rows` can read it.
+    /// Formats a comma-separated row that `rows` can parse, without a trailing newline.
     static func row(_ fields: [String]) -> String {
         fields.map { field in
             let isPlain =
@@ -40,8 +40,8 @@ private struct RowReader {
     private(set) var rows: [SeparatedRow] = []
     private var fields: [String] = []
     private var field = String.UnicodeScalarView()
-    /// The length up to the last quoted character. Spaces after it are removed.
-    private var kept = 0
+    /// The field's length up to its last quoted character. Trailing whitespace is trimmed only beyond this point.
+    private var quotedLength = 0
     private var isQuoted = false
     private var wasQuoted = false
     private var isComment = false
@@ -56,14 +56,14 @@ private struct RowReader {
         let isLineEnd = scalar == "\n" || scalar == "\r"
         if scalar == "\r" || (scalar == "\n" && last != "\r") { line += 1 }
         if isQuoted {
-            if scalar == "\"" { isQuoted = false } else { keep(scalar) }
+            if scalar == "\"" { isQuoted = false } else { appendQuoted(scalar) }
         } else if isLineEnd {
             if !(scalar == "\n" && last == "\r") { endRow() }
         } else if isComment {
             return
         } else if scalar == "\"", wasQuoted ? last == "\"" : field.isEmpty {
-            // Two quotation marks in a quoted field mean one.
-            if wasQuoted { keep(scalar) }
+            // A doubled quotation mark in a quoted field is an escaped one.
+            if wasQuoted { appendQuoted(scalar) }
             isQuoted = true
             wasQuoted = true
         } else if scalar == separator || (separator == " " && scalar == "\t") {
@@ -75,16 +75,16 @@ private struct RowReader {
         }
     }
 
-    private mutating func keep(_ scalar: Unicode.Scalar) {
+    private mutating func appendQuoted(_ scalar: Unicode.Scalar) {
         field.append(scalar)
-        kept = field.count
+        quotedLength = field.count
     }
 
     private mutating func endField() {
-        while field.count > kept, field.last?.properties.isWhitespace ?? false { field.removeLast() }
+        while field.count > quotedLength, field.last?.properties.isWhitespace ?? false { field.removeLast() }
         fields.append(String(field))
         field = String.UnicodeScalarView()
-        kept = 0
+        quotedLength = 0
         wasQuoted = false
     }
 

@@ -29,7 +29,7 @@ package enum LogCommand {
             ("martlet log verify --online data -o json", "check during operation, with JSON output"),
             ("martlet log verify data/logs-0/00000000000000000000.log", "check one segment with its indexes"),
         ],
-        isClient: false, runForCode: runVerify)
+        isClient: false, runReturningExitCode: runVerify)
 
     @Sendable private static func runVerify(_ arguments: Arguments) throws -> Int32 {
         guard !arguments.positional.isEmpty else { throw UsageError(description: "DIR is missing") }
@@ -39,13 +39,13 @@ package enum LogCommand {
     }
 }
 
-/// The kind of a path on the command line.
+/// What a command-line path refers to: a log directory, a partition directory or a segment file.
 enum LogTarget {
-    case folder
+    case logDirectory
     case partition
     case segment(directory: String, base: Offset)
 
-    /// Removes slashes at the end.
+    /// Removes trailing slashes.
     static func trimmed(_ path: String) -> String {
         var path = path
         while path.count > 1, path.hasSuffix("/") { path.removeLast() }
@@ -58,7 +58,7 @@ enum LogTarget {
         }
         guard !attributes.isDirectory else {
             let entries = try files.entries(path)
-            self = entries.contains { SegmentFiles.parse($0.name)?.kind == .log } ? .partition : .folder
+            self = entries.contains { SegmentFiles.parse($0.name)?.kind == .log } ? .partition : .logDirectory
             return
         }
         let parts = path.split(separator: "/", omittingEmptySubsequences: false)
@@ -110,7 +110,7 @@ struct LogVerify {
 
     mutating func run(_ path: String) throws {
         switch try LogTarget(path, files: files) {
-        case .folder:
+        case .logDirectory:
             let lock = isOnline ? nil : try LogTarget.lock(path, files: files)
             let checker = try DirectoryCheck(path, fileSystem: files, isOnline: isOnline)
             let partitions = try checker.partitions()
@@ -166,12 +166,13 @@ struct LogVerify {
 }
 
 extension LogFinding {
-    /// `FILE:POSITION: kind: text`, and the number of good records after it.
+    /// Formats the finding as `FILE:POSITION: kind: text`, plus the number of intact records that follow any
+    /// corruption.
     var line: String {
-        let place = position.map { "\(path):\($0)" } ?? path
+        let location = position.map { "\(path):\($0)" } ?? path
         let rest =
             damage == nil ? "" : "; the log has \(batchesAfter) good batches with \(recordsAfter) records after it"
-        return "\(place): \(kind.rawValue): \(text)\(rest)"
+        return "\(location): \(kind.rawValue): \(text)\(rest)"
     }
 
     var json: Json {

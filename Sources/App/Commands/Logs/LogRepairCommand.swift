@@ -23,7 +23,7 @@ enum LogRepairCommand {
             ("martlet log repair data --drop-damaged --execute", "keep every good batch"),
             ("martlet log repair data --truncate --execute", "keep the records before the damage"),
         ],
-        isClient: false, runForCode: run)
+        isClient: false, runReturningExitCode: run)
 
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
         let path = LogTarget.trimmed(try arguments.required(0, name: "DIR"))
@@ -61,7 +61,8 @@ private struct RepairRun {
     }
 
     func run() throws -> Int32 {
-        guard case .folder = try LogTarget(path, files: files), try files.attributes(path + "/meta.properties") != nil
+        guard case .logDirectory = try LogTarget(path, files: files),
+            try files.attributes(path + "/meta.properties") != nil
         else {
             throw Failure(
                 "\(path) is not a log directory; repair needs the whole directory with its checkpoints", code: .notFound
@@ -72,7 +73,9 @@ private struct RepairRun {
         let partitions = try directory.partitions()
         if executes {
             for partition in partitions {
-                for action in try LogRepair.finishInterrupted(directory.directory(of: partition), fileSystem: files) {
+                for action in try LogRepair.recoverInterruptedSwaps(
+                    directory.directory(of: partition), fileSystem: files)
+                {
                     try output.write("\(partition): \(action)\n")
                 }
             }
@@ -130,20 +133,20 @@ private struct RepairRun {
                 "the metadata log must not have gaps; use --truncate, which loses the later metadata records of this node"
             )
         }
-        var ends: [TopicPartition: Offset] = [:]
+        var endOffsets: [TopicPartition: Offset] = [:]
         var unrepairedCount = 0
         for checked in reports where !checked.report.findings.isEmpty || directory.lacksRecoveryPoints {
             let partition = checked.partition
             let report = checked.report
             var repair = LogRepair(directory.directory(of: partition), fileSystem: files, report: report)
-            ends[partition] = try repair.run(isDamaged(report) ? mode : nil)
+            endOffsets[partition] = try repair.run(isDamaged(report) ? mode : nil)
             for action in repair.actions { try output.write("\(partition): \(action)\n") }
-            let lost = report.findings.filter { $0.kind == .metadataSnapshot || $0.kind == .unreadable }
-            for finding in lost { try output.write("\(partition): cannot repair \(finding.path)\n") }
-            unrepairedCount += lost.count
+            let unrepairable = report.findings.filter { $0.kind == .metadataSnapshot || $0.kind == .unreadable }
+            for finding in unrepairable { try output.write("\(partition): cannot repair \(finding.path)\n") }
+            unrepairedCount += unrepairable.count
         }
-        if !directory.findings.isEmpty || !ends.isEmpty {
-            try directory.writeCheckpoints(ends)
+        if !directory.findings.isEmpty || !endOffsets.isEmpty {
+            try directory.writeCheckpoints(endOffsets)
             try output.write("updated the checkpoints of \(path)\n")
         }
         return unrepairedCount == 0 ? 0 : Failure.Code.failure.rawValue

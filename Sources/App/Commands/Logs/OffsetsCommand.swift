@@ -1,5 +1,5 @@
-// `martlet offsets TOPIC` and `martlet topic offsets TOPIC`: print the offsets of partitions. `martlet offsets
-// --segment` prints a log file by `SegmentDump`.
+// `martlet offsets TOPIC` and `martlet topic offsets TOPIC`: print partition offsets. With `--segment`, dumps a log
+// file using `SegmentDump`.
 
 import AdminClient
 import Basics
@@ -33,7 +33,7 @@ package enum OffsetsCommand {
                 "print batches and records as JSON"
             ),
         ],
-        runForCode: { arguments in
+        runReturningExitCode: { arguments in
             let groups = arguments.all("-g")
             if !groups.isEmpty {
                 for option in ["--at", "--segment", "--records"] where arguments.has(option) {
@@ -93,7 +93,7 @@ enum TopicOffsets {
                 session.printDiagnostic("topic \(topic) is compacted, so it may have fewer records than COUNT")
             }
         }
-        // The offsets that were found are printed before the error of a partition.
+        // Report a partition's error only after printing the offsets that were found.
         let needed = found.filter { at != nil || [.start, .end].contains($0.spec) }
         if let error = needed.lazy.compactMap(\.error).first { throw Failure(error) }
     }
@@ -129,7 +129,7 @@ enum TopicOffsets {
             .table("TIMESTAMP") { TimeExpression.text($0.timestamp) })
     }
 
-    /// A partition of the overview. Values that the broker does not return are nil.
+    /// One partition's row in the overview. Values that the broker did not return are nil.
     private struct Row {
         var partition: Int32
         var begin: Offset?
@@ -144,8 +144,8 @@ enum TopicOffsets {
     private static func overview(_ session: Session, info: TopicInfo, found: [FoundOffset]) -> [Row] {
         let sizes: [ReplicaSize] = session.call(within: session.timeout) { $0.sizes(of: [info], completion: $1) }
         return info.partitions.map { partition in
-            let own = found.filter { $0.partition.partition == partition.partition && $0.error == nil }
-            func item(_ spec: OffsetSpec) -> FoundOffset? { own.first { $0.spec == spec } }
+            let partitionOffsets = found.filter { $0.partition.partition == partition.partition && $0.error == nil }
+            func item(_ spec: OffsetSpec) -> FoundOffset? { partitionOffsets.first { $0.spec == spec } }
             let size = sizes.first { $0.partition.partition == partition.partition }
             func time(_ item: FoundOffset?) -> Timestamp? {
                 guard let item, item.timestamp != .none else { return nil }
@@ -153,8 +153,7 @@ enum TopicOffsets {
             }
             return Row(
                 partition: partition.partition, begin: item(.start)?.offset, end: item(.end)?.offset,
-                bytes: size?.bytes,
-                first: time(item(firstTimestamp)), last: time(item(.maxTimestamp)))
+                bytes: size?.bytes, first: time(item(firstTimestamp)), last: time(item(.maxTimestamp)))
         }
     }
 

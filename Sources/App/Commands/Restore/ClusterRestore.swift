@@ -56,7 +56,7 @@ struct ClusterRestore {
     private var session: Session { saved.session }
 
     private var isReadOnly: Bool { arguments.has("--read-only") }
-    private var rules: [AccessRule] { (description["acls"]?.items ?? []).compactMap(AccessRule.init(saved:)) }
+    private var rules: [AclBinding] { (description["acls"]?.items ?? []).compactMap(AclBinding.init(saved:)) }
 
     @Sendable private static func run(_ arguments: Arguments) throws {
         let isReadOnly = arguments.has("--read-only")
@@ -66,8 +66,8 @@ struct ClusterRestore {
         let saved = SavedCluster(session: try Session(arguments, defaultTimeout: .seconds(60)))
         try checkOwner(saved, isReadOnly: isReadOnly)
         if arguments.has("--keep-local") {
-            let used = try saved.session.objectIds()
-            guard try saved.topics().contains(where: { $0.id.flatMap { used[$0] } != nil }) else {
+            let topicsByObjectId = try saved.session.objectIds()
+            guard try saved.topics().contains(where: { $0.id.flatMap { topicsByObjectId[$0] } != nil }) else {
                 throw Failure(
                     "this cluster has none of the bucket's topics, so there is nothing to keep; restore without --keep-local"
                 )
@@ -108,7 +108,7 @@ struct ClusterRestore {
         self.saved = saved
         self.arguments = arguments
         existing = Set(try saved.session.topicNames())
-        description = try saved.description()
+        description = try saved.clusterMetadata()
         let all = try saved.topics()
         let tiered = ClusterRestore.current(among: all, description: description)
         omitted = all.filter { tiered[$0.name]?.id != $0.id }.map(\.name)
@@ -117,12 +117,12 @@ struct ClusterRestore {
         }
         let objects = try tiered.compactMapValues { try $0.id.map(saved.objects) }
         history = try SavedHistory.choose(for: Array(objects.values), saved: saved, arguments: arguments)
-        let used = try saved.session.objectIds()
+        let topicsByObjectId = try saved.session.objectIds()
         for topic in (tiered.values + others).sorted(by: { $0.name < $1.name }) {
             try add(
                 TopicRestore(
                     topic, objects: objects[topic.name] ?? SavedObjects(), of: history.writers, arguments: arguments),
-                used: used)
+                topicsByObjectId: topicsByObjectId)
         }
         guard
             try (saved.trustedWriters() ?? []).isDisjoint(
@@ -136,13 +136,13 @@ struct ClusterRestore {
         shareGroups = clampedOffsets(try saved.offsets(ofShareGroups: true, in: ids))
         if !rules.isEmpty {
             attempt("the access rules") {
-                _ = try $0.admin { $0.listAcls(AccessFilter(), completion: $1) } as [AccessRule]
+                _ = try $0.admin { $0.listAcls(AclFilter(), completion: $1) } as [AclBinding]
             }
         }
     }
 
-    /// The topics that the lost cluster still had, by name. A copy of the cluster may have created others with the same
-    /// names.
+    /// The topics that existed when the cluster was lost, by name. A clone of the cluster may have created others with
+    /// the same names.
     private static func current(among topics: [SavedTopic], description: Json) -> [String: SavedTopic] {
         func ids(_ field: String) -> Set<Uuid?> { Set((description[field]?.items ?? []).map { Uuid($0.text ?? "") }) }
         let known = ids("tiered")
@@ -152,8 +152,8 @@ struct ClusterRestore {
     }
 
     /// Adds a topic to the plan if it can be created, or if an interrupted restore has created it.
-    private mutating func add(_ restore: TopicRestore, used: [Uuid: String]) throws {
-        if let owner = restore.topic.id.flatMap({ used[$0] }) {
+    private mutating func add(_ restore: TopicRestore, topicsByObjectId: [Uuid: String]) throws {
+        if let owner = restore.topic.id.flatMap({ topicsByObjectId[$0] }) {
             let key = TieringConfiguration.epochKey
             let settings: [String: [ConfigEntry]] = try session.admin {
                 $0.configs([.topic(owner)], keys: [key], completion: $1)
@@ -169,7 +169,7 @@ struct ClusterRestore {
             guard existing.contains(restore.name) else {
                 return try restore.create(arguments, session: session, validateOnly: true)
             }
-            guard let id = restore.topic.id, used[id] != restore.name else { return }
+            guard let id = restore.topic.id, topicsByObjectId[id] != restore.name else { return }
             throw Failure(
                 "the name is taken, perhaps because a running client has auto-created it; stop the clients and delete that topic"
             )
@@ -240,12 +240,12 @@ struct ClusterRestore {
 
     /// Runs a step and records any failure, so one run reports all failures. Returns whether the step succeeded.
     @discardableResult
-    private mutating func attempt(_ what: String, step: (Session) throws -> Void) -> Bool {
+    private mutating func attempt(_ subject: String, step: (Session) throws -> Void) -> Bool {
         do {
             try step(session)
             return true
         } catch {
-            let line = "\(what.printable): \(error)"
+            let line = "\(subject.printable): \(error)"
             if !failures.contains(line) { failures.append(line) }
             return false
         }
@@ -362,7 +362,7 @@ struct ClusterRestore {
     }
 }
 
-extension AccessRule {
+extension AclBinding {
     fileprivate init?(saved rule: Json) {
         func number(_ name: String) -> Int8 { Int8(clamping: rule[name]?.integer ?? 0) }
         self.init(

@@ -11,7 +11,7 @@ struct RestoredSettings {
     /// Tells the operator how retention differs from before.
     private(set) var warning: String?
 
-    /// `oldest` is the retention time of the oldest object. `overrides` are from the command line.
+    /// `oldest` is the timestamp that retention uses for the oldest object. `overrides` come from the command line.
     init(_ topic: SavedTopic, oldest: Timestamp?, overrides: [String: String], now: Timestamp) {
         values = Dictionary(topic.settings.map { ($0.name, $0.value) }) { $1 }
         guard topic.id != nil else { return }

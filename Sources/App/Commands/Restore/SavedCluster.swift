@@ -60,7 +60,7 @@ struct SavedCluster {
         }
     }
 
-    /// Nil if there is no such object.
+    /// Returns an object's text, or nil if it does not exist.
     func text(_ name: String) throws -> String? {
         let chunks = try entries("get \(name)").compactMap(\.value)
         return chunks.isEmpty ? nil : chunks.joined()
@@ -126,7 +126,7 @@ struct SavedCluster {
     }
 
     /// The most recently saved cluster metadata.
-    func description() throws -> Json {
+    func clusterMetadata() throws -> Json {
         try list("cluster/").last.flatMap { try json("cluster/\($0.name)") } ?? .null
     }
 

@@ -10,13 +10,13 @@ import Log
 /// The listing of one topic's objects.
 struct SavedObjects {
     private(set) var names: [Int32: [ObjectName]] = [:]
-    private(set) var marks: [Int32: [StartMark]] = [:]
+    private(set) var marks: [Int32: [StartOffsetMarker]] = [:]
 
     init(_ listing: [(name: Substring, size: Int)] = []) {
         for (path, size) in listing {
             let parts = path.split(separator: "/")
             guard parts.count == 2, let index = Int32(parts[0]) else { continue }
-            if let mark = StartMark(parts[1]) { marks[index, default: []].append(mark) }
+            if let mark = StartOffsetMarker(parts[1]) { marks[index, default: []].append(mark) }
             if let name = ObjectName(parts[1]), size > 0 { names[index, default: []].append(name) }
         }
     }
@@ -29,14 +29,14 @@ struct SavedObjects {
     }
 }
 
-/// The records of one topic in one history.
+/// The restorable records of one topic within one `SavedHistory`.
 struct SavedRecords {
     /// The restorable offset range of each partition that has objects.
     private(set) var offsets: [Int32: Range<Offset>] = [:]
     private(set) var lastObjects: [Int32: ObjectName] = [:]
     /// The ranges within `offsets` that no object covers.
     private(set) var holes: [(partition: Int32, offsets: Range<Offset>)] = []
-    /// The retention times of the objects; nil without objects.
+    /// The range of the objects' retention timestamps, or nil if there are no objects.
     private(set) var times: ClosedRange<Timestamp>?
 
     /// Each partition ends after the last object of its highest leader epoch, where a broker would resume.
@@ -55,7 +55,7 @@ struct SavedRecords {
             let range = start..<max(start, last?.end ?? start)
             offsets[index] = range
             lastObjects[index] = last
-            holes += ObjectList(names.map { ObjectList.Object($0, size: 1) }).holes(in: range).map { (index, $0) }
+            holes += ObjectList(names.map { ObjectList.Object($0, size: 1) }).gaps(in: range).map { (index, $0) }
             for name in names where name.end > start && name.base < range.upperBound {
                 times = min(times?.lowerBound ?? name.time, name.time)...max(times?.upperBound ?? name.time, name.time)
             }
@@ -66,7 +66,7 @@ struct SavedRecords {
     var count: Int64 { offsets.values.reduce(0) { $0 + ($1.upperBound - $1.lowerBound) } - missingCount }
 }
 
-/// The writers of one cluster, including those from before it was copied or restored.
+/// One lineage of uploads, identified by a cluster's writer IDs, including those from before it was cloned or restored.
 struct SavedHistory {
     static let option = OptionSpec(
         "--history", value: "ID",
@@ -82,8 +82,8 @@ struct SavedHistory {
         var newest: Timestamp { records.flatMap(\.lastObjects.values).map(\.time).max() ?? .none }
         var count: Int64 { records.reduce(0) { $0 + $1.count } }
 
-        /// Whether `other` is a later state of this history. The copy of a running cluster also knows all its writers,
-        /// but diverges.
+        /// Whether `other` is a later state of this history. Comparing writer sets is not enough, because a clone of a
+        /// running cluster inherits all its writers and then diverges.
         func isContinued(by other: Candidate, in topics: [SavedObjects]) -> Bool {
             guard history.writers.isSubset(of: other.history.writers) else { return false }
             let added = other.history.writers.subtracting(history.writers)
@@ -96,7 +96,7 @@ struct SavedHistory {
         }
     }
 
-    /// Returns the writers whose objects are restored, and a line of the plan for each history that is left out.
+    /// Returns the writers whose objects will be restored, and a line for the printed plan about each omitted history.
     static func choose(for topics: [SavedObjects], saved: SavedCluster, arguments: Arguments) throws -> (
         writers: Set<WriterId>, omitted: [String]
     ) {
@@ -108,15 +108,16 @@ struct SavedHistory {
             }
         }
         // Only a cluster with confirmed bucket ownership lists its writers in the saved metadata.
-        let owner = Set((try saved.description()["writers"]?.items ?? []).compactMap { WriterId($0.text ?? "") })
+        let owner = Set((try saved.clusterMetadata()["writers"]?.items ?? []).compactMap { WriterId($0.text ?? "") })
         var chosen =
             candidates.first { $0.history.writers.isSubset(of: owner) }
             ?? candidates.max { ($0.newest, $0.count) < ($1.newest, $1.count) }
-        if let wanted = arguments.value("--history") {
-            chosen = candidates.first { $0.history.id == wanted }
+        if let requestedId = arguments.value("--history") {
+            chosen = candidates.first { $0.history.id == requestedId }
             if chosen == nil {
                 throw Failure(
-                    "the bucket has no history \(wanted.printable); --dry-run lists its histories", code: .notFound)
+                    "the bucket has no history \(requestedId.printable); --dry-run lists its histories", code: .notFound
+                )
             }
         }
         guard let chosen else { return (Set(topics.flatMap(\.writers)), []) }

@@ -29,8 +29,7 @@ struct TopicRestore {
         options: [
             OptionSpec("--id", value: "ID", help: "Which of several topics with this name. Default: the last one."),
             OptionSpec("--as", value: "NAME", help: "Give the topic another name."), replicasOption, settingOption,
-            SavedHistory.option,
-            dryRunOption, CommandSpec.yesOption,
+            SavedHistory.option, dryRunOption, CommandSpec.yesOption,
             CommandSpec.outputOption, CommandSpec.headersOption,
         ],
         examples: [
@@ -49,7 +48,7 @@ struct TopicRestore {
 
     let topic: SavedTopic
     let records: SavedRecords
-    /// The highest epoch of any history.
+    /// The highest leader epoch across all histories.
     let lastEpoch: LeaderEpoch
     let settings: RestoredSettings
     var name: String
@@ -85,13 +84,15 @@ struct TopicRestore {
         try arguments.requireAtMost(1)
         let saved = SavedCluster(session: try Session(arguments, defaultTimeout: .seconds(60)))
         let all = try saved.topics()
-        let used = try saved.session.objectIds()
-        guard let name = arguments.positional.first else { return try list(all, used: used, arguments: arguments) }
-        let named = all.filter {
+        let topicsByObjectId = try saved.session.objectIds()
+        guard let name = arguments.positional.first else {
+            return try list(all, topicsByObjectId: topicsByObjectId, arguments: arguments)
+        }
+        let candidates = all.filter {
             $0.name == name && (arguments.value("--id") ?? "\($0.id ?? .zero)") == "\($0.id ?? .zero)"
         }
-        guard let topic = named.last(where: { used[$0.id ?? .zero] == nil }) else {
-            guard let owner = named.last?.id.flatMap({ used[$0] }) else {
+        guard let topic = candidates.last(where: { topicsByObjectId[$0.id ?? .zero] == nil }) else {
+            guard let owner = candidates.last?.id.flatMap({ topicsByObjectId[$0] }) else {
                 throw Failure(
                     "the bucket has no topic \(name.printable) of this cluster; martlet topic restore lists what it has",
                     code: .notFound)
@@ -101,7 +102,7 @@ struct TopicRestore {
             )
         }
         let objects = try topic.id.map(saved.objects) ?? SavedObjects()
-        let history = try history(of: objects, used: used, saved: saved, arguments: arguments)
+        let history = try history(of: objects, topicsByObjectId: topicsByObjectId, saved: saved, arguments: arguments)
         var restore = try TopicRestore(topic, objects: objects, of: history.writers, arguments: arguments)
         restore.name = arguments.value("--as") ?? name
         guard !(try saved.session.topicNames().contains(restore.name)) else {
@@ -121,7 +122,7 @@ struct TopicRestore {
     /// Chooses the writers whose objects are restored. A topic written by this cluster keeps this cluster's history;
     /// any other requires trusting new writers.
     private static func history(
-        of objects: SavedObjects, used: [Uuid: String], saved: SavedCluster, arguments: Arguments
+        of objects: SavedObjects, topicsByObjectId: [Uuid: String], saved: SavedCluster, arguments: Arguments
     )
         throws
         -> (writers: Set<WriterId>, omitted: [String])
@@ -137,7 +138,8 @@ struct TopicRestore {
         let adopted = history.writers.intersection(objects.writers).subtracting(trusted)
         let wouldMix =
             try !objects.writers.intersection(trusted).isSubset(of: history.writers)
-            || !adopted.isEmpty && used.keys.contains { try !saved.objects(of: $0).writers.isDisjoint(with: adopted) }
+            || !adopted.isEmpty
+                && topicsByObjectId.keys.contains { try !saved.objects(of: $0).writers.isDisjoint(with: adopted) }
         guard wouldMix else { return history }
         throw Failure(
             "another copy of this cluster wrote these records, and its objects would mix with this cluster's; "
@@ -158,15 +160,15 @@ struct TopicRestore {
         }.joined()
     }
 
-    private static func list(_ topics: [SavedTopic], used: [Uuid: String], arguments: Arguments) throws {
+    private static func list(_ topics: [SavedTopic], topicsByObjectId: [Uuid: String], arguments: Arguments) throws {
         try Listing(
             topics, .both("TOPIC", key: "topic") { .string($0.name) },
             .both("ID", key: "id") { .string("\($0.id ?? .zero)") },
             .both("PARTITIONS", key: "partitions") { .int($0.partitionCount) },
             .both("STATE", key: "state") {
-                .string(used[$0.id ?? .zero] != nil ? "in use" : $0.deleted == nil ? "unknown" : "deleted")
+                .string(topicsByObjectId[$0.id ?? .zero] != nil ? "in use" : $0.deleted == nil ? "unknown" : "deleted")
             },
-            .time("DELETED", key: "deleted") { used[$0.id ?? .zero] == nil ? $0.deleted : nil }
+            .time("DELETED", key: "deleted") { topicsByObjectId[$0.id ?? .zero] == nil ? $0.deleted : nil }
         ).print(arguments)
     }
 

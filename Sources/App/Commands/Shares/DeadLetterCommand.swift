@@ -35,8 +35,7 @@ package enum DeadLetterCommand {
         options: [
             groupOption,
             OptionSpec("-n", "--max-messages", value: "N", help: "Number of dead letters to show. Default: 10."),
-            CommandSpec.outputOption,
-            CommandSpec.headersOption,
+            CommandSpec.outputOption, CommandSpec.headersOption,
         ],
         examples: [
             ("martlet dlq peek dlq.jobs", "show the oldest dead letters"),
@@ -56,7 +55,7 @@ package enum DeadLetterCommand {
         ],
         run: runPurge)
 
-    /// Returns the topic of the argument, or that of the group in `-g`.
+    /// Returns the dead-letter topic named by the argument, or the one configured for the `-g` group.
     static func topic(_ arguments: Arguments, session: Session) throws -> DeadLetterTopic {
         try arguments.requireAtMost(arguments.has("-g") ? 0 : 1)
         guard let group = arguments.value("-g") else {
@@ -65,7 +64,7 @@ package enum DeadLetterCommand {
         let entries: [ConfigEntry] = try session.admin { $0.describeConfigs(.group(group), completion: $1) }
         guard let name = entries[DeadLetterTopic.nameKey], !name.isEmpty else {
             throw Failure(
-                "group '\(group.printable)' has no dead-letter topic; set one with martlet group set \(group.shellWord) "
+                "group '\(group.printable)' has no dead-letter topic; set one with martlet group set \(group.shellQuoted) "
                     + "\(DeadLetterTopic.nameKey)=dlq.NAME", code: .notFound)
         }
         return try topic(named: name, session: session)
@@ -99,19 +98,19 @@ package enum DeadLetterCommand {
             .both("REDRIVEN", key: "redriven") { .int($0.topic.redrivenCount) },
             .time("LATEST", key: "latest") { $0.latest }
         ).print(arguments)
-        let waiting = rows.filter { $0.topic.pendingCount > 0 }.map(\.name)
+        let pending = rows.filter { $0.topic.pendingCount > 0 }.map(\.name)
         guard !session.isQuiet else { return }
-        for hint in hints(session, isEmpty: rows.isEmpty, waiting: waiting, enabled: enabled) {
+        for hint in hints(session, isEmpty: rows.isEmpty, pending: pending, enabled: enabled) {
             session.printDiagnostic(hint)
         }
     }
 
     /// Suggests next steps for pending dead letters and for share groups whose dead-letter topic is missing or not
     /// enabled.
-    private static func hints(_ session: Session, isEmpty: Bool, waiting: [String], enabled: [String: String])
+    private static func hints(_ session: Session, isEmpty: Bool, pending: [String], enabled: [String: String])
         -> [String]
     {
-        var hints = waiting.prefix(1).map { topic in
+        var hints = pending.prefix(1).map { topic in
             "martlet dlq peek \(topic.printable) says why they are there; martlet dlq redrive \(topic.printable) brings them back"
         }
         // Hints are optional, so errors are ignored.
@@ -142,11 +141,11 @@ package enum DeadLetterCommand {
         let count = try arguments.int("-n", in: 1...Int.max) ?? 10
         let session = try Session(arguments)
         let topic = try topic(arguments, session: session)
-        let letters = try topic.pendingDeadLetters(atMost: count, client: session)
-        if letters.isEmpty { session.printDiagnostic("there are no dead letters in \(topic.name)") }
+        let deadLetters = try topic.pendingDeadLetters(atMost: count, client: session)
+        if deadLetters.isEmpty { session.printDiagnostic("there are no dead letters in \(topic.name)") }
         let headings = !arguments.has("--no-headers")
         var originals = OriginalReader(session)
-        let found = letters.map { (letter: $0, original: try? originals.original(of: $0)) }
+        let found = deadLetters.map { (letter: $0, original: try? originals.original(of: $0)) }
         let text =
             json
             ? found.map { DeadLetterListing.line($0.letter, original: $0.original) }.joined()
@@ -166,8 +165,8 @@ package enum DeadLetterCommand {
         guard !ranges.isEmpty else {
             return session.printDiagnostic("there are no dead letters to delete in \(topic.name)")
         }
-        let waiting = isPartial ? "" : ", of which \(topic.pendingCount) were not brought back"
-        try arguments.confirm("Delete \(count) dead letters of \(topic.name)\(waiting)?")
+        let pending = isPartial ? "" : ", of which \(topic.pendingCount) were not brought back"
+        try arguments.confirm("Delete \(count) dead letters of \(topic.name)\(pending)?")
         let outcomes: [FoundOffset] = try session.admin {
             $0.deleteRecords(ranges.map { ($0.partition, $0.end) }, completion: $1)
         }
@@ -184,26 +183,26 @@ extension Session {
         let found: Result<TopicInfo, ClientError> = result { $0.topic(topic, completion: $1) }
         if case .failure(.refused(.unknownTopicOrPartition, _)) = found {
             return
-                "topic \(topic.printable) is missing; unless the brokers create it, run: martlet topic create \(topic.shellWord) -c \(setting)"
+                "topic \(topic.printable) is missing; unless the brokers create it, run: martlet topic create \(topic.shellQuoted) -c \(setting)"
         }
         guard let enabled = try? values(of: DeadLetterTopic.enabledKey, for: [.topic(topic)])[topic], enabled != "true"
         else {
             return nil
         }
-        return "topic \(topic.printable) takes no dead letters; run: martlet topic set \(topic.shellWord) \(setting)"
+        return "topic \(topic.printable) takes no dead letters; run: martlet topic set \(topic.shellQuoted) \(setting)"
     }
 }
 
 /// Formats dead letters.
 enum DeadLetterListing {
-    /// Keys and values are cut to this number of characters in tables.
+    /// Tables truncate keys and values to this many characters.
     private static let width = 40
 
     /// Formats dead letters together with their original records.
-    static func table(_ letters: [(letter: DeadLetter, original: OriginalRecord?)]) -> TextTable {
+    static func table(_ deadLetters: [(letter: DeadLetter, original: OriginalRecord?)]) -> TextTable {
         var table = TextTable(
             "OFFSET", "TIME", "SOURCE", "SOURCE-OFFSET", "GROUP", "DELIVERIES", "REASON", "KEY", "VALUE")
-        table.rows = letters.map { letter, original in
+        table.rows = deadLetters.map { letter, original in
             [
                 "\(letter.partition.partition):\(letter.record.offset)", TimeExpression.text(letter.record.timestamp),
                 letter.source.map { "\($0.partition)" } ?? "-", letter.source.map { "\($0.offset)" } ?? "-",

@@ -26,8 +26,7 @@ enum DeadLetterRedrive {
                 "--at", value: "[PARTITION:]OFFSET", help: "Only this dead letter, as martlet dlq peek names it."),
             OptionSpec("--to", value: "TOPIC", help: "Write all records to this topic instead."),
             OptionSpec("--skip-missing", "Skip dead letters whose record is in no topic any more."),
-            CommandSpec.outputOption,
-            CommandSpec.headersOption,
+            CommandSpec.outputOption, CommandSpec.headersOption,
         ],
         examples: [
             ("martlet dlq redrive dlq.jobs", "print how many records would go where"),
@@ -42,29 +41,32 @@ enum DeadLetterRedrive {
         let session = try Session(arguments)
         let topic = try DeadLetterCommand.topic(arguments, session: session)
         let isExecuted = arguments.shouldExecute
-        var work = RedriveRun(topic, client: session)
-        work.target = arguments.value("--to")
-        work.skipsMissing = arguments.has("--skip-missing")
-        work.maxCount = count ?? .max
+        var redriveRun = RedriveRun(topic, client: session)
+        redriveRun.target = arguments.value("--to")
+        redriveRun.skipsMissing = arguments.has("--skip-missing")
+        redriveRun.maxCount = count ?? .max
         do {
             if let position = arguments.value("--at") {
                 guard count == nil else { throw UsageError(description: "--at and -n cannot be combined") }
-                let letter = try letter(at: position, topic: topic, session: session)
-                guard try work.redrive(letter, isExecuted: isExecuted) || work.skipped > 0 else {
-                    return session.printDiagnostic("\(letter.name) was brought back before; nothing was written")
+                let deadLetter = try deadLetter(at: position, topic: topic, session: session)
+                guard try redriveRun.redrive(deadLetter, isExecuted: isExecuted) || redriveRun.skipped > 0 else {
+                    return session.printDiagnostic("\(deadLetter.name) was brought back before; nothing was written")
                 }
             } else {
-                _ = try work.run(isExecuted: isExecuted)
+                _ = try redriveRun.run(isExecuted: isExecuted)
             }
         } catch let problem as RedriveRun.Problem {
             throw Failure(problem)
         }
         try Listing(
-            work.moved.sorted(by: <), .table("FROM") { _ in topic.name }, .both("TO", key: "topic") { .string($0.key) },
+            redriveRun.moved.sorted(by: <), .table("FROM") { _ in topic.name },
+            .both("TO", key: "topic") { .string($0.key) },
             .both("RECORDS", key: "records") { .int($0.value) }
         ).print(arguments) { .object([("from", .string(topic.name)), ("executed", .bool(isExecuted)), ("to", $0)]) }
-        if work.skipped > 0 { session.printDiagnostic("skipped \(work.skipped) dead letters whose record is gone") }
-        if work.moved.isEmpty {
+        if redriveRun.skipped > 0 {
+            session.printDiagnostic("skipped \(redriveRun.skipped) dead letters whose record is gone")
+        }
+        if redriveRun.moved.isEmpty {
             session.printDiagnostic("there are no dead letters to bring back in \(topic.name)")
         } else if !isExecuted {
             session.printDiagnostic("nothing was brought back; --execute does it")
@@ -72,11 +74,11 @@ enum DeadLetterRedrive {
     }
 
     /// Returns the dead letter at a position such as `0:21`, or `21` for a single-partition topic.
-    private static func letter(at position: String, topic: DeadLetterTopic, session: Session) throws -> DeadLetter {
+    private static func deadLetter(at position: String, topic: DeadLetterTopic, session: Session) throws -> DeadLetter {
         let parts = position.split(separator: ":", omittingEmptySubsequences: false)
-        let only: Int32? = topic.partitions.count == 1 ? 0 : nil
+        let defaultPartition: Int32? = topic.partitions.count == 1 ? 0 : nil
         guard parts.count <= 2, let offset = Int64(parts[parts.count - 1]), offset >= 0,
-            let number = parts.count == 2 ? parts.first.flatMap({ Int32($0) }) : only
+            let number = parts.count == 2 ? parts.first.flatMap({ Int32($0) }) : defaultPartition
         else {
             throw UsageError(
                 description: "--at \(position): expected PARTITION:OFFSET, as martlet dlq peek names a dead letter")
@@ -92,18 +94,18 @@ enum DeadLetterRedrive {
 extension Failure {
     fileprivate init(_ problem: RedriveRun.Problem) {
         switch problem {
-        case .unknownSource(let letter):
-            self.init("\(letter.name) does not say where it came from; --to TOPIC names a topic for it")
-        case .missingTopic(let letter, let topic):
+        case .unknownSource(let deadLetter):
+            self.init("\(deadLetter.name) does not say where it came from; --to TOPIC names a topic for it")
+        case .missingTopic(let deadLetter, let topic):
             self.init(
-                "\(letter.name) goes to topic '\(topic.printable)', which does not exist; --to TOPIC names another",
+                "\(deadLetter.name) goes to topic '\(topic.printable)', which does not exist; --to TOPIC names another",
                 code: .notFound)
-        case .tooManyMarks(let letter):
+        case .tooManyMarks(let deadLetter):
             self.init(
-                "\(letter.name): too many others came back one by one; martlet dlq redrive brings the rest back")
-        case .missingRecord(let letter):
+                "\(deadLetter.name): too many others came back one by one; martlet dlq redrive brings the rest back")
+        case .missingRecord(let deadLetter):
             self.init(
-                "\(letter.name) has only the name of its record, which is gone; --skip-missing skips it",
+                "\(deadLetter.name) has only the name of its record, which is gone; --skip-missing skips it",
                 code: .notFound)
         }
     }

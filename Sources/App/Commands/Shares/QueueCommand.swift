@@ -25,21 +25,20 @@ package enum QueueCommand {
         "vhost", "type", "consumers", "durable", "auto_delete", "exclusive", "arguments", "policy", "operator_policy",
         "effective_policy_definition",
     ]
-    private static let states = """
+    private static let statesHelp = """
         READY messages wait for a worker, UNACKED ones are held by one, DELAYED ones wait for their next try, and DEAD ones were given
         up and are kept as dead letters. Consumers, types, temporary queues and streams need DESCRIBE_CONFIGS on the cluster.
         """
 
     private static let list = CommandSpec(
-        name: "list", aliases: ["ls"], summary: "List queues with their messages.", details: states,
-        options: CommandSpec.hostListOptions,
+        name: "list", aliases: ["ls"], summary: "List queues with their messages.", details: statesHelp,
+        options: CommandSpec.virtualHostListOptions,
         examples: [("martlet queue list", "list the queues of all virtual hosts")],
         run: runList)
 
     private static let describe = CommandSpec(
         name: "describe", summary: "Show the messages, workers, settings and bindings of a queue.", arguments: "QUEUE",
-        details: states,
-        options: [CommandSpec.hostOption, CommandSpec.outputOption],
+        details: statesHelp, options: [CommandSpec.virtualHostOption, CommandSpec.outputOption],
         examples: [("martlet queue describe jobs", "show the queue jobs")], run: runDescribe)
 
     private static let publish = CommandSpec(
@@ -51,7 +50,7 @@ package enum QueueCommand {
         options: ProduceCommand.options.filter {
             ["-K", "--input", "--lines", "--text", "-D", "-k", "-H", "--delay", "--deliver-at", "--report"].contains(
                 $0.names[0])
-        } + [MessageSender.propertyOption, CommandSpec.hostOption],
+        } + [MessageSender.propertyOption, CommandSpec.virtualHostOption],
         examples: [
             ("seq 10 | martlet queue publish jobs", "send ten messages"),
             ("echo 17.50 | martlet queue publish prices -H martlet-ttl=5s", "send a message that expires"),
@@ -65,7 +64,7 @@ package enum QueueCommand {
             """,
         options: [
             OptionSpec("-n", "--max-messages", "--count", value: "N", help: "Take at most N messages. Default: 1."),
-            OptionSpec("--requeue", "Put the messages back."), CommandSpec.hostOption,
+            OptionSpec("--requeue", "Put the messages back."), CommandSpec.virtualHostOption,
         ]
             + WorkCommand.spec.options.filter { ["-f", "-K", "-o"].contains($0.names[0]) },
         examples: [
@@ -77,18 +76,18 @@ package enum QueueCommand {
         name: "purge", summary: "Delete all messages of a queue.", arguments: "QUEUE",
         details:
             "Those that workers hold stay in a queue of AMQP, and go, too, in one of martlet queue create. Dead letters stay.",
-        options: [CommandSpec.hostOption, CommandSpec.yesOption],
+        options: [CommandSpec.virtualHostOption, CommandSpec.yesOption],
         examples: [("martlet queue purge jobs -y", "empty the queue")], run: runPurge)
 
     private static let delete = CommandSpec(
         name: "delete", summary: "Delete queues with their messages and dead letters.", arguments: "QUEUE…",
         options: [
-            OptionSpec("--if-exists", "Do not fail if a queue does not exist."), CommandSpec.hostOption,
+            OptionSpec("--if-exists", "Do not fail if a queue does not exist."), CommandSpec.virtualHostOption,
             CommandSpec.yesOption,
         ],
         examples: [("martlet queue delete jobs -y", "delete a queue without confirmation")], run: runDelete)
 
-    /// The queue of the only argument, with its report.
+    /// Resolves the queue named by the command's only argument and fetches its report.
     private static func queue(_ arguments: Arguments, session: Session, isExact: Bool = false) throws -> ResolvedQueue {
         var queue = try ResolvedQueue.require(
             arguments.only("QUEUE"), arguments: arguments, session: session, isExact: isExact)
@@ -119,11 +118,12 @@ package enum QueueCommand {
         var queue = try queue(arguments, session: session)
         try queue.fetchDefinition(session)
         var attributes: [(String, Json)] = [
-            ("name", .string(queue.name)), ("topic", .optional(queue.topic)), ("group", .optional(queue.log?.name)),
+            ("name", .string(queue.name)), ("topic", .optional(queue.topic)),
+            ("group", .optional(queue.backingTopic?.name)),
         ]
         attributes += queue.counts.map { ($0.name, .optional($0.value)) }
         var entries: [ConfigEntry] = []
-        if let topic = queue.log?.name {
+        if let topic = queue.backingTopic?.name {
             let coordinator = session.coordinator(of: topic)
             let group: DescribedGroup? = try? session.admin { $0.describeShareGroup(coordinator.value, completion: $1) }
             entries = try session.admin { $0.describeConfigs(.topic(topic), completion: $1) }
@@ -190,7 +190,7 @@ package enum QueueCommand {
     }
 
     @Sendable private static func runGet(_ arguments: Arguments) throws {
-        let wanted = try arguments.int("-n", in: 1...Int.max) ?? 1
+        let requestedCount = try arguments.int("-n", in: 1...Int.max) ?? 1
         let session = try Session(arguments)
         var queue = try queue(arguments, session: session, isExact: true)
         guard !queue.isStream else {
@@ -199,9 +199,9 @@ package enum QueueCommand {
         }
         guard let report = queue.report, !arguments.has("--requeue") else {
             try queue.fetchDefinition(session)
-            return try QueueTransfer.get(wanted, of: queue, arguments: arguments, session: session)
+            return try QueueTransfer.get(requestedCount, of: queue, arguments: arguments, session: session)
         }
-        let count = min(wanted, report.readyCount ?? wanted)
+        let count = min(requestedCount, report.readyCount ?? requestedCount)
         guard count > 0 else { return session.printDiagnostic("queue \(queue.name.printable) has no message ready") }
         try WorkJob(arguments, queue: (report.topic, count)).run()
     }
@@ -213,12 +213,13 @@ package enum QueueCommand {
         guard !queue.isStream else {
             throw Failure("a stream keeps its messages; martlet topic delete-records \(queue.topic ?? "") deletes some")
         }
-        let held = queue.report?.records.map { "\($0.undelivered + $0.available + $0.acquired + $0.delayed)" }
+        let totalCount = queue.report?.records.map { "\($0.undelivered + $0.available + $0.acquired + $0.delayed)" }
         let keepsUnacked = if case .bool(true) = queue.definition?["declared_by_amqp"] { true } else { false }
-        let count = (keepsUnacked ? queue.definition?["messages_ready"]?.text : held) ?? "all"
+        let count = (keepsUnacked ? queue.definition?["messages_ready"]?.text : totalCount) ?? "all"
         let extent = keepsUnacked ? "" : ", also those that workers hold"
-        try arguments.confirm("Delete \(count) messages of queue \(queue.name.printable)\(arguments.inHost)\(extent)?")
-        if !keepsUnacked, let topic = queue.log?.name {
+        try arguments.confirm(
+            "Delete \(count) messages of queue \(queue.name.printable)\(arguments.virtualHostSuffix)\(extent)?")
+        if !keepsUnacked, let topic = queue.backingTopic?.name {
             let all = [(TopicPartition(topic, 0), Offset(-1))]
             let outcomes: [FoundOffset] = try session.admin { $0.deleteRecords(all, completion: $1) }
             if let error = outcomes.first?.error { throw Failure(error) }
@@ -231,7 +232,7 @@ package enum QueueCommand {
     @Sendable private static func runDelete(_ arguments: Arguments) throws {
         _ = try arguments.required(0, name: "QUEUE")
         try arguments.confirm(
-            "Delete \(arguments.positional.joined(separator: ", ").printable)\(arguments.inHost) with all messages and dead letters?"
+            "Delete \(arguments.positional.joined(separator: ", ").printable)\(arguments.virtualHostSuffix) with all messages and dead letters?"
         )
         let session = try Session(arguments)
         for name in arguments.positional {
@@ -239,8 +240,8 @@ package enum QueueCommand {
                 arguments.has("--if-exists")
                 ? ResolvedQueue.find : { try ResolvedQueue.require($0, arguments: $1, session: $2, isExact: $3) }
             guard let queue = try find(name, arguments, session, true) else { continue }
-            if let topic = queue.log?.name {
-                try deleteLog(topic, session: session)
+            if let topic = queue.backingTopic?.name {
+                try deleteBackingTopic(topic, session: session)
             } else {
                 try session.send(.delete, path: queue.path)
             }
@@ -248,7 +249,7 @@ package enum QueueCommand {
         }
     }
 
-    private static func deleteLog(_ topic: String, session: Session) throws {
+    private static func deleteBackingTopic(_ topic: String, session: Session) throws {
         // Delete only the default dead-letter topic; one with a custom name may be shared with other groups.
         let deadLetterTopic = try session.values(of: DeadLetterTopic.nameKey, for: [.group(topic)])[topic]
         let topics =

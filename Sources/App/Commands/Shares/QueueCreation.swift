@@ -116,12 +116,13 @@ struct QueueCreation {
                 session.printDiagnostic("queue \(name.printable) exists; nothing was changed")
             } else {
                 throw Failure(
-                    "queue '\(name.printable)' exists already; martlet queue describe \(name.shellWord) shows it")
+                    "queue '\(name.printable)' exists already; martlet queue describe \(name.shellQuoted) shows it")
             }
         }
     }
 
-    /// One connection to each coordinator serves all queues.
+    /// Creates a coordinator client that shares the connections of `other`, so all queues use one connection per
+    /// coordinator.
     private func coordinator(of group: String, beside other: Confined<CoordinatorClient>) -> Confined<CoordinatorClient>
     {
         session.call { _, done in
@@ -136,7 +137,7 @@ struct QueueCreation {
         if arguments.has("--dead-letters") {
             settings.merge([
                 DeadLetterTopic.nameKey: deadLetterTopicName, "errors.deadletterqueue.copy.record.enable": "true",
-            ]) { own, _ in own
+            ]) { explicit, _ in explicit
             }
         }
         let changes = settings.sorted { $0.key < $1.key }.map { ConfigChange($0.key, operation: .set, value: $0.value) }
@@ -146,8 +147,10 @@ struct QueueCreation {
         }
         if settings[DeadLetterTopic.nameKey] == deadLetterTopicName {
             try createTopic(topic, settings: topicSettings, validateOnly: true)
-            let kept = [DeadLetterTopic.enabledKey: "true", "retention.ms": "-1", "max.message.bytes": "18874368"]
-            try createTopic(deadLetterTopicName, settings: kept, mayExist: true)
+            let deadLetterSettings = [
+                DeadLetterTopic.enabledKey: "true", "retention.ms": "-1", "max.message.bytes": "18874368",
+            ]
+            try createTopic(deadLetterTopicName, settings: deadLetterSettings, mayExist: true)
         }
         try createTopic(topic, settings: topicSettings)
         if !changes.isEmpty { try session.admin { $0.alterConfigs(.group(topic), changes: changes, completion: $1) } }

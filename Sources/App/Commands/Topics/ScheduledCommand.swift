@@ -81,7 +81,7 @@ package enum ScheduledCommand {
         if case .failure(.refused(.unknownTopicOrPartition, _)) = found { throw Failure.noTopic(topic) }
     }
 
-    private static func choices(_ arguments: Arguments) throws -> [DelayedRecordSelector] {
+    private static func selectors(_ arguments: Arguments) throws -> [DelayedRecordSelector] {
         let ids = arguments.positional.dropFirst()
         guard [!ids.isEmpty, arguments.has("-k"), arguments.has("--all")].count(where: \.self) == 1 else {
             throw UsageError(description: "name the records by one of: their ids, --key KEY, --all")
@@ -100,15 +100,15 @@ package enum ScheduledCommand {
 
     @Sendable private static func runCancel(_ arguments: Arguments) throws {
         let topic = try arguments.required(0, name: "TOPIC")
-        let choices = try choices(arguments)
+        let selectors = try selectors(arguments)
         let session = try Session(arguments)
         try require(topic, session: session)
         if arguments.has("--all") { try arguments.confirm("Cancel all delayed records of \(topic.printable)?") }
         var count = 0
         var failure: Failure?
-        for choice in choices {
+        for selector in selectors {
             let done: DelayedRecords = try session.admin {
-                $0.cancelDelayedRecords(of: topic, choice: choice, completion: $1)
+                $0.cancelDelayedRecords(of: topic, choice: selector, completion: $1)
             }
             count += done.cancelledCount
             if let problem = done.problem ?? (done.isComplete ? nil : incompleteResultMessage) {

@@ -12,11 +12,11 @@ import Reactor
 struct SettingsCommand: Sendable {
     /// The parent command: `topic`, `group` or `cluster`.
     let noun: String
-    /// The argument for the name. Nil for the cluster, where --node selects a broker.
+    /// The usage placeholder for the resource name. Nil for the cluster, where `--node` selects a broker.
     let argument: String?
     /// A closure, because command specs are built on every launch and few commands need the settings table.
     let keys: @Sendable () -> KeyTable
-    /// An example configuration and its effect.
+    /// An example setting and its effect, for the help.
     let example: (setting: String, meaning: String)
 
     static let topic = SettingsCommand(
@@ -30,7 +30,7 @@ struct SettingsCommand: Sendable {
 
     private var table: KeyTable { keys() }
     private var usage: String { argument.map { $0 + " " } ?? "" }
-    /// The name in the examples.
+    /// The resource name used in the help examples.
     private var sample: String { argument.map { $0 == "TOPIC" ? " logs" : " readers" } ?? "" }
     private var changeOptions: [OptionSpec] {
         let yesOption = OptionSpec("-y", "--yes", "Do not ask for confirmation if the change deletes records.")
@@ -119,21 +119,23 @@ struct SettingsCommand: Sendable {
         return (noun == "topic" ? .topic(name) : .group(name), Array(arguments.positional.dropFirst()))
     }
 
-    /// Parses `KEY=VALUE` and converts the value to the form of the protocol.
+    /// Parses `KEY=VALUE`, converting a value with a unit to a plain number.
     func pair(_ text: String) throws(UsageError) -> (name: String, value: String) {
         guard let equals = text.firstIndex(of: "="), equals > text.startIndex else {
             throw UsageError(description: "'\(Arguments.key(in: text))': expected KEY=VALUE")
         }
         let name = String(text[..<equals])
-        if noun == "topic", table[name] == nil, let own = topicSynonyms.first(where: { $0.value.contains(name) })?.key {
-            throw UsageError(description: "\(name) is a broker configuration; for topics use \(own)")
+        if noun == "topic", table[name] == nil,
+            let topicSetting = topicSynonyms.first(where: { $0.value.contains(name) })?.key
+        {
+            throw UsageError(description: "\(name) is a broker configuration; for topics use \(topicSetting)")
         }
         if noun == "cluster", table[name]?.mode == .readOnly {
             throw UsageError(
                 description:
                     "\(name) cannot be changed at run time; change the configuration of the node and restart it")
         }
-        return (name, try SettingValue.plain(String(text[text.index(after: equals)...]), of: name, in: table))
+        return (name, try SettingValue.normalized(String(text[text.index(after: equals)...]), of: name, in: table))
     }
 
     private func change(_ text: String) throws(UsageError) -> ConfigChange {
@@ -190,7 +192,7 @@ struct SettingsCommand: Sendable {
         guard !keys.isEmpty else { throw UsageError(description: "KEY is missing") }
         let session = try Session(arguments)
         let described: [ConfigEntry] = try session.admin { $0.describeConfigs(resource, completion: $1) }
-        // Another version may have keys that are neither described nor in the table. They can be removed, too.
+        // Another release may have settings that are neither described nor in the table, so reject only likely typos.
         let known = described.map(\.name) + table.keys.map(\.name)
         for key in keys where !known.contains(key) {
             guard let similar = closest(to: key, known: known) else { continue }
@@ -240,7 +242,7 @@ extension Session {
 }
 
 extension ConfigEntry {
-    var meaning: String? { value.flatMap { SettingUnit.humanReadable(of: $0, key: name) } }
+    var humanReadableValue: String? { value.flatMap { SettingUnit.humanReadable(of: $0, key: name) } }
 
     var shownValue: String { isSensitive ? "[hidden]" : value ?? "-" }
 
@@ -248,7 +250,7 @@ extension ConfigEntry {
         Listing(
             entries, .both("SETTING", key: "name") { .string($0.name) },
             .both("VALUE", key: "value", value: { .optional($0.value) }, cell: \.shownValue),
-            .table("MEANS") { $0.meaning ?? "-" }, .both("FROM", key: "source") { .string($0.sourceName) },
+            .table("MEANS") { $0.humanReadableValue ?? "-" }, .both("FROM", key: "source") { .string($0.sourceName) },
             .json("readOnly") { .bool($0.isReadOnly) })
     }
 }

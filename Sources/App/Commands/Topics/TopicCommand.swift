@@ -1,4 +1,4 @@
-// `martlet topic …`: creates, extends and deletes topics. Their configuration is in `SettingsCommand`.
+// `martlet topic …`: creates and deletes topics and adds partitions. `SettingsCommand` handles topic settings.
 
 import Basics
 import ClientCore
@@ -13,7 +13,7 @@ package enum TopicCommand {
         subcommands: [
             create, TopicListing.list, TopicListing.describe, SettingsCommand.topic.settings, SettingsCommand.topic.set,
             SettingsCommand.topic.unset, delete, TopicOffsets.spec, TopicDeleteRecords.spec, addPartitions,
-            TopicGrep.spec, TopicExport.export, TopicExport.restore, TopicRestore.spec,
+            TopicGrep.spec, TopicExport.exportCommand, TopicExport.importCommand, TopicRestore.spec,
         ])
 
     private static let create = CommandSpec(
@@ -90,9 +90,9 @@ package enum TopicCommand {
         let outcomes: [Admin.Outcome] = try session.admin {
             $0.createTopics(topics, validateOnly: validateOnly, completion: $1)
         }
-        let done = validateOnly ? "topic %s can be created" : "created topic %s"
+        let successMessage = validateOnly ? "topic %s can be created" : "created topic %s"
         try report(
-            session, outcomes: outcomes, done: done,
+            session, outcomes: outcomes, successMessage: successMessage,
             ignoring: arguments.has("--if-not-exists") ? .topicAlreadyExists : nil)
     }
 
@@ -108,9 +108,9 @@ package enum TopicCommand {
         return partitions
     }
 
-    /// Prints the result of each topic. Throws the first error except `ignoring`.
+    /// Prints each topic's result, then throws the first error whose code is not `ignoring`.
     private static func report(
-        _ session: Session, outcomes: [Admin.Outcome], done: String, ignoring: ErrorCode?
+        _ session: Session, outcomes: [Admin.Outcome], successMessage: String, ignoring: ErrorCode?
     ) throws {
         var failure: Failure?
         for outcome in outcomes {
@@ -119,7 +119,7 @@ package enum TopicCommand {
             } else if let error = outcome.error {
                 if failure != nil { Diagnostics.print("martlet: \(error)") } else { failure = Failure(error) }
             } else {
-                session.printDiagnostic(done.replacing("%s", with: outcome.name))
+                session.printDiagnostic(successMessage.replacing("%s", with: outcome.name))
             }
         }
         if let failure { throw failure }
@@ -131,7 +131,7 @@ package enum TopicCommand {
         let session = try Session(arguments)
         let outcomes: [Admin.Outcome] = try session.admin { $0.deleteTopics(names, completion: $1) }
         return try report(
-            session, outcomes: outcomes, done: "deleted topic %s",
+            session, outcomes: outcomes, successMessage: "deleted topic %s",
             ignoring: arguments.has("--if-exists") ? .unknownTopicOrPartition : nil)
     }
 
@@ -146,7 +146,8 @@ package enum TopicCommand {
             $0.createPartitions(of: name, count: Int32(clamping: count), validateOnly: validateOnly, completion: $1)
         }
         try report(
-            session, outcomes: [outcome], done: "topic %s \(validateOnly ? "can have" : "has") \(count) partitions",
+            session, outcomes: [outcome],
+            successMessage: "topic %s \(validateOnly ? "can have" : "has") \(count) partitions",
             ignoring: nil)
     }
 }

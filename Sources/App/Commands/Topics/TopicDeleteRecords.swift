@@ -36,19 +36,19 @@ enum TopicDeleteRecords {
             ),
             ("martlet topic delete-records logs --before end --execute", "delete all records of a topic"),
         ],
-        runForCode: run)
+        runReturningExitCode: run)
 
     private enum Cutoff {
         case offset(Offset)
-        case found(OffsetSpec)
+        case lookup(OffsetSpec)
     }
 
     /// The new log start offset of a partition.
     private struct Deletion {
         var partition: TopicPartition
-        var begin: Offset
-        var newBegin: Offset
-        var count: Int64 { newBegin - begin }
+        var currentStart: Offset
+        var newStart: Offset
+        var count: Int64 { newStart - currentStart }
     }
 
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
@@ -67,7 +67,7 @@ enum TopicDeleteRecords {
         let cutoffs: [(TopicPartition, Cutoff)]
         if let table {
             cutoffs = table.offsets(of: "").map {
-                ($0.key, $0.value.offset == .none ? .found(.end) : .offset($0.value.offset))
+                ($0.key, $0.value.offset == .none ? .lookup(.end) : .offset($0.value.offset))
             }
             .sorted { $0.0 < $1.0 }
         } else {
@@ -75,20 +75,20 @@ enum TopicDeleteRecords {
         }
         let deletions = try deletions(cutoffs, session: session)
         let isExecuted = arguments.shouldExecute
-        let due = deletions.filter { $0.count > 0 }
+        let nonEmpty = deletions.filter { $0.count > 0 }
         try Listing(
             deletions,
             .both("TOPIC", key: "topic") { .string($0.partition.topic) },
             .both("PARTITION", key: "partition") { .int($0.partition.partition) },
-            .both("BEGIN", key: "begin") { .int($0.begin.rawValue) },
-            .both("NEW-BEGIN", key: "newBegin") { .int($0.newBegin.rawValue) },
+            .both("BEGIN", key: "begin") { .int($0.currentStart.rawValue) },
+            .both("NEW-BEGIN", key: "newBegin") { .int($0.newStart.rawValue) },
             .both("COUNT", key: "count") { .int($0.count) }
         ).print(arguments) { .object([("executed", .bool(isExecuted)), ("partitions", $0)]) }
-        guard !due.isEmpty else {
+        guard !nonEmpty.isEmpty else {
             session.printDiagnostic("there are no records to delete")
             return 0
         }
-        if isExecuted { return try delete(due, session: session) }
+        if isExecuted { return try delete(nonEmpty, session: session) }
         session.printDiagnostic("nothing was deleted; --execute deletes the records")
         return 0
     }
@@ -102,22 +102,23 @@ enum TopicDeleteRecords {
         )
     }
 
-    /// A plain number is always an offset here. If it could be a time, a mistake would delete records.
+    /// Parses `--before`. A plain number is always an offset, never a timestamp, because guessing wrong would delete
+    /// records.
     private static func cutoff(_ text: String) throws(UsageError) -> Cutoff {
-        if text == "end" || text == "latest" { return .found(.end) }
+        if text == "end" || text == "latest" { return .lookup(.end) }
         if let offset = Int64(text), offset >= 0 { return .offset(Offset(offset)) }
         let time = TimeExpression.time(
             text.hasPrefix("@") ? String(text.dropFirst()) : text, now: SystemClock().wallClock)
         guard let time else {
             throw UsageError(description: "--before \(text): expected an offset, end, or a time such as -7d")
         }
-        return .found(.time(time))
+        return .lookup(.time(time))
     }
 
-    /// Computes the new start offsets. An offset outside of a partition becomes its start or end.
+    /// Computes the new log start offsets, clamped to each partition's offset range.
     private static func deletions(_ cutoffs: [(TopicPartition, Cutoff)], session: Session) throws -> [Deletion] {
         let requested = cutoffs.flatMap { partition, cutoff -> [(TopicPartition, OffsetSpec)] in
-            guard case .found(let cutoff) = cutoff, cutoff != .end else {
+            guard case .lookup(let cutoff) = cutoff, cutoff != .end else {
                 return [(partition, .start), (partition, .end)]
             }
             return [(partition, .start), (partition, .end), (partition, cutoff)]
@@ -126,19 +127,19 @@ enum TopicDeleteRecords {
         return cutoffs.compactMap { partition, cutoff in
             func offset(_ spec: OffsetSpec) -> Offset? { offsets[partition]?[spec] }
             guard let start = offset(.start), let end = offset(.end) else { return nil }
-            let wanted: Offset =
+            let target: Offset =
                 switch cutoff {
                 case .offset(let offset): offset
-                // All records are older than the given time.
-                case .found(let cutoff): offset(cutoff).flatMap { $0 == .none ? nil : $0 } ?? end
+                // If the lookup finds no offset, all records are older than the given time.
+                case .lookup(let cutoff): offset(cutoff).flatMap { $0 == .none ? nil : $0 } ?? end
                 }
-            return Deletion(partition: partition, begin: start, newBegin: min(max(wanted, start), end))
+            return Deletion(partition: partition, currentStart: start, newStart: min(max(target, start), end))
         }
     }
 
-    /// Deletes the records and returns the exit code. Prints the errors of single partitions.
+    /// Deletes the records, prints any per-partition errors and returns the exit code.
     private static func delete(_ deletions: [Deletion], session: Session) throws -> Int32 {
-        let before = deletions.map { ($0.partition, $0.newBegin) }
+        let before = deletions.map { ($0.partition, $0.newStart) }
         let outcomes: [FoundOffset] = try session.admin { $0.deleteRecords(before, completion: $1) }
         var code: Int32 = 0
         for outcome in outcomes {

@@ -7,11 +7,10 @@ import CommandKit
 import KafkaProtocol
 
 struct TopicDescription {
-    /// The keys that are always printed, in this order.
-    private static let shown = [
+    /// The settings that are always printed, in this order.
+    private static let commonSettings = [
         "cleanup.policy", "retention.ms", "retention.bytes", "segment.bytes", "max.message.bytes",
-        "min.insync.replicas",
-        "compression.type", "durability",
+        "min.insync.replicas", "compression.type", "durability",
     ]
 
     var topic: TopicInfo
@@ -26,18 +25,18 @@ struct TopicDescription {
             "topic \(topic.name.printable)  id \(topic.id)  partitions \(topic.partitions.count)  replicas \(replicas)\n"
         var lines = TextTable("", "")
         lines.rows = listed.map { entry in
-            let meaning = entry.meaning.map { " (\($0))" } ?? ""
+            let meaning = entry.humanReadableValue.map { " (\($0))" } ?? ""
             return ["  \(entry.name)=\(entry.shownValue)\(meaning)", entry.sourceName]
         }
         return head + lines.text(withHeadings: false) + partitions.table.text(withHeadings: withHeadings)
             + gaps.map { $0.printable + "\n" }.joined()
     }
 
-    /// The common keys, then the other keys that the topic sets itself.
+    /// The common settings, followed by the topic's other overrides.
     private var listed: [ConfigEntry] {
         let all = settings ?? []
-        return TopicDescription.shown.compactMap { name in all.first { $0.name == name } }
-            + overrides.filter { !TopicDescription.shown.contains($0.name) }
+        return TopicDescription.commonSettings.compactMap { name in all.first { $0.name == name } }
+            + overrides.filter { !TopicDescription.commonSettings.contains($0.name) }
     }
 
     private var overrides: [ConfigEntry] { (settings ?? []).filter { $0.source == 1 } }
@@ -61,7 +60,7 @@ struct TopicDescription {
             ("name", .string(topic.name)), ("id", .string(topic.id.description)),
             ("internal", .bool(topic.isInternal)), ("partitions", .array(partitions.objects)),
             ("missingRecords", .array(gaps.map(Json.string))),
-            // The values that the topic sets itself, and all effective values.
+            // `configs` holds the topic's overrides; `settings` holds all effective values.
             ("configs", settings == nil ? .null : .object(overrides.map { ($0.name, .optional($0.value)) })),
             ("settings", settings.map { .array(ConfigEntry.listing($0).objects) } ?? .null),
         ])

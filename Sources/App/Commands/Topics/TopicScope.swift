@@ -1,4 +1,4 @@
-// The topics and partitions that the arguments of a command select.
+// Parses the topics and partitions selected on the command line.
 
 import Basics
 import ClientCore
@@ -9,7 +9,7 @@ import KafkaProtocol
 struct TopicScope {
     private var items: [(topic: String, partitions: [Int32]?)] = []
 
-    /// `partitions` is a list such as `0,1`. It applies to topics without partitions of their own.
+    /// `partitions` is a default list, such as `0,1`, for topics that are given without one.
     init(_ texts: some Sequence<String>, partitions: String? = nil) throws(UsageError) {
         var numbers: [Int32]?
         if let partitions { numbers = try TopicScope.numbers(partitions, in: "--partitions \(partitions)") }

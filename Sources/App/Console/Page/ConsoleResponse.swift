@@ -17,8 +17,7 @@ enum ConsoleResponse {
     {
         let headers = [
             ("Content-Type", type), ("Content-Security-Policy", contentSecurityPolicy),
-            ("X-Content-Type-Options", "nosniff"),
-            ("X-Frame-Options", "DENY"), ("Referrer-Policy", referrerPolicy),
+            ("X-Content-Type-Options", "nosniff"), ("X-Frame-Options", "DENY"), ("Referrer-Policy", referrerPolicy),
         ]
         let caching = extraHeaders.contains { $0.0 == "Cache-Control" } ? [] : [("Cache-Control", "no-store")]
         return HttpResponse(

@@ -80,7 +80,7 @@ enum Layout {
     }
 
     /// Quotes and joins arguments into a shell command line.
-    static func shellLine(_ arguments: [String]) -> String { arguments.map(\.shellWord).joined(separator: " ") }
+    static func shellLine(_ arguments: [String]) -> String { arguments.map(\.shellQuoted).joined(separator: " ") }
 
     /// A collapsible block showing the equivalent CLI commands.
     static func commands(_ lines: [String]...) -> Html {

@@ -17,8 +17,7 @@ enum PageRouter {
     private static let kafka: [String: PageHandler] = [
         "": Overview.show,
         "topics": TopicList.show, "new-topic": TopicCreation.show, "topic": TopicRecords.show,
-        "record": RecordPage.show,
-        "topic-partitions": TopicDetails.partitions, "topic-groups": TopicDetails.groups,
+        "record": RecordPage.show, "topic-partitions": TopicDetails.partitions, "topic-groups": TopicDetails.groups,
         "topic-settings": TopicDetails.settings,
         "topic-produce": ProducePage.show, "topic-delete": TopicRemoval.delete, "topic-empty": TopicRemoval.empty,
         "dead-letters": DeadLetterPages.show, "topic-delayed": DelayedPage.show,
@@ -26,8 +25,7 @@ enum PageRouter {
         "share-group": ShareGroupPage.show,
         "brokers": BrokerPages.list, "broker": BrokerPages.show, "balance": BalancePage.show,
         "events": EventPages.show, "clients": ConnectionPages.list, "client-metrics": ClientMetricsPages.list,
-        "client": ClientMetricsPages.show,
-        "transactions": TransactionPages.list, "transaction": TransactionPages.show,
+        "client": ClientMetricsPages.show, "transactions": TransactionPages.list, "transaction": TransactionPages.show,
         "access": AccessPages.rules, "users": AccessPages.users, "quotas": AccessPages.quotas,
     ]
 

@@ -1,4 +1,4 @@
-// `martlet bench produce|consume`: measures throughput and latency. It prints the progress, and the percentiles at the
+// `martlet bench produce|consume`: measures throughput and latency, printing progress as it runs and percentiles at the
 // end.
 
 import Basics
@@ -46,24 +46,24 @@ package enum BenchCommand {
         examples: [("martlet bench consume test", "read all records of a topic")],
         run: { try ConsumeBench($0).run() })
 
-    /// Returns a text such as `0.42 ms`.
+    /// Formats a duration such as `0.42 ms`.
     static func text(_ duration: Duration) -> String {
         let hundredths = max(0, duration.wholeNanoseconds) / 10_000
-        let rest = hundredths % 100
-        return "\(hundredths / 100).\(rest < 10 ? "0" : "")\(rest) ms"
+        let fraction = hundredths % 100
+        return "\(hundredths / 100).\(fraction < 10 ? "0" : "")\(fraction) ms"
     }
 
-    static func percentiles(_ times: BenchLatencyHistogram) -> String {
-        let named = [(0.5, "50th"), (0.95, "95th"), (0.99, "99th"), (0.999, "99.9th")]
-        return named.map { "\(text(times.percentile($0.0))) \($0.1)" }.joined(separator: ", ")
+    static func percentiles(_ latencies: BenchLatencyHistogram) -> String {
+        let quantiles = [(0.5, "50th"), (0.95, "95th"), (0.99, "99th"), (0.999, "99.9th")]
+        return quantiles.map { "\(text(latencies.percentile($0.0))) \($0.1)" }.joined(separator: ", ")
     }
 
-    /// Returns a text such as `120000 records sent, 60012 records/sec (5.72 MB/sec)`.
+    /// Formats a throughput summary such as `120000 records sent, 60012 records/sec (5.72 MB/sec)`.
     static func rate(_ records: Int, bytes: Int, verb: String, in time: Duration) -> String {
         let milliseconds = max(1, Int(time.wholeMilliseconds))
         let hundredths = bytes * 100 / milliseconds * 1000 / (1 << 20)
-        let rest = hundredths % 100
+        let fraction = hundredths % 100
         return "\(records) records \(verb), \(records * 1000 / milliseconds) records/sec"
-            + " (\(hundredths / 100).\(rest < 10 ? "0" : "")\(rest) MB/sec)"
+            + " (\(hundredths / 100).\(fraction < 10 ? "0" : "")\(fraction) MB/sec)"
     }
 }

@@ -6,11 +6,11 @@ struct BenchLatencyHistogram: Sendable {
     /// The number of buckets per power of two.
     private static let subBucketCount = 64
 
-    /// Counts by microseconds. Values below `subBucketCount` each have a bucket; above that, each power of two has
-    /// `subBucketCount` buckets.
+    /// Bucket counts, with values in microseconds. Each value below `subBucketCount` has its own bucket; above that,
+    /// each power of two has `subBucketCount` buckets.
     private var counts = [Int](repeating: 0, count: 40 * subBucketCount)
     private(set) var count = 0
-    private(set) var longest = Duration.zero
+    private(set) var maximum = Duration.zero
     private var sum = Duration.zero
 
     var average: Duration { count == 0 ? .zero : sum / count }
@@ -20,7 +20,7 @@ struct BenchLatencyHistogram: Sendable {
         counts[min(BenchLatencyHistogram.index(microseconds), counts.count - 1)] += 1
         count += 1
         sum += duration
-        longest = max(longest, duration)
+        maximum = max(maximum, duration)
     }
 
     private static func index(_ value: Int) -> Int {
@@ -29,20 +29,20 @@ struct BenchLatencyHistogram: Sendable {
         return subBucketCount * (power + 1) + (value >> power) - subBucketCount
     }
 
-    /// Returns the duration that the fraction `quantile` of all durations does not exceed.
+    /// Returns the latency at `quantile`, a fraction from 0 to 1.
     func percentile(_ quantile: Double) -> Duration {
-        var left = Int((Double(count) * quantile).rounded(.up))
-        for (index, number) in counts.enumerated() {
-            left -= number
-            guard left <= 0 else { continue }
-            guard index >= BenchLatencyHistogram.subBucketCount else { return min(longest, .microseconds(index)) }
+        var remaining = Int((Double(count) * quantile).rounded(.up))
+        for (index, bucketCount) in counts.enumerated() {
+            remaining -= bucketCount
+            guard remaining <= 0 else { continue }
+            guard index >= BenchLatencyHistogram.subBucketCount else { return min(maximum, .microseconds(index)) }
             let power = index / BenchLatencyHistogram.subBucketCount - 1
             // The bucket's upper bound.
             return min(
-                longest,
+                maximum,
                 .microseconds(
                     (BenchLatencyHistogram.subBucketCount + index % BenchLatencyHistogram.subBucketCount + 1) << power))
         }
-        return longest
+        return maximum
     }
 }

@@ -1,5 +1,5 @@
-// A run of `martlet bench consume`: it fetches from all partitions, one fetch after the other, and counts the records
-// by the headers of their batches.
+// Implements `martlet bench consume`. Fetches from all partitions with one request in flight at a time, and counts
+// records from their batch headers.
 
 import Basics
 import Bytes
@@ -44,16 +44,16 @@ struct ConsumeBench {
         var positions = starts
         var records = 0
         var bytes = 0
-        var times = BenchLatencyHistogram()
+        var latencies = BenchLatencyHistogram()
         var shownAt = start
         while !positions.isEmpty, records < maxCount {
-            let wanted = positions
+            let fetchPositions = positions
             let limit = maxBytes
-            let begin = clock.now
+            let fetchStart = clock.now
             let fetched: [FetchedRecords] = try session.admin {
-                $0.fetchRecords(wanted, maxBytes: limit, completion: $1)
+                $0.fetchRecords(fetchPositions, maxBytes: limit, completion: $1)
             }
-            times.add(clock.now - begin)
+            latencies.add(clock.now - fetchStart)
             for part in fetched where part.next > part.from {
                 records += part.recordCount
                 bytes += part.batches.count
@@ -70,6 +70,6 @@ struct ConsumeBench {
             }
         }
         let rate = BenchCommand.rate(records, bytes: bytes, verb: "read", in: clock.now - start)
-        try TextTable.printText("\(rate), \(times.count) fetches: \(BenchCommand.percentiles(times)).\n")
+        try TextTable.printText("\(rate), \(latencies.count) fetches: \(BenchCommand.percentiles(latencies)).\n")
     }
 }

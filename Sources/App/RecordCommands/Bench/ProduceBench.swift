@@ -1,4 +1,4 @@
-// A run of `martlet bench produce`. The event loop makes and sends the records; the main thread prints the progress.
+// Implements `martlet bench produce`. The event loop generates and sends the records; the main thread prints progress.
 
 import Basics
 import Bytes
@@ -10,12 +10,12 @@ import Reactor
 final class ProduceBench {
     private struct Progress: Sendable {
         var records: Int
-        var times: BenchLatencyHistogram
+        var latencies: BenchLatencyHistogram
         var error: ClientError?
         var isFinished: Bool
     }
 
-    /// Makes and sends the records. Owner: the event loop.
+    /// Generates and sends the records. Owner: the event loop.
     private final class LoadGenerator {
         /// The number of records sent per call. They share one start time for latency.
         private static let chunkSize = 100
@@ -30,8 +30,8 @@ final class ProduceBench {
         private let start: Instant
         private let payload: ByteSlice
         private var sent = 0
-        private var done = 0
-        private var times = BenchLatencyHistogram()
+        private var completed = 0
+        private var latencies = BenchLatencyHistogram()
         private var error: ClientError?
 
         init(
@@ -58,12 +58,12 @@ final class ProduceBench {
                 }
                 ?? count
             while sent < due, !producer.isFull, error == nil {
-                let number = min(LoadGenerator.chunkSize, due - sent)
-                let records = (0..<number).map { index in
+                let chunkCount = min(LoadGenerator.chunkSize, due - sent)
+                let records = (0..<chunkCount).map { index in
                     let begin = (sent + index) % 4096
                     return ProducerRecord(value: payload[begin..<begin + size])
                 }
-                sent += number
+                sent += chunkCount
                 let begin = clock.now
                 producer.send(records, to: topic) { [self] result in finish(result, time: clock.now - begin) }
             }
@@ -73,19 +73,19 @@ final class ProduceBench {
         }
 
         private func finish(_ result: Result<Delivery, ClientError>, time: Duration) {
-            if case .failure(let failure) = result { error = error ?? failure } else { times.add(time) }
-            done += 1
-            if done == sent, done == count || error != nil { report(isFinished: true) }
+            if case .failure(let failure) = result { error = error ?? failure } else { latencies.add(time) }
+            completed += 1
+            if completed == sent, completed == count || error != nil { report(isFinished: true) }
         }
 
         func reportEverySecond() {
-            guard done < count, error == nil else { return }
+            guard completed < count, error == nil else { return }
             report(isFinished: false)
             _ = producer.client.loop.schedule(at: producer.client.loop.now + .seconds(1)) { self.reportEverySecond() }
         }
 
         private func report(isFinished: Bool) {
-            reports.put(Progress(records: times.count, times: times, error: error, isFinished: isFinished))
+            reports.put(Progress(records: latencies.count, latencies: latencies, error: error, isFinished: isFinished))
         }
     }
 
@@ -100,7 +100,7 @@ final class ProduceBench {
         topic = try arguments.only("TOPIC")
         count = try arguments.int("-n", in: 1...Int(Int32.max)) ?? 1_000_000
         size = try arguments.int("--size", in: 1...(64 << 20)) ?? 100
-        // Kafka's tool has -1 for no limit.
+        // As in kafka-producer-perf-test, -1 means unlimited.
         throughput = try arguments.int("--throughput", in: -1...Int(Int32.max)).flatMap { $0 < 1 ? nil : $0 }
         settings = try arguments.producerSettings()
         session = try Session(arguments)
@@ -129,15 +129,16 @@ final class ProduceBench {
                     progress.records, bytes: progress.records * size, verb: "sent", in: clock.now - start)
                 guard progress.isFinished else {
                     if progress.records > 0 {
-                        session.printDiagnostic("\(rate), \(BenchCommand.text(progress.times.percentile(0.5))) 50th")
+                        session.printDiagnostic(
+                            "\(rate), \(BenchCommand.text(progress.latencies.percentile(0.5))) 50th")
                     }
                     continue
                 }
                 if let error = progress.error { throw Failure(error) }
-                let times = progress.times
+                let latencies = progress.latencies
                 try TextTable.printText(
-                    "\(rate), \(BenchCommand.text(times.average)) avg latency, \(BenchCommand.text(times.longest)) max latency, "
-                        + BenchCommand.percentiles(times) + ".\n")
+                    "\(rate), \(BenchCommand.text(latencies.average)) avg latency, \(BenchCommand.text(latencies.maximum)) max latency, "
+                        + BenchCommand.percentiles(latencies) + ".\n")
                 return
             }
         }

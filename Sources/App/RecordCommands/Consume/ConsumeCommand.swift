@@ -1,8 +1,7 @@
 // `martlet consume TOPIC`: follows a topic or prints a range of records.
 //
-// The event loop fetches; the main thread decompresses, formats and writes the records, and then releases their memory.
-// The command computes the end offsets at the start. So `-e` stops at the end of that moment, even if producers keep
-// writing.
+// The event loop fetches; the main thread decompresses, formats and writes the records, then releases their memory. End
+// offsets are resolved once at startup, so `-e` terminates even if producers keep writing.
 
 import Basics
 import Bytes
@@ -102,18 +101,18 @@ package enum ConsumeCommand {
     ]
 }
 
-/// A run of `martlet consume` without a group.
+/// Implements `martlet consume` without a consumer group.
 private final class ConsumeJob {
     private enum Event: Sendable {
         case consumer(Consumer.Event)
-        /// The time of `--idle` may have passed without a record.
+        /// The `--idle` timeout may have expired.
         case idle
     }
 
     private let arguments: Arguments
     private let topics: [String]
     private let range: OffsetExpression
-    private let count: Int?
+    private let maxRecords: Int?
     private let printer: RecordPrinter
     private let settings: ConsumerSettings
     private let session: Session
@@ -127,7 +126,7 @@ private final class ConsumeJob {
     init(_ arguments: Arguments) throws {
         self.arguments = arguments
         topics = try arguments.names(or: "-t")
-        count = try arguments.int("-n", in: 1...Int.max)
+        maxRecords = try arguments.int("-n", in: 1...Int.max)
         printer = RecordPrinter(try arguments.recordFormat(), isJson: arguments.printsJson)
         range = try arguments.offsets(SystemClock().wallClock)
         settings = try arguments.consumerSettings()
@@ -137,7 +136,7 @@ private final class ConsumeJob {
     func run() throws {
         let partitions = try topics.flatMap(partitions)
         let starts = try resolve(partitions)
-        begin(starts)
+        startConsumer(starts)
         idle = try arguments.duration("--idle").map { [events] in IdleTimer($0, on: session.loop) { events.put(.idle) }
         }
         while !unfinished.isEmpty {
@@ -147,13 +146,13 @@ private final class ConsumeJob {
         try printer.output.flush()
     }
 
-    // MARK: Start
+    // MARK: Setup
 
     private func partitions(of name: String) throws -> [TopicPartition] {
         let info = try session.existingTopic(name)
-        let wanted = arguments.all("-p").flatMap { $0.split(separator: ",") }
-        guard !wanted.isEmpty else { return info.topicPartitions }
-        return try wanted.map { text in
+        let requested = arguments.all("-p").flatMap { $0.split(separator: ",") }
+        guard !requested.isEmpty else { return info.topicPartitions }
+        return try requested.map { text in
             guard let number = Int32(text) else {
                 throw UsageError(description: "-p \(text): expected a partition number")
             }
@@ -172,18 +171,18 @@ private final class ConsumeJob {
             try session.offsetsByPartition(specs, readsCommitted: settings.readsCommitted)
         }
         return partitions.map { partition in
-            let known = offsets[partition] ?? [:]
-            // An offset of -1 means that the broker knows none.
-            let first = max(.zero, known[.start] ?? .zero)
-            let end = max(.zero, known[.end] ?? .zero)
+            let resolved = offsets[partition] ?? [:]
+            // The broker returns -1 if it has no such offset.
+            let first = max(.zero, resolved[.start] ?? .zero)
+            let end = max(.zero, resolved[.end] ?? .zero)
             func offset(_ position: OffsetPosition) -> Offset {
-                position.offset(start: first, end: end, found: position.spec.flatMap { known[$0] } ?? .none)
+                position.offset(start: first, end: end, found: position.spec.flatMap { resolved[$0] } ?? .none)
             }
             let start = offset(range.from)
             if let to = range.to {
                 let stop = min(offset(to), end)
                 stopOffsets[partition] = stop
-                // If the start is beyond the end, `--out-of-range` decides.
+                // A start offset beyond the end is handled by the `--out-of-range` policy.
                 if start < stop || start > end { unfinished.insert(partition) }
             } else {
                 unfinished.insert(partition)
@@ -192,16 +191,16 @@ private final class ConsumeJob {
         }
     }
 
-    private func begin(_ starts: [(TopicPartition, Offset)]) {
-        let wanted = starts.filter { unfinished.contains($0.0) }.map { partition, start in
-            // With a stop below the start the consumer would not fetch, and would not detect the offset that is out of
-            // range.
+    private func startConsumer(_ starts: [(TopicPartition, Offset)]) {
+        let requested = starts.filter { unfinished.contains($0.0) }.map { partition, start in
+            // Drop a stop offset that is not above the start. Otherwise the consumer would never fetch, and so would
+            // not detect that the start is out of range.
             (partition, start, stopOffsets[partition].flatMap { start < $0 ? $0 : nil })
         }
         consumer = session.make { [settings, events] client in
             let consumer = Consumer(client, settings: settings)
             consumer.onEvent = { events.put(.consumer($0)) }
-            for (partition, offset, stop) in wanted { consumer.assign(partition, from: offset, stop: stop) }
+            for (partition, offset, stop) in requested { consumer.assign(partition, from: offset, stop: stop) }
             return consumer
         }
     }
@@ -210,7 +209,7 @@ private final class ConsumeJob {
 
     // MARK: Records
 
-    /// Handles an event. Returns true when enough records are printed.
+    /// Handles an event. Returns true if the command should exit.
     private func handle(_ event: Event) throws -> Bool {
         switch event {
         case .idle: return idle?.hasExpired() ?? false
@@ -233,7 +232,7 @@ private final class ConsumeJob {
         return false
     }
 
-    /// Tells a person at a terminal why there is no output.
+    /// Tells an interactive user why there is no output yet.
     private func printWaiting() {
         guard printed == 0, !hasPrintedWaiting, StandardStream.error.isTerminal else { return }
         hasPrintedWaiting = true
@@ -242,14 +241,14 @@ private final class ConsumeJob {
     }
 
     private func print(_ records: FetchedRecords) throws -> Bool {
-        var walk = FetchedRecordIterator(records)
+        var iterator = FetchedRecordIterator(records)
         let stop = stopOffsets[records.partition] ?? Offset(.max)
         do {
-            while let record = try walk.next() {
+            while let record = try iterator.next() {
                 guard record.offset < stop else { break }
                 try printer.print(record, of: records.partition)
                 printed += 1
-                if let count, printed >= count { return true }
+                if let maxRecords, printed >= maxRecords { return true }
             }
         } catch let error as FetchedRecordsError {
             try printer.output.flush()
@@ -265,7 +264,7 @@ extension Arguments {
 
     fileprivate var printsJson: Bool { has("-J") || outputs.last.map { $0 != "table" } ?? false }
 
-    /// Returns the format from `-f`, from the properties of Kafka's console consumer, or from the options of kcat.
+    /// Builds the record format from `-f`, Kafka console consumer properties, or kcat options.
     package func recordFormat() throws -> RecordFormat {
         let console = value("-f") == nil ? try RecordFormat(console: properties()) : nil
         var format: RecordFormat
@@ -273,8 +272,8 @@ extension Arguments {
             format = console
         } else if let text = value("-f") {
             format = try RecordFormat(text)
-            // A word without a field, such as `yaml` or `base64`, is another tool's format name. As a template it would
-            // discard the records that the command acknowledges or commits.
+            // A word with no `%` field, such as `yaml` or `base64`, is probably another tool's format name. Using it as
+            // a template would discard the content of records that the command then acknowledges or commits.
             let isDestructive = path != ["consume"] || has("-g")
             if isDestructive, !text.contains("%"), text.count(where: \.isLetter) >= 3 {
                 throw UsageError(description: "--format \(text): expected json, or a template such as '%k %s\\n'")
@@ -287,8 +286,8 @@ extension Arguments {
         return format
     }
 
-    /// Returns the given offset or range. As in kcat, `-o s@MS -o e@MS` is one range.
-    private func givenOffsets() throws(UsageError) -> String? {
+    /// Returns the offset or range given on the command line. As in kcat, `-o s@MS -o e@MS` forms one range.
+    private func offsetArgument() throws(UsageError) -> String? {
         let given = all("--offset") + all("-o").filter { !outputs.contains($0) }
         guard given.count > 1 else { return given.first }
         guard given.count == 2, let from = given.first(where: { $0.hasPrefix("s@") }),
@@ -298,7 +297,7 @@ extension Arguments {
     }
 
     fileprivate func offsets(_ now: Timestamp) throws(UsageError) -> OffsetExpression {
-        let text = try givenOffsets() ?? (has("--from-beginning") || has("-e") ? "start" : "end")
+        let text = try offsetArgument() ?? (has("--from-beginning") || has("-e") ? "start" : "end")
         guard var range = OffsetExpression(text, now: now) else {
             throw UsageError(description: "'\(text)': expected an offset or a range, see martlet consume --help")
         }

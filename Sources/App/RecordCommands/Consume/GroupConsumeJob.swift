@@ -1,7 +1,7 @@
-// `martlet consume -g GROUP TOPIC…`: reads as a member of a group and commits the printed records.
+// `martlet consume -g GROUP TOPIC…`: consumes as a member of a consumer group.
 //
-// The command commits an offset only after it has written the record to standard output. Whenever the program ends, it
-// commits the printed records and leaves the group.
+// An offset is committed only after its record has been written to standard output. On exit, the command commits the
+// printed records and leaves the group.
 
 import Basics
 import ClientCore
@@ -11,19 +11,18 @@ import KafkaProtocol
 import Reactor
 import Records
 
-/// A run of `martlet consume` with a group.
 final class GroupConsumeJob {
     private enum Event: Sendable {
         case consumer(GroupConsumer.Event)
-        /// The member got no partitions for `assignmentTimeout`.
+        /// The member has had no partitions assigned for `assignmentTimeout`.
         case unassigned
-        /// The time of `--idle` may have passed without a record.
+        /// The `--idle` timeout may have expired.
         case idle
         case stop
     }
 
     private let settings: GroupConsumerSettings
-    private let count: Int?
+    private let maxRecords: Int?
     private let stopsAtEnd: Bool
     private let printer: RecordPrinter
     private let session: Session
@@ -31,17 +30,17 @@ final class GroupConsumeJob {
     private var consumer: Confined<GroupConsumer>?
     private var unfinished: Set<TopicPartition> = []
     private var hasAssignment = false
-    /// Time that `-e` waits for partitions while other members have all of them.
+    /// How long `-e` waits for an assignment while other members own all the partitions.
     private static let assignmentTimeout: Duration = .seconds(5)
     private var printed = 0
     private var hasPrintedWaiting = false
-    private let idleLimit: Duration?
+    private let idleTimeout: Duration?
     private var idle: IdleTimer?
 
     init(_ arguments: Arguments) throws {
         settings = try arguments.groupSettings()
-        count = try arguments.int("-n", in: 1...Int.max)
-        idleLimit = try arguments.duration("--idle")
+        maxRecords = try arguments.int("-n", in: 1...Int.max)
+        idleTimeout = try arguments.duration("--idle")
         stopsAtEnd = arguments.has("-e")
         printer = RecordPrinter(try arguments.recordFormat(), isJson: try arguments.wantsJson() || arguments.has("-J"))
         for option in ["--offset", "--until", "-p"] where arguments.value(option) != nil {
@@ -55,8 +54,8 @@ final class GroupConsumeJob {
         try checkGroup()
         printer.output.onBrokenPipe = { self.close() }
         defer { close() }
-        try begin()
-        idle = idleLimit.map { [events] in IdleTimer($0, on: session.loop) { events.put(.idle) } }
+        try startConsumer()
+        idle = idleTimeout.map { [events] in IdleTimer($0, on: session.loop) { events.put(.idle) } }
         while true {
             for event in events.takeAll() where try handle(event) { return try printer.output.flush() }
         }
@@ -85,7 +84,7 @@ final class GroupConsumeJob {
         }
     }
 
-    private func begin() throws {
+    private func startConsumer() throws {
         let events = events
         consumer = session.make { [settings] client in
             let consumer = GroupConsumer(client, settings: settings)
@@ -93,7 +92,7 @@ final class GroupConsumeJob {
             consumer.start()
             return consumer
         }
-        try session.real.onSignal { _ in events.put(.stop) }
+        try session.runtime.onSignal { _ in events.put(.stop) }
     }
 
     private func close() {
@@ -103,7 +102,7 @@ final class GroupConsumeJob {
         loop.wait { done in consumer.value.close(deadline: loop.now + timeout) { done(()) } }
     }
 
-    /// Handles an event. Returns true if the command must end.
+    /// Handles an event. Returns true if the command should exit.
     private func handle(_ event: Event) throws -> Bool {
         switch event {
         case .consumer(let event): try handle(event)
@@ -119,8 +118,8 @@ final class GroupConsumeJob {
         case .end(let partition, _):
             unfinished.remove(partition)
             if !stopsAtEnd { printWaiting() }
-        case .assigned(let begun):
-            let offsets = Dictionary(begun.map { ($0.partition, $0.offset) }) { first, _ in first }
+        case .assigned(let assignment):
+            let offsets = Dictionary(assignment.map { ($0.partition, $0.offset) }) { first, _ in first }
             unfinished.formUnion(offsets.keys)
             if offsets.isEmpty { awaitAssignment() } else { hasAssignment = true }
             let names = offsets.sorted { $0.key < $1.key }.map { "\("\($0.key)".printable) at \($0.value)" }
@@ -139,7 +138,7 @@ final class GroupConsumeJob {
         return stopsAtEnd && hasAssignment && unfinished.isEmpty
     }
 
-    /// Tells a person at a terminal why there is no output.
+    /// Tells an interactive user why there is no output yet.
     private func printWaiting() {
         guard printed == 0, !hasPrintedWaiting, unfinished.isEmpty, StandardStream.error.isTerminal else { return }
         hasPrintedWaiting = true
@@ -156,20 +155,20 @@ final class GroupConsumeJob {
     private func print(_ records: FetchedRecords) throws -> Bool {
         let consumer = consumer
         idle?.recordArrived()
-        // The partition was revoked: another member reads these records.
+        // The partition was revoked, so another member will consume these records.
         if records.progress?.isWithdrawn ?? false {
             session.loop.post { consumer?.value.release(records, isFinished: false) }
             return false
         }
         unfinished.insert(records.partition)
-        var walk = FetchedRecordIterator(records)
+        var iterator = FetchedRecordIterator(records)
         var last: Offset?
         do {
-            while let record = try walk.next() {
+            while let record = try iterator.next() {
                 try printer.print(record, of: records.partition)
                 printed += 1
                 last = record.offset
-                guard let count, printed >= count else { continue }
+                guard let maxRecords, printed >= maxRecords else { continue }
                 try printer.output.flush()
                 seek(records.partition, after: record.offset)
                 return true
@@ -184,7 +183,7 @@ final class GroupConsumeJob {
         return false
     }
 
-    /// Continues after `offset`, so that only the printed part of a batch is committed.
+    /// Seeks to just after `offset`, so that only the printed part of a batch is committed.
     private func seek(_ partition: TopicPartition, after offset: Offset) {
         let consumer = consumer
         session.loop.post { consumer?.value.seek(partition, to: offset + 1) }
@@ -192,15 +191,15 @@ final class GroupConsumeJob {
 }
 
 extension Arguments {
-    /// Returns the settings of the member from options and client properties.
+    /// Builds the group consumer settings from the options and client properties.
     fileprivate func groupSettings() throws -> GroupConsumerSettings {
         let properties = try properties()
         let names = try names(or: "-t")
         var settings = GroupConsumerSettings(group: value("-g") ?? "", topics: names.filter { !$0.hasPrefix("^") })
         guard !settings.group.isEmpty else { throw UsageError(description: "-g needs the name of a group") }
-        let named = value("--group-protocol") ?? properties["group.protocol"] ?? "classic"
-        guard let chosen = GroupProtocol(rawValue: named) else {
-            throw UsageError(description: "--group-protocol \(named): expected classic or consumer")
+        let protocolName = value("--group-protocol") ?? properties["group.protocol"] ?? "classic"
+        guard let chosen = GroupProtocol(rawValue: protocolName) else {
+            throw UsageError(description: "--group-protocol \(protocolName): expected classic or consumer")
         }
         settings.groupProtocol = chosen
         let patterns = names.filter { $0.hasPrefix("^") }

@@ -1,5 +1,4 @@
-// Ends `martlet consume` and `martlet work` when no record has arrived for some time, like `--timeout-ms` of Kafka's
-// console consumer.
+// The idle timeout of `martlet consume` and `martlet work`, equivalent to `--timeout-ms` in Kafka's console consumer.
 
 import Basics
 import Environment
@@ -7,26 +6,26 @@ import Reactor
 
 /// Measures the time since the last record. Owner: the main thread.
 final class IdleTimer {
-    private let limit: Duration
+    private let timeout: Duration
     private let loop: any EventLoop
     private let check: @Sendable () -> Void
     private let clock = SystemClock()
-    private var last: Instant
+    private var lastRecordTime: Instant
 
-    /// Calls `check` on the event loop when the time may have passed. The owner then calls `hasExpired`.
-    init(_ limit: Duration, on loop: any EventLoop, check: @escaping @Sendable () -> Void) {
-        self.limit = limit
+    /// Calls `check` on the event loop when the timeout may have expired. The owner must then call `hasExpired`.
+    init(_ timeout: Duration, on loop: any EventLoop, check: @escaping @Sendable () -> Void) {
+        self.timeout = timeout
         self.loop = loop
         self.check = check
-        last = clock.now
+        lastRecordTime = clock.now
         schedule()
     }
 
-    func recordArrived() { last = clock.now }
+    func recordArrived() { lastRecordTime = clock.now }
 
-    /// Returns whether no record has arrived for the whole time. If false, `check` is scheduled again.
+    /// Returns whether the timeout has elapsed since the last record. If not, schedules `check` again.
     func hasExpired() -> Bool {
-        if clock.now - last >= limit { return true }
+        if clock.now - lastRecordTime >= timeout { return true }
         schedule()
         return false
     }
@@ -34,7 +33,7 @@ final class IdleTimer {
     private func schedule() {
         let loop = loop
         let check = check
-        let rest = limit - (clock.now - last)
-        loop.post { _ = loop.schedule(at: loop.now + rest, action: check) }
+        let remaining = timeout - (clock.now - lastRecordTime)
+        loop.post { _ = loop.schedule(at: loop.now + remaining, action: check) }
     }
 }

@@ -1,14 +1,14 @@
-// Parses the offsets and ranges of `martlet consume`, in the forms of kcat, rpk and Kafka's tools.
+// Parses the offsets and ranges of `martlet consume`, accepting the syntax of kcat, rpk and Kafka's tools.
 //
 //     start beginning earliest | end latest | N        one position
 //     +N | -N                                          N after the start, N before the end
-//     :end | N:M | FROM:TO                             a range without TO
+//     :end | N:M | FROM:TO                             a range that excludes TO
 //     @TIME | @-1h | @TIME:@TIME | s@MS | e@MS         by time; see `TimeExpression`
 
 import Basics
 import ClientCore
 
-/// A position that applies to every partition.
+/// A symbolic position, resolved separately for each partition.
 enum OffsetPosition: Equatable {
     case start
     case end
@@ -46,7 +46,8 @@ enum OffsetPosition: Equatable {
         }
     }
 
-    /// Returns the offset in a partition with this `start` and `end`. `found` is the broker's result for a time.
+    /// Resolves the position within a partition's `start` and `end` offsets. `found` is the ListOffsets result for a
+    /// timestamp.
     func offset(start: Offset, end: Offset, found: Offset) -> Offset {
         switch self {
         case .start: start
@@ -59,7 +60,7 @@ enum OffsetPosition: Equatable {
     }
 }
 
-/// A range of a partition. Without an end, the reader follows the partition.
+/// An offset range. If `to` is nil, the consumer follows the partition indefinitely.
 struct OffsetExpression: Equatable {
     var from = OffsetPosition.end
     var to: OffsetPosition?
@@ -76,11 +77,11 @@ struct OffsetExpression: Equatable {
             }
             return
         }
-        if let whole = OffsetPosition(text, now: now) {
-            from = whole
+        if let position = OffsetPosition(text, now: now) {
+            from = position
             return
         }
-        // Times may contain colons. The separator of the range is the colon between two valid positions.
+        // Timestamps may contain colons, so split at the first colon that has a valid position on both sides.
         for colon in text.indices where text[colon] == ":" {
             let head = String(text[..<colon])
             let tail = String(text[text.index(after: colon)...])

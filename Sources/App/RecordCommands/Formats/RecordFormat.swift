@@ -1,16 +1,15 @@
-// Formats records by a template like kcat's, or as lines of JSON.
+// Formats records using a kcat-style template, or as JSON lines.
 //
 //     %t topic   %p partition   %o offset   %k key   %s value (also %v)   %h headers
 //     %T milliseconds since 1970 (also %d)   %D the same time as 2026-11-21T09:41:25.123Z
 //     %K %S      bytes of key and value, -1 for null (also %V)   %%  \n \t \r \\ \0 \xHH
 //
-// As in rpk, {hex} or {base64} after %t, %k, %s or %v encodes the bytes, and %d may have a format (`TimeFormat`).
+// As in rpk, {hex} or {base64} after %t, %k, %s or %v encodes the bytes, and %d accepts a `TimeFormat`.
 //
-// Null becomes an empty text in a template and null in JSON. Bytes that are not UTF-8 become base64 in the JSON fields
-// `key_base64` and `value_base64`, which `produce --input json` can read.
+// Null prints as an empty string in a template and as null in JSON. In JSON, bytes that are not valid UTF-8 go in the
+// fields `key_base64` and `value_base64`, which `produce --input json` can read back.
 //
-// Names, keys and values may contain control characters. On a terminal they appear as escapes; pipes and files get the
-// original bytes.
+// Control characters in names, keys and values are escaped on a terminal. Pipes and files get the original bytes.
 
 import Basics
 package import Bytes
@@ -18,7 +17,7 @@ import ClientCore
 import CommandKit
 import Records
 
-/// A parsed format.
+/// A parsed record template.
 package struct RecordFormat: Sendable {
     package enum Part: Sendable {
         case literal(ByteSlice)
@@ -26,7 +25,7 @@ package struct RecordFormat: Sendable {
         case key(Encoding)
         case value(Encoding)
         case time(TimeFormat)
-        case partition, offset, timestamp, timestampType, date, headers, keyCount, valueCount
+        case partition, offset, timestamp, timestampType, date, headers, keySize, valueSize
     }
 
     package enum Encoding: String, CaseIterable {
@@ -34,7 +33,7 @@ package struct RecordFormat: Sendable {
         case hex = "{hex}"
         case base64 = "{base64}"
 
-        /// Removes the encoding from the beginning of `rest`.
+        /// Consumes an optional encoding modifier from the start of `rest`.
         init(_ rest: inout ArraySlice<UInt8>) {
             let text = rest
             self = Encoding.allCases.last { text.starts(with: $0.rawValue.utf8) } ?? .plain
@@ -45,15 +44,14 @@ package struct RecordFormat: Sendable {
     package let parts: [Part]
     /// Whether the format is just the value and a newline, which has a fast path.
     let isValueLines: Bool
-    /// Whether control characters appear as escapes.
+    /// Whether control characters are escaped.
     package var isForTerminal = false
-    /// The text for null.
+    /// The text printed for a null key or value.
     var null = ""
     /// Writes headers in the format of Kafka's console consumer.
     private var usesConsoleConsumerStyle = false
 
-    /// Makes the format for the properties of Kafka's console consumer, such as `print.key`. Returns nil if there are
-    /// none.
+    /// Creates a format from Kafka console consumer properties such as `print.key`. Returns nil if none is set.
     init?(console properties: [String: String]) throws(UsageError) {
         guard properties.keys.contains(where: { $0.hasPrefix("print.") || $0.hasSuffix(".separator") }) else {
             return nil
@@ -67,18 +65,18 @@ package struct RecordFormat: Sendable {
         let chosen = columns.filter {
             properties["print.\($0.name)"] ?? ($0.name == "value" ? "true" : "false") == "true"
         }
-        let separator = Part.literal(try RecordFormat.bytes(properties["key.separator"] ?? "\\t"))
-        let end = Part.literal(try RecordFormat.bytes(properties["line.separator"] ?? "\\n"))
+        let separator = Part.literal(try RecordFormat.unescapedBytes(properties["key.separator"] ?? "\\t"))
+        let end = Part.literal(try RecordFormat.unescapedBytes(properties["line.separator"] ?? "\\n"))
         self.init(chosen.isEmpty ? [] : Array(chosen.map(\.parts).joined(separator: [separator])) + [end])
         usesConsoleConsumerStyle = true
         null = "null"
     }
 
-    /// Makes a format with the key and `separator`, if there is one, the value, and `end`.
+    /// Creates a format that prints the key and `separator` (if given), then the value and `end`.
     init(keySeparator separator: String?, end: String) throws(UsageError) {
         var parts: [Part] = []
-        if let separator { parts = [.key(.plain), .literal(try RecordFormat.bytes(separator))] }
-        self.init(parts + [.value(.plain), .literal(try RecordFormat.bytes(end))])
+        if let separator { parts = [.key(.plain), .literal(try RecordFormat.unescapedBytes(separator))] }
+        self.init(parts + [.value(.plain), .literal(try RecordFormat.unescapedBytes(end))])
     }
 
     private init(_ parts: [Part]) {
@@ -102,15 +100,15 @@ package struct RecordFormat: Sendable {
             if byte == UInt8(ascii: "\\") {
                 literal.append(try RecordFormat.escape(&rest))
             } else if byte == UInt8(ascii: "%") {
-                guard let letter = rest.popFirst() else {
+                guard let specifier = rest.popFirst() else {
                     throw UsageError(description: "the format ends with %; write %% for a percent sign")
                 }
-                guard letter != byte else {
+                guard specifier != byte else {
                     literal.append(byte)
                     continue
                 }
                 flush()
-                parts.append(try RecordFormat.part(letter, rest: &rest))
+                parts.append(try RecordFormat.part(specifier, rest: &rest))
             } else {
                 literal.append(byte)
             }
@@ -119,9 +117,9 @@ package struct RecordFormat: Sendable {
         self.init(parts)
     }
 
-    /// Returns the part for `letter` and removes its parameters from the beginning of `rest`.
-    private static func part(_ letter: UInt8, rest: inout ArraySlice<UInt8>) throws(UsageError) -> Part {
-        switch Character(Unicode.Scalar(letter)) {
+    /// Returns the field for a `%` specifier, consuming any modifier from the start of `rest`.
+    private static func part(_ specifier: UInt8, rest: inout ArraySlice<UInt8>) throws(UsageError) -> Part {
+        switch Character(Unicode.Scalar(specifier)) {
         case "t": return .topic(Encoding(&rest))
         case "p": return .partition
         case "o": return .offset
@@ -131,8 +129,8 @@ package struct RecordFormat: Sendable {
         case "k": return .key(Encoding(&rest))
         case "s", "v": return .value(Encoding(&rest))
         case "h": return .headers
-        case "K": return .keyCount
-        case "S", "V": return .valueCount
+        case "K": return .keySize
+        case "S", "V": return .valueSize
         case let other: throw UsageError(description: "the format contains the unknown part %\(other); see --help")
         }
     }
@@ -155,8 +153,8 @@ package struct RecordFormat: Sendable {
         }
     }
 
-    /// Returns the bytes of a text with resolved escapes.
-    static func bytes(_ text: String) throws(UsageError) -> ByteSlice {
+    /// Returns the bytes of `text` with backslash escapes resolved.
+    static func unescapedBytes(_ text: String) throws(UsageError) -> ByteSlice {
         var found: [UInt8] = []
         var rest = Array(text.utf8)[...]
         while let byte = rest.popFirst() {
@@ -183,8 +181,8 @@ package struct RecordFormat: Sendable {
             case .time(let format): try output.write(format.text(record.timestamp))
             case .key(let encoding): try put(record.key, encoding: encoding, to: output)
             case .value(let encoding): try put(record.value, encoding: encoding, to: output)
-            case .keyCount: try output.write(String(record.key?.count ?? -1))
-            case .valueCount: try output.write(String(record.value?.count ?? -1))
+            case .keySize: try output.write(String(record.key?.count ?? -1))
+            case .valueSize: try output.write(String(record.value?.count ?? -1))
             case .headers: try put(record.headers, to: output)
             }
         }
@@ -212,11 +210,11 @@ package struct RecordFormat: Sendable {
         guard isForTerminal, bytes.array.contains(where: { $0 < 0x20 || $0 >= 0x7f }) else {
             return try output.write(bytes)
         }
-        try output.write(RecordFormat.visible(bytes.string))
+        try output.write(RecordFormat.escapingControlCharacters(bytes.string))
     }
 
-    /// Replaces control characters except line ends and tabs by escapes.
-    private static func visible(_ text: String) -> String {
+    /// Escapes all control characters except newlines and tabs.
+    private static func escapingControlCharacters(_ text: String) -> String {
         text.split(separator: "\n", omittingEmptySubsequences: false).map { line in
             line.split(separator: "\t", omittingEmptySubsequences: false).map(\.printable).joined(separator: "\t")
         }.joined(separator: "\n")
@@ -224,7 +222,7 @@ package struct RecordFormat: Sendable {
 }
 
 extension RecordJson {
-    /// `isForTerminal` also replaces control characters that JSON does not escape.
+    /// Writes one JSON line. `isForTerminal` also escapes the control characters that JSON leaves unescaped.
     static func write(_ record: Record, of partition: TopicPartition, to output: Output, isForTerminal: Bool) throws {
         let line = line(record, of: partition)
         guard isForTerminal else { return try output.write(bytes: line) }

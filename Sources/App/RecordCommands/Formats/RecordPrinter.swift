@@ -24,7 +24,7 @@ final class RecordPrinter {
         }
     }
 
-    /// The standard input of a program: the value, or the whole record as JSON.
+    /// Returns a child process's standard input: the record's value, or the whole record as JSON.
     func input(_ record: Record, of partition: TopicPartition) -> ByteSlice {
         isJson ? ByteSlice(RecordJson.line(record, of: partition)) : record.value ?? .empty
     }

@@ -1,9 +1,11 @@
-// Formats the timestamp of a record like strftime, always in UTC.
+// Formats a record's timestamp like strftime, always in UTC. Any number of brackets, braces or # may enclose the
+// pattern.
 //
-//     %d{strftime[%F %T]}   %d{strftime##%d.%m.%Y##}     any number of brackets, braces or # may enclose the format
+//     %d{strftime[%F %T]}   %d{strftime##%d.%m.%Y##}
 //
-//     %F 2026-11-21   %T 09:41:25   %R 09:41   %Y %m %d %H %M %S   %y 26   %j 325   %a Sat   %A Saturday   %b Nov   %B November
-//     %s seconds since 1970   %z +0000   %Z UTC   %n line end   %t tab   %%
+//     %F 2026-11-21   %T 09:41:25   %R 09:41   %Y %m %d %H %M %S   %y 26   %j 325
+//     %a Sat   %A Saturday   %b Nov   %B November
+//     %s epoch seconds   %z +0000   %Z UTC   %n newline   %t tab   %%
 
 import Basics
 import CommandKit
@@ -23,7 +25,7 @@ package struct TimeFormat: Sendable {
 
     private var parts: [Part] = []
 
-    /// Removes `{strftime[…]}` from the beginning of `rest`. Returns nil if `rest` begins with something else.
+    /// Consumes `{strftime[…]}` from the start of `rest`. Returns nil if `rest` starts with anything else.
     init?(_ rest: inout ArraySlice<UInt8>) throws(UsageError) {
         let start = Array("{strftime".utf8)
         guard rest.starts(with: start) else { return nil }
@@ -35,18 +37,18 @@ package struct TimeFormat: Sendable {
         guard let open = inner.first, let close = closing[open] else { throw TimeFormat.malformed }
         let depth = inner.prefix { $0 == open }.count
         let end = Array(repeating: close, count: depth) + [UInt8(ascii: "}")]
-        let form = inner.dropFirst(depth)
-        guard let stop = form.indices.first(where: { form[$0...].starts(with: end) }) else {
+        let pattern = inner.dropFirst(depth)
+        guard let stop = pattern.indices.first(where: { pattern[$0...].starts(with: end) }) else {
             throw TimeFormat.malformed
         }
-        rest = form[stop...].dropFirst(end.count)
-        try parse(String(decoding: form[..<stop], as: UTF8.self))
+        rest = pattern[stop...].dropFirst(end.count)
+        try parse(String(decoding: pattern[..<stop], as: UTF8.self))
     }
 
     private static let malformed = UsageError(description: "a time format must have the form %d{strftime[%F %T]}")
 
-    private mutating func parse(_ form: String) throws(UsageError) {
-        var rest = form[...]
+    private mutating func parse(_ pattern: String) throws(UsageError) {
+        var rest = pattern[...]
         while let character = rest.popFirst() {
             guard character == "%" else {
                 parts.append(.literal(String(character)))
@@ -66,19 +68,19 @@ package struct TimeFormat: Sendable {
     }
 
     func text(_ time: Timestamp) -> String {
-        // Times outside of the range of this format are printed as `TimeExpression` returns them.
-        let whole = TimeExpression.text(time)
-        guard whole.utf8.count == 24 else { return whole }
+        // Fields are sliced from the 24-character ISO 8601 form. A timestamp that has no such form ignores the pattern.
+        let isoText = TimeExpression.text(time)
+        guard isoText.utf8.count == 24 else { return isoText }
         return parts.map { part in
             switch part {
             case .literal(let text): text
-            case .field(let letter): TimeFormat.field(letter, time: time, whole: Array(whole.utf8))
+            case .field(let letter): TimeFormat.field(letter, time: time, isoText: Array(isoText.utf8))
             }
         }.joined()
     }
 
-    private static func field(_ letter: Character, time: Timestamp, whole: [UInt8]) -> String {
-        func part(_ range: Range<Int>) -> String { String(decoding: whole[range], as: UTF8.self) }
+    private static func field(_ letter: Character, time: Timestamp, isoText: [UInt8]) -> String {
+        func part(_ range: Range<Int>) -> String { String(decoding: isoText[range], as: UTF8.self) }
         let day = Int(clamping: time.milliseconds / 86_400_000)
         // 1970-01-01 was a Thursday.
         let dayName = days[(day + 4) % 7]

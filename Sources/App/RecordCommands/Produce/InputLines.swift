@@ -1,4 +1,4 @@
-// Splits a stream of bytes or text into lines. The lines are slices of the block that was read.
+// Splits binary or text input into lines. Each line is a zero-copy slice of the block that was read.
 
 import Basics
 package import Bytes
@@ -6,12 +6,12 @@ import CommandKit
 import Environment
 package import Reactor
 
-/// The source of the input.
+/// Standard input or a file.
 package enum InputSource {
     case input
     case file(InputFile)
 
-    /// Reads at least one byte. Returns 0 at the end.
+    /// Reads at least one byte, or returns 0 at end of input.
     func read(into memory: Memory, at offset: Int) throws -> Int {
         switch self {
         case .input: try StandardStream.input.read(into: memory, at: offset)
@@ -20,16 +20,16 @@ package enum InputSource {
     }
 }
 
-/// A stream of bytes or text. Text loses its byte order mark, and UTF-16 becomes UTF-8. The reader validates UTF-8 for
-/// each line, so that the lines before an invalid one can be used.
+/// A binary or text input stream. In text mode, strips the byte order mark and converts UTF-16 to UTF-8. The caller
+/// validates UTF-8 line by line, so the lines before an invalid one remain usable.
 struct InputBytes {
     private let source: InputSource
     private let isText: Bool
-    private var hasBegun = false
+    private var hasDetectedEncoding = false
     private var isAtEnd = false
     /// Set for UTF-16.
     private var decoder: TextDecoder?
-    /// Converted text that was not returned yet.
+    /// Converted text that has not been returned yet.
     private var converted: ArraySlice<UInt8> = []
 
     init(_ source: InputSource, isText: Bool) {
@@ -37,10 +37,10 @@ struct InputBytes {
         self.isText = isText
     }
 
-    /// Reads at least one byte. Returns 0 at the end.
+    /// Reads at least one byte, or returns 0 at end of input.
     mutating func read(into memory: Memory, at offset: Int) throws -> Int {
         guard isText else { return try source.read(into: memory, at: offset) }
-        if !hasBegun { try begin() }
+        if !hasDetectedEncoding { try detectEncoding() }
         while converted.isEmpty {
             guard !isAtEnd else { return 0 }
             guard decoder != nil else { return try source.read(into: memory, at: offset) }
@@ -61,14 +61,14 @@ struct InputBytes {
     }
 
     /// Detects the encoding from the first four bytes.
-    private mutating func begin() throws {
-        hasBegun = true
+    private mutating func detectEncoding() throws {
+        hasDetectedEncoding = true
         var head: [UInt8] = []
         while head.count < 4, !isAtEnd { head += try nextChunk() }
         var decoder = TextDecoder()
         do throws(TextEncodingError) {
             let text = try decoder.decode(head, isLast: isAtEnd)
-            if decoder.isConverted {
+            if decoder.isUtf16 {
                 self.decoder = decoder
                 converted = text[...]
                 return
@@ -86,23 +86,23 @@ package struct LineBlocks {
 
     private let separator: UInt8
     private var bytes: InputBytes
-    private var rest = ByteSlice.empty
+    private var partialLine = ByteSlice.empty
     private var isAtEnd = false
-    /// The last line had no line end. Its writer may have been stopped in the middle.
-    private(set) var endsWithoutLineEnd = false
+    /// Whether the last line was unterminated, possibly because its writer was interrupted.
+    private(set) var isLastLineUnterminated = false
 
     package init(_ source: InputSource, isText: Bool = false, separator: UInt8 = 10) {
         bytes = InputBytes(source, isText: isText)
         self.separator = separator
     }
 
-    /// Returns the lines of the next block without their line ends, or nil at the end of the stream. The last line may
-    /// lack a line end.
+    /// Returns the lines of the next block without their terminators, or nil at end of input. The final line may be
+    /// unterminated.
     package mutating func next() throws -> [ByteSlice]? {
         guard !isAtEnd else { return nil }
-        var memory = Memory(capacity: max(LineBlocks.blockSize, rest.count * 2))
-        memory.copy(rest, to: 0)
-        var count = rest.count
+        var memory = Memory(capacity: max(LineBlocks.blockSize, partialLine.count * 2))
+        memory.copy(partialLine, to: 0)
+        var count = partialLine.count
         var searched = count
         while true {
             let added = try bytes.read(into: memory, at: count)
@@ -110,12 +110,12 @@ package struct LineBlocks {
             let block = ByteSlice(memory, offset: 0, count: count)
             if added == 0 {
                 isAtEnd = true
-                rest = .empty
+                partialLine = .empty
                 let (lines, used) = splitLines(block)
-                endsWithoutLineEnd = used < block.count
-                return block.isEmpty ? nil : lines + (endsWithoutLineEnd ? [block.dropFirst(used)] : [])
+                isLastLineUnterminated = used < block.count
+                return block.isEmpty ? nil : lines + (isLastLineUnterminated ? [block.dropFirst(used)] : [])
             }
-            // Complete lines are returned at once, since a terminal or a pipe may deliver the next ones much later.
+            // Return complete lines immediately, since a terminal or pipe may not deliver more for a long time.
             guard block.firstIndex(of: separator, from: searched) != nil else {
                 searched = count
                 guard count <= InputRecordParser.maxSize else { throw Failure("the record is larger than 1 GiB") }
@@ -123,7 +123,7 @@ package struct LineBlocks {
                 continue
             }
             let (lines, used) = splitLines(block)
-            rest = block.dropFirst(used)
+            partialLine = block.dropFirst(used)
             return lines
         }
     }

@@ -7,11 +7,11 @@ import CommandKit
 import Environment
 import Synchronization
 
-/// Counts the lines and files of all inputs. Any thread may call it.
+/// Assigns sequential tags to the lines and files of all inputs. Thread-safe.
 final class InputPositions: Sendable {
     private struct Input {
         var name: String
-        /// The tag of its first line.
+        /// The tag of this input's first line.
         var first: Int
         /// If false, the whole file is one record.
         var isLines: Bool
@@ -19,7 +19,7 @@ final class InputPositions: Sendable {
 
     private struct State {
         var inputs: [Input] = []
-        var last = 0
+        var lastTag = 0
     }
 
     private let state = Mutex(State())
@@ -28,14 +28,14 @@ final class InputPositions: Sendable {
     var name: String { state.withLock { $0.inputs.last?.name ?? "" } }
 
     func begin(_ name: String, isLines: Bool) {
-        state.withLock { $0.inputs.append(Input(name: name, first: $0.last + 1, isLines: isLines)) }
+        state.withLock { $0.inputs.append(Input(name: name, first: $0.lastTag + 1, isLines: isLines)) }
     }
 
-    /// Returns the tag of the first of the next `count` lines, or of the next file.
-    func add(_ count: Int = 1) -> Int {
+    /// Reserves tags for the next `count` lines, or for the next file, and returns the first.
+    func reserveTags(_ count: Int = 1) -> Int {
         state.withLock { state in
-            state.last += count
-            return state.last - count + 1
+            state.lastTag += count
+            return state.lastTag - count + 1
         }
     }
 
@@ -50,7 +50,7 @@ final class InputPositions: Sendable {
         }
     }
 
-    /// Returns a text such as `line 5 of sales.csv`.
+    /// Describes a tag's location, such as `line 5 of sales.csv`.
     func text(of tag: Int) -> String {
         state.withLock { state in
             guard let input = state.inputs.last(where: { $0.first <= tag }) else { return "the input" }
@@ -60,7 +60,7 @@ final class InputPositions: Sendable {
 
     func text(of error: ClientError, at tag: Int?) -> String { tag.map { "\(text(of: $0)): \(error)" } ?? "\(error)" }
 
-    /// Returns how many records were stored, and the position in the input.
+    /// Describes how many records were stored and how far the input was read.
     func text(of summary: ProduceSummary, isInterrupted: Bool = false) -> String {
         guard summary.lastTag > 0 else { return "no input was read" }
         func count(_ records: Int) -> String { records == 1 ? "1 record" : "\(records) records" }
@@ -68,10 +68,10 @@ final class InputPositions: Sendable {
             let next = isInterrupted ? "; continue after it" : ""
             return "\(count(summary.stored)) stored, up to \(text(of: summary.lastTag))\(next)"
         }
-        let place =
+        let location =
             first == 0 ? "" : summary.failed == 1 ? " (\(text(of: first)))" : ", the first of them \(text(of: first))"
         let reason = isInterrupted ? summary.error.map { " (\($0))" } ?? "" : ""
         return
-            "\(count(summary.stored)) stored, \(summary.failed) not\(place)\(reason); read up to \(text(of: summary.lastTag))"
+            "\(count(summary.stored)) stored, \(summary.failed) not\(location)\(reason); read up to \(text(of: summary.lastTag))"
     }
 }

@@ -1,8 +1,7 @@
-// `martlet produce TOPIC`: makes a record from each line of standard input or of files, from each JSON line, or from
-// each file.
+// `martlet produce TOPIC`: produces one record per input line, JSON line or file.
 //
-// The main thread reads and splits the input; the event loop batches, compresses and sends the records
-// (`ProduceFeeder`). At the end the command reports which part of the input is stored.
+// The main thread reads and splits the input; the event loop batches, compresses and sends the records (see
+// `ProduceFeeder`). On exit, the command reports how much of the input was stored.
 
 import Basics
 import Bytes
@@ -40,14 +39,14 @@ package enum ProduceCommand {
         run: { try ProduceJob($0).run() })
 }
 
-/// A run of `martlet produce`.
+/// Implements `martlet produce` and `martlet topic import`.
 package final class ProduceJob {
     private let arguments: Arguments
-    /// Whether the first line of the input describes the topic.
+    /// Whether the input is a topic export, whose first line describes the topic.
     private let isImport: Bool
     private let topic: String
-    private var maker: InputRecordParser
-    /// Files that become one record each, and files whose lines become records.
+    private var parser: InputRecordParser
+    /// Files that become one record each. In `lineFiles`, each line becomes a record.
     private let files: [String]
     private let lineFiles: [String]
     private let delimiter: UInt8
@@ -69,8 +68,8 @@ package final class ProduceJob {
         if let queue {
             topic = queue.topic
             positional.removeFirst()
-        } else if let named = arguments.value("-t") {
-            topic = named
+        } else if let topicOption = arguments.value("-t") {
+            topic = topicOption
         } else {
             topic = try arguments.required(0, name: "TOPIC")
             positional.removeFirst()
@@ -78,8 +77,8 @@ package final class ProduceJob {
         files = isImport ? [] : positional + arguments.all("-l")
         lineFiles = isImport ? positional : arguments.all("--lines")
         delimiter = try arguments.delimiter()
-        maker = try arguments.recordParser()
-        if isImport { maker.readsJson = true }
+        parser = try arguments.recordParser()
+        if isImport { parser.readsJson = true }
         var settings = try arguments.producerSettings()
         settings.batchRecords = queue?.batchRecords ?? .max
         self.settings = settings
@@ -88,7 +87,7 @@ package final class ProduceJob {
     }
 
     package func run() throws {
-        // The topic is checked before the input is read, so that a wrong name fails at once.
+        // Check the topic before reading any input, so a wrong name fails immediately.
         if !isImport { partitionCount = try findTopic().partitions.count }
         let feeder = ProduceFeeder(session, topic: topic, settings: settings, report: report)
         if settings.transactionalId != nil {
@@ -99,7 +98,7 @@ package final class ProduceJob {
         do {
             summary = try feed(feeder)
         } catch {
-            // The records before the error are stored, so that the user can correct the input and send the rest.
+            // Store the records that precede the error, so the user can fix the input and send only the rest.
             let summary = feeder.finish(isInputComplete: false)
             if summary.read > 0 { Diagnostics.print("martlet produce: \(positions.text(of: summary))") }
             throw error
@@ -131,11 +130,11 @@ package final class ProduceJob {
         return topic
     }
 
-    /// A signal stops the reading. The records that were read are stored.
+    /// A signal stops reading; records already read are still stored. A second signal exits immediately.
     private func handleSignals(_ feeder: ProduceFeeder) throws {
         let positions = positions
-        try session.real.onSignal { signal in
-            // An import must continue when its terminal is closed.
+        try session.runtime.onSignal { signal in
+            // Ignore SIGHUP, so an import survives its terminal closing.
             guard signal != .hangUp else { return }
             let code: Int32 = signal == .interrupt ? 130 : 143
             let isFirst = feeder.stop { summary in
@@ -183,18 +182,19 @@ package final class ProduceJob {
     }
 
     private func feedLines(_ source: InputSource, feeder: ProduceFeeder, meter: ProgressMeter) throws {
-        var blocks = LineBlocks(source, isText: maker.readsJson || maker.isText, separator: delimiter)
+        var blocks = LineBlocks(source, isText: parser.readsJson || parser.isText, separator: delimiter)
         var isFirst = true
         while !feeder.hasFailed, let lines = try positions.withInputName({ try blocks.next() }) {
-            if isFirst, !maker.readsJson, !maker.isText {
-                printEncodingHint(blocks.endsWithoutLineEnd ? lines.dropLast() : lines[...])
+            if isFirst, !parser.readsJson, !parser.isText {
+                printEncodingHint(blocks.isLastLineUnterminated ? lines.dropLast() : lines[...])
             }
             isFirst = false
-            // The program that writes the input may have been stopped by the same signal in the middle of a line.
-            if blocks.endsWithoutLineEnd { feeder.awaitPendingSignals() }
+            // An unterminated line may mean that a signal killed the upstream process mid-line. Handle the same signal
+            // here before sending the fragment.
+            if blocks.isLastLineUnterminated { feeder.awaitPendingSignals() }
             var records: [ProducerRecord] = []
             records.reserveCapacity(lines.count)
-            let first = positions.add(lines.count)
+            let first = positions.reserveTags(lines.count)
             for (index, line) in lines.enumerated() {
                 let tag = first + index
                 do {
@@ -204,10 +204,10 @@ package final class ProduceJob {
                         partitionCount = try findTopic().partitions.count
                         if exported != nil { continue }
                     }
-                    guard var record = try maker.record(line) else { continue }
-                    try check(record)
+                    guard var record = try parser.record(line) else { continue }
+                    try checkPartition(record)
                     record.tag = tag
-                    if maker.keySeparator != nil, !maker.readsJson, record.key == nil {
+                    if parser.keySeparator != nil, !parser.readsJson, record.key == nil {
                         keyless = (keyless.count + 1, keyless.count == 0 ? tag : keyless.first)
                     }
                     records.append(record)
@@ -238,14 +238,14 @@ package final class ProduceJob {
     }
 
     /// Checks that the partition exists, so that the command fails before it stores later records.
-    private func check(_ record: ProducerRecord) throws {
+    private func checkPartition(_ record: ProducerRecord) throws {
         guard let partition = record.partition, !(0..<partitionCount).contains(Int(partition)) else { return }
         let name = topic
         let found: [TopicInfo] = try session.admin { $0.describeTopics([name], completion: $1) }
         partitionCount = found.first?.partitions.count ?? partitionCount
         guard !(0..<partitionCount).contains(Int(partition)) else { return }
         let known = partitionCount == 1 ? "only partition 0" : "partitions 0 to \(partitionCount - 1)"
-        let hint = maker.partition == nil ? "; --ignore-partition chooses the partition by key" : ""
+        let hint = parser.partition == nil ? "; --ignore-partition chooses the partition by key" : ""
         throw Failure("topic '\(topic)' has no partition \(partition); it has \(known)\(hint)")
     }
 
@@ -258,23 +258,24 @@ package final class ProduceJob {
             }
             guard let content else { throw Failure("\(path): the record is larger than 1 GiB") }
             positions.begin(path, isLines: false)
-            let tag = positions.add()
-            let isText = maker.readsJson || maker.isText
-            let made: ProducerRecord?
+            let tag = positions.reserveTags()
+            let isText = parser.readsJson || parser.isText
+            let parsed: ProducerRecord?
             do {
-                made = try maker.record(isText ? ByteSlice(try decodeText(content.array).utf8) : content)
+                parsed = try parser.record(isText ? ByteSlice(try decodeText(content.array).utf8) : content)
             } catch {
                 throw Failure(
-                    "\(path): \(error)" + (maker.readsJson ? "; use --lines to read a JSON object from each line" : ""))
+                    "\(path): \(error)" + (parser.readsJson ? "; use --lines to read a JSON object from each line" : "")
+                )
             }
-            if var record = made {
-                try positions.withInputName { try check(record) }
+            if var record = parsed {
+                try positions.withInputName { try checkPartition(record) }
                 record.tag = tag
                 feeder.feed([record], through: tag)
             }
             meter.add(records: 1, bytes: content.count)
             bytes += content.count
-            if !maker.readsJson, content.count < 64 << 20 {
+            if !parser.readsJson, content.count < 64 << 20 {
                 hasMultilineFile = hasMultilineFile || ProduceJob.isMultilineText(content)
             }
         }

@@ -13,7 +13,7 @@ import Reactor
 import Records
 import Synchronization
 
-/// The results of a run.
+/// The outcome of a produce command.
 struct ProduceSummary: Sendable {
     /// The number of records that were read.
     var read = 0
@@ -30,31 +30,31 @@ struct ProduceSummary: Sendable {
 /// Passes blocks of records to a producer and waits for the results.
 final class ProduceFeeder: Sendable {
     private struct State {
-        var blocks = 0
-        /// A signal has arrived: no more records are accepted.
+        var queuedBlocks = 0
+        /// Set after a signal. No more records are accepted.
         var isStopped = false
         var isFinishing = false
         var summary = ProduceSummary()
-        /// The number of records up to the last commit, and the tag of the last one. Nil without transactions.
+        /// The record count and last tag as of the latest commit. Nil if not transactional.
         var committed: (read: Int, tag: Int)?
-        /// Records after which a transaction is committed; nil for one transaction.
+        /// The number of records per transaction, or nil for a single transaction.
         var commitEvery: Int?
     }
 
     private static let maxBlocks = 4
     private let session: Session
     private let topic: String
-    private let point = ConditionLock()
+    private let condition = ConditionLock()
     private let state = Mutex(State())
     private let report: RecordFormat?
-    private let target: Confined<Producer>
+    private let confinedProducer: Confined<Producer>
 
     init(_ session: Session, topic: String, settings: ProducerSettings, report: RecordFormat?) {
         self.session = session
         self.topic = topic
         self.report = report
-        target = session.make { Producer($0, settings: settings) }
-        session.loop.post { [self] in target.value.onFailure = { self.record($0) } }
+        confinedProducer = session.make { Producer($0, settings: settings) }
+        session.loop.post { [self] in confinedProducer.value.onFailure = { self.record($0) } }
     }
 
     var hasFailed: Bool { state.withLock { $0.summary.error != nil } }
@@ -67,13 +67,13 @@ final class ProduceFeeder: Sendable {
         var rest = records[...]
         while let transactionCapacity, transactionCapacity > 0, rest.count > transactionCapacity {
             let part = rest.prefix(transactionCapacity)
-            feedPart(Array(part), through: part.last?.tag ?? tag)
+            feedChunk(Array(part), through: part.last?.tag ?? tag)
             rest = rest.dropFirst(transactionCapacity)
         }
-        feedPart(Array(rest), through: tag)
+        feedChunk(Array(rest), through: tag)
     }
 
-    /// The number of records that the open transaction may still get. Nil if it has no limit.
+    /// How many more records fit in the open transaction, or nil if unlimited.
     private var transactionCapacity: Int? {
         state.withLock { state in
             state.committed.flatMap { committed in state.commitEvery.map { $0 - (state.summary.read - committed.read) }
@@ -81,14 +81,14 @@ final class ProduceFeeder: Sendable {
         }
     }
 
-    /// Passes on records that belong to one transaction.
-    private func feedPart(_ records: [ProducerRecord], through tag: Int) {
-        point.locked {
-            while state.withLock({ $0.isStopped || ($0.blocks >= Self.maxBlocks && $0.summary.error == nil) }) {
-                point.wait()
+    /// Submits records that all belong to the same transaction.
+    private func feedChunk(_ records: [ProducerRecord], through tag: Int) {
+        condition.locked {
+            while state.withLock({ $0.isStopped || ($0.queuedBlocks >= Self.maxBlocks && $0.summary.error == nil) }) {
+                condition.wait()
             }
             state.withLock {
-                $0.blocks += records.isEmpty ? 0 : 1
+                $0.queuedBlocks += records.isEmpty ? 0 : 1
                 $0.summary.read += records.count
                 $0.summary.lastTag = tag
             }
@@ -97,7 +97,7 @@ final class ProduceFeeder: Sendable {
         let isDue = state.withLock { state in
             state.committed.map { state.summary.read - $0.read >= state.commitEvery ?? .max } ?? false
         }
-        if isDue { endTransaction(isCommitted: true) }
+        if isDue { endTransaction(shouldCommit: true) }
     }
 
     /// Waits until the signals that arrived before this call are handled.
@@ -106,24 +106,24 @@ final class ProduceFeeder: Sendable {
         for _ in 0..<2 { session.loop.wait { done in done(()) } }
     }
 
-    /// Waits until each record has its result. `isInputComplete` is false if the input was not read to its end: then
-    /// the open transaction is aborted.
+    /// Waits until every record has been stored or has failed. If `isInputComplete` is false, aborts any open
+    /// transaction.
     func finish(isInputComplete: Bool = true) -> ProduceSummary {
-        point.locked {
-            while state.withLock({ $0.isStopped }) { point.wait() }
+        condition.locked {
+            while state.withLock({ $0.isStopped }) { condition.wait() }
             state.withLock { $0.isFinishing = true }
         }
         awaitResults()
-        if state.withLock({ $0.committed != nil }) { endTransaction(isCommitted: isInputComplete) }
+        if state.withLock({ $0.committed != nil }) { endTransaction(shouldCommit: isInputComplete) }
         return state.withLock { $0.summary }
     }
 
     private func awaitResults() { session.loop.wait { [self] done in flush { done(()) } } }
 
-    // MARK: Loop
+    // MARK: Event loop
 
-    /// Accepts no more records, and calls `completion` when each accepted one has its result. Returns false if the
-    /// feeder already stops or finishes.
+    /// Stops accepting records and calls `completion` once every accepted record has a result. Returns false if the
+    /// feeder is already stopping or finishing.
     func stop(_ completion: @escaping @Sendable (ProduceSummary) -> Void) -> Bool {
         let isFirst = state.withLock { state in
             guard !state.isStopped, !state.isFinishing else { return false }
@@ -133,7 +133,7 @@ final class ProduceFeeder: Sendable {
         guard isFirst else { return false }
         flush { [self] in
             guard state.withLock({ $0.committed != nil }) else { return completion(state.withLock { $0.summary }) }
-            target.value.abortTransaction(deadline: session.loop.now + session.timeout) { _ in
+            confinedProducer.value.abortTransaction(deadline: session.loop.now + session.timeout) { _ in
                 self.recordAbort(nil)
                 completion(self.state.withLock { $0.summary })
             }
@@ -143,7 +143,7 @@ final class ProduceFeeder: Sendable {
 
     /// Passes a block to the producer once it has buffer capacity.
     private func send(_ records: [ProducerRecord]) {
-        let producer = target.value
+        let producer = confinedProducer.value
         guard !producer.isFull else { return producer.whenCapacityAvailable { self.send(records) } }
         if let report {
             for record in records {
@@ -159,14 +159,14 @@ final class ProduceFeeder: Sendable {
         } else {
             producer.send(records, to: topic)
         }
-        point.locked {
-            state.withLock { $0.blocks -= 1 }
-            point.wakeAll()
+        condition.locked {
+            state.withLock { $0.queuedBlocks -= 1 }
+            condition.wakeAll()
         }
     }
 
     private func record(_ failure: FailedRecords) {
-        point.locked {
+        condition.locked {
             state.withLock { state in
                 state.summary.failed += failure.count
                 if state.summary.error == nil || failure.firstTag ?? .max < state.summary.firstFailed ?? .max {
@@ -174,46 +174,48 @@ final class ProduceFeeder: Sendable {
                     state.summary.firstFailed = failure.firstTag
                 }
             }
-            point.wakeAll()
+            condition.wakeAll()
         }
     }
 
     private func flush(_ completion: @escaping @Sendable () -> Void) {
-        guard state.withLock({ $0.blocks == 0 }) else {
-            return target.value.whenCapacityAvailable { self.session.loop.post { self.flush(completion) } }
+        guard state.withLock({ $0.queuedBlocks == 0 }) else {
+            return confinedProducer.value.whenCapacityAvailable { self.session.loop.post { self.flush(completion) } }
         }
-        target.value.flush(completion)
+        confinedProducer.value.flush(completion)
     }
 }
 
 // MARK: Transactions
 
 extension ProduceFeeder {
-    /// Fences earlier producers with the transactional id, and waits until their open transaction is aborted.
+    /// Fences earlier producers with the same transactional ID, and waits until their open transaction is aborted.
     func beginTransactions(commitEvery: Int?) throws {
-        let target = target
-        try session.admin { target.value.beginTransactions(deadline: $0.deadline, completion: $1) }
+        let confinedProducer = confinedProducer
+        try session.admin { confinedProducer.value.beginTransactions(deadline: $0.deadline, completion: $1) }
         state.withLock {
             $0.committed = (0, 0)
             $0.commitEvery = commitEvery
         }
     }
 
-    /// Commits the open transaction. Aborts it if `isCommitted` is false, if a record has failed, or if the commit
+    /// Commits the open transaction. Aborts it if `shouldCommit` is false, if a record has failed, or if the commit
     /// fails. Main thread.
-    private func endTransaction(isCommitted: Bool) {
-        let target = target
+    private func endTransaction(shouldCommit: Bool) {
+        let confinedProducer = confinedProducer
         awaitResults()
-        let commits = isCommitted && state.withLock { $0.summary.error == nil }
+        let commits = shouldCommit && state.withLock { $0.summary.error == nil }
         var failure: ClientError?
         if commits {
-            let result = session.result { target.value.commitTransaction(deadline: $0.deadline, completion: $1) }
+            let result = session.result {
+                confinedProducer.value.commitTransaction(deadline: $0.deadline, completion: $1)
+            }
             guard case .failure(let error) = result else {
                 return state.withLock { $0.committed = ($0.summary.read, $0.summary.lastTag) }
             }
             failure = error
         }
-        _ = session.result { target.value.abortTransaction(deadline: $0.deadline, completion: $1) }
+        _ = session.result { confinedProducer.value.abortTransaction(deadline: $0.deadline, completion: $1) }
         recordAbort(failure)
     }
 
@@ -229,7 +231,7 @@ extension ProduceFeeder {
 }
 
 extension RecordFormat {
-    /// Formats the position of a stored record. Parts that a `Delivery` does not have are left out.
+    /// Formats a delivery report, omitting the template fields that a `Delivery` lacks.
     fileprivate func text(of delivery: Delivery) -> ByteSlice {
         var text: [UInt8] = []
         for part in parts {

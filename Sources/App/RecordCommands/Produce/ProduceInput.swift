@@ -1,4 +1,4 @@
-// Makes records from lines of bytes, text or JSON.
+// Parses binary, text or JSON input lines into producer records.
 
 import Basics
 package import Bytes
@@ -9,9 +9,9 @@ import Reactor
 import Records
 import Synchronization
 
-/// Makes records according to the options of `martlet produce`.
+/// Builds records according to the options of `martlet produce`.
 package struct InputRecordParser: Sendable {
-    /// Limit of a record. No broker accepts larger ones, and an endless line would fill the memory.
+    /// The maximum record size. No broker accepts more, and an unbounded line would exhaust memory.
     static let maxSize = 1 << 30
 
     var keySeparator: ByteSlice?
@@ -47,7 +47,7 @@ package struct InputRecordParser: Sendable {
             partition: partition, key: key, value: isNull ? nil : value, headers: headers, timestamp: timestamp)
     }
 
-    /// Rejects text in other encodings: it would be stored with wrong characters.
+    /// Rejects text that is not UTF-8, which would be stored garbled.
     private static func checkEncoding(_ line: ByteSlice) throws {
         guard line.validString == nil else { return }
         var position = ""
@@ -59,8 +59,8 @@ package struct InputRecordParser: Sendable {
         throw Failure("the text is not UTF-8\(position), but perhaps Windows-1252 or Latin-1; save the file as UTF-8")
     }
 
-    /// Parses `{"key":…,"value":…,"headers":…,"partition":…,"timestamp":…}`. Other fields are ignored, so that the
-    /// output of `consume -o json` can be read. A value that is no string is stored as JSON text.
+    /// Parses `{"key":…,"value":…,"headers":…,"partition":…,"timestamp":…}`. Other fields are ignored, so the output of
+    /// `consume -o json` is valid input. A non-string value is stored as JSON text.
     private func fromJson(_ source: ByteSlice) throws -> ProducerRecord? {
         // Concatenated files may have a byte order mark in the middle.
         let line = source.prefix(3).array == [0xef, 0xbb, 0xbf] ? source.dropFirst(3) : source

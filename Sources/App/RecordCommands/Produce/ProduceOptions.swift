@@ -60,10 +60,10 @@ extension Arguments {
     package func recordParser() throws -> InputRecordParser {
         var parser = InputRecordParser()
         let properties = try properties()
-        parser.keySeparator = try value("-K").map { try RecordFormat.bytes($0) }
+        parser.keySeparator = try value("-K").map { try RecordFormat.unescapedBytes($0) }
         if parser.keySeparator == nil, properties["parse.key"] == "true" {
             // The default of Kafka's console producer.
-            parser.keySeparator = try RecordFormat.bytes(properties["key.separator"] ?? "\t")
+            parser.keySeparator = try RecordFormat.unescapedBytes(properties["key.separator"] ?? "\t")
         }
         if parser.keySeparator?.isEmpty == true { throw UsageError(description: "-K needs at least one byte") }
         parser.fixedKey = value("-k").map { ByteSlice($0.utf8) }
@@ -105,7 +105,7 @@ extension Arguments {
                 description:
                     "--deliver-at \(text): expected a time such as 2026-11-21T09:41:25Z; --delay counts from now")
         }
-        return [RecordHeader(key: RecordDelay.timeHeader, value: ByteSlice("\(time.milliseconds)".utf8))]
+        return [RecordHeader(key: RecordDelay.deliverAtHeader, value: ByteSlice("\(time.milliseconds)".utf8))]
     }
 
     /// Parses a header. As in kcat, `a:b=c` has the name `a:b`. Without an equals sign, a colon separates name and
@@ -120,10 +120,10 @@ extension Arguments {
             key: String(text[..<separator]), value: ByteSlice(text[text.index(after: separator)...].utf8))
     }
 
-    /// Returns the byte that ends a line.
+    /// Returns the line delimiter byte.
     package func delimiter() throws -> UInt8 {
         guard let text = value("-D") else { return 10 }
-        let bytes = try RecordFormat.bytes(text)
+        let bytes = try RecordFormat.unescapedBytes(text)
         guard bytes.count == 1 else { throw UsageError(description: "-D \(text): expected one byte, such as \\0 or ;") }
         return bytes[0]
     }

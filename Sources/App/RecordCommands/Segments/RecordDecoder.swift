@@ -1,5 +1,5 @@
-// Decodes the records of internal topics to the JSON of Kafka's tools. The name of the partition directory determines
-// the topic. Records of other topics are not decoded.
+// Decodes records of internal topics into the JSON format of kafka-dump-log. The topic is inferred from the partition
+// directory's name. Records of other topics are not decoded.
 
 import Basics
 import Bytes
@@ -9,21 +9,21 @@ import Records
 /// The record format of an internal topic.
 enum RecordDecoder {
     case metadata
-    /// Keys with a type number. The possible types depend on the topic.
+    /// Coordinator records, whose keys start with a type number. The valid types depend on the topic.
     case coordinator(keys: [any RecordKeyMessage.Type])
 
-    /// Makes the decoder for a partition directory such as `__consumer_offsets-3`. Returns nil for topics of users.
+    /// Creates the decoder for a partition directory such as `__consumer_offsets-3`. Returns nil for user topics.
     init?(directory: Substring) {
         guard let dash = directory.lastIndex(of: "-") else { return nil }
         let all = Messages.all.compactMap { $0 as? any RecordKeyMessage.Type }
-        let ofTransactions: [any RecordKeyMessage.Type] = [TransactionLogKey.self]
-        let ofShares: [any RecordKeyMessage.Type] = [ShareSnapshotKey.self, ShareUpdateKey.self]
+        let transactionKeys: [any RecordKeyMessage.Type] = [TransactionLogKey.self]
+        let shareKeys: [any RecordKeyMessage.Type] = [ShareSnapshotKey.self, ShareUpdateKey.self]
         switch directory[..<dash] {
         case "__cluster_metadata": self = .metadata
-        case "__transaction_state": self = .coordinator(keys: ofTransactions)
-        case "__share_group_state": self = .coordinator(keys: ofShares)
+        case "__transaction_state": self = .coordinator(keys: transactionKeys)
+        case "__share_group_state": self = .coordinator(keys: shareKeys)
         case "__consumer_offsets":
-            let others = (ofTransactions + ofShares).map { $0.messageName }
+            let others = (transactionKeys + shareKeys).map { $0.messageName }
             self = .coordinator(keys: all.filter { !others.contains($0.messageName) })
         default: return nil
         }
@@ -52,7 +52,7 @@ enum RecordDecoder {
         guard let bytes = record.key else { return (nil, record.value.map { .string(Base64.encode($0.array)) }) }
         let number = try RecordKey.type(of: bytes)
         guard let type = keys.first(where: { $0.recordType == number }) else {
-            // A newer coordinator has written the record: only the type number is known.
+            // The record was written by a newer coordinator, so only its type number can be shown.
             return (.object([("type", .string("\(number)"))]), record.value.map { .string(Base64.encode($0.array)) })
         }
         return try (key(type, bytes: bytes), record.value.map { try value(type, bytes: $0) })
@@ -70,13 +70,13 @@ enum RecordDecoder {
         let version = bytes.load(Int16.self, at: 0)
         var dump = value.dump(version: version)
         if let group = value as? GroupMetadataValue, group.protocolType == "consumer" {
-            dump = dump.readingMembers()
+            dump = dump.decodingMembers()
         }
         if value is TransactionLogValue { dump = dump.replacing("transactionStatus") { $0.named(transactionStates) } }
         return .object([("version", .string("\(version)")), ("data", Json(dump))])
     }
 
-    /// The states of a transaction by their numbers in the log.
+    /// Transaction state names, indexed by their code in the log.
     private static let transactionStates = [
         "Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead",
         "PrepareEpochFence",
@@ -94,10 +94,10 @@ enum RecordDecoder {
 
     // MARK: Control records
 
-    /// Names after which Kafka's tools print no colon.
+    /// Field names that kafka-dump-log prints without a trailing colon.
     static let namesWithoutColon: Set = ["SnapshotHeader", "SnapshotFooter", "KRaftVersion", "KRaftVoters"]
 
-    /// Returns a control record of the metadata log with its name in Kafka's tools, or nil for other records.
+    /// Decodes a KRaft control record and returns it with its kafka-dump-log name. Returns nil for other records.
     static func control(_ record: Record) throws -> (name: String, content: Json)? {
         guard let key = record.key, key.count >= 4, let value = record.value else { return nil }
         func content<Content: Message>(_ type: Content.Type) throws -> Json {
@@ -118,7 +118,7 @@ enum RecordDecoder {
 
 extension FieldDump {
     /// Decodes the subscriptions and assignments of the members if possible.
-    fileprivate func readingMembers() -> FieldDump {
+    fileprivate func decodingMembers() -> FieldDump {
         replacing("members") { members in
             guard case .array(let items) = members else { return members }
             return .array(
@@ -139,7 +139,7 @@ extension FieldDump {
 }
 
 extension FieldValue {
-    /// Returns the name for a number, or the number if there is no name.
+    /// Maps an integer to its entry in `names`, or leaves it unchanged if there is none.
     fileprivate func named(_ names: [String]) -> FieldValue {
         guard case .integer(let number) = self, let index = Int(exactly: number), names.indices.contains(index) else {
             return self

@@ -1,4 +1,4 @@
-// Dumps the files about producers: .snapshot, and .txnindex with the aborted transactions.
+// Dumps producer state snapshots (.snapshot) and aborted transaction indexes (.txnindex).
 
 import Basics
 import Bytes

@@ -1,7 +1,8 @@
-// `martlet offsets --segment FILE`: prints and verifies a log file in the format of kafka-dump-log.
+// `martlet offsets --segment FILE`: prints and verifies a log file, in the format of kafka-dump-log.
 //
-// The command checks each batch of a .log file or metadata snapshot as the recovery does. It compares an index with the
-// .log file next to it. The exit code is 1 if there are problems. The command only reads, so a broker may be running.
+// Batches in a .log file or metadata snapshot get the same checks as in log recovery. An index is checked against its
+// .log file. The exit code is 1 if any problem is found. The command is read-only, so it is safe while the broker is
+// running.
 
 import Basics
 import Bytes
@@ -13,8 +14,8 @@ import Records
 
 /// Dumps one file.
 package struct SegmentDump {
-    /// Limit of the decompressed size of a batch.
-    private static let expansionLimit = 1 << 30
+    /// The maximum decompressed size of a batch.
+    private static let maxDecompressedBytes = 1 << 30
 
     let path: String
     /// Set for internal topics.
@@ -39,14 +40,14 @@ package struct SegmentDump {
     }
 
     private mutating func dump() throws {
-        let name = SegmentDump.plainName(path.split(separator: "/").last.map(String.init) ?? path)
+        let name = SegmentDump.baseName(path.split(separator: "/").last.map(String.init) ?? path)
         if name.hasSuffix(".checkpoint"), name.count == "00000000000000000383-0000000002.checkpoint".count {
             try dumpLog(.zero)
         } else if let (base, kind) = SegmentFiles.parse(name) {
             switch kind {
             case .log: try dumpLog(base)
-            case .offsetIndex: try dumpOffsets(base)
-            case .timeIndex: try dumpTimes(base)
+            case .offsetIndex: try dumpOffsetIndex(base)
+            case .timeIndex: try dumpTimeIndex(base)
             case .transactionIndex: try dumpTransactions()
             case .producerSnapshot: try dumpProducers()
             }
@@ -57,8 +58,8 @@ package struct SegmentDump {
         }
     }
 
-    /// Returns the name without the suffix for a deletion or compaction in progress.
-    private static func plainName(_ name: String) -> String {
+    /// Strips the temporary suffix that deletion or compaction adds to a file name.
+    private static func baseName(_ name: String) -> String {
         let suffixes = [SegmentFiles.deletedSuffix, SegmentFiles.cleanedSuffix, SegmentFiles.swapSuffix]
         return suffixes.first { name.hasSuffix($0) }.map { String(name.dropLast($0.count)) } ?? name
     }
@@ -68,18 +69,18 @@ package struct SegmentDump {
         try write([("fault", .string(text))])
     }
 
-    /// Writes a line: pairs of name and value like kafka-dump-log, or a JSON object.
+    /// Writes one line, as kafka-dump-log name/value pairs or as a JSON object.
     func write(_ fields: [(String, Json)], indent: String = "") throws {
         if json { return try output.write(Json.object(fields).encoded + "\n") }
-        let words = fields.map { name, value in
+        let pairs = fields.map { name, value in
             let colon = RecordDecoder.namesWithoutColon.contains(name) ? "" : ":"
             if case .string(let text) = value { return "\(name)\(colon) \(text)" }
             return "\(name)\(colon) \(value.encoded)"
         }
-        try output.write(indent + words.joined(separator: " ") + "\n")
+        try output.write(indent + pairs.joined(separator: " ") + "\n")
     }
 
-    /// Converts an optional value, as text in the form of kafka-dump-log.
+    /// Formats an optional value. Text output uses Java's `OptionalLong` notation, as kafka-dump-log does.
     func optional(_ value: Int64?) -> Json {
         if json { return value.map { .int($0) } ?? .null }
         return .string(value.map { "OptionalLong[\($0)]" } ?? "OptionalLong.empty")
@@ -117,7 +118,7 @@ package struct SegmentDump {
         ])
         guard showsRecords else { return }
         do {
-            var reader = try RecordReader(batch, expansionLimit: SegmentDump.expansionLimit)
+            var reader = try RecordReader(batch, maxDecompressedBytes: SegmentDump.maxDecompressedBytes)
             let marker = TransactionMarker(batch)
             while let record = try reader.next() { try show(record, batch: batch, marker: marker) }
         } catch {
@@ -151,16 +152,17 @@ package struct SegmentDump {
         try write(fields + (try content(of: record, isControl: header.isControl)), indent: "| ")
     }
 
-    /// Returns key and value. For internal topics, the text has the decoded form instead, and JSON has both.
+    /// Returns the key and value fields. For internal topics, text output shows the decoded form, and JSON shows both
+    /// the raw and decoded forms.
     private mutating func content(of record: Record, isControl: Bool) throws -> [(String, Json)] {
         do {
             guard let decoded = try describe(record, isControl: isControl) else {
-                return isControl && !json ? [] : plain(record)
+                return isControl && !json ? [] : rawFields(record)
             }
-            return json ? plain(record) + [("decoded", .object(decoded))] : decoded
+            return json ? rawFields(record) + [("decoded", .object(decoded))] : decoded
         } catch {
             try reportProblem("record at offset \(record.offset): \(error)")
-            return plain(record)
+            return rawFields(record)
         }
     }
 
@@ -171,13 +173,13 @@ package struct SegmentDump {
         return (key.map { [("key", $0)] } ?? []) + [("payload", value ?? deleted)]
     }
 
-    private func plain(_ record: Record) -> [(String, Json)] {
+    private func rawFields(_ record: Record) -> [(String, Json)] {
         if json { return content("key", bytes: record.key) + content("payload", bytes: record.value) }
         return (record.key.map { [("key", .string($0.string))] } ?? [])
             + (record.value.map { [("payload", .string($0.string))] } ?? [])
     }
 
-    /// Returns text as a string. Other bytes become base64 under another name, so that the two cannot be confused.
+    /// Returns valid UTF-8 as a string, and anything else as base64 under a different field name to avoid ambiguity.
     private func content(_ name: String, bytes: ByteSlice?) -> [(String, Json)] {
         guard let bytes else { return [(name, .null)] }
         guard let text = bytes.validString else { return [(name + "Base64", .string(Base64.encode(bytes.array)))] }
@@ -206,7 +208,7 @@ package struct SegmentDump {
         return try file.read(at: 0, count: try file.size())
     }
 
-    private mutating func dumpOffsets(_ base: Offset) throws {
+    private mutating func dumpOffsetIndex(_ base: Offset) throws {
         let bytes = try content()
         if !json { try output.write("Dumping \(path)\n") }
         let batches = try batches(base)
@@ -227,28 +229,28 @@ package struct SegmentDump {
         try checkTrailingBytes(bytes, used: index.entries.count * OffsetIndex.entrySize)
     }
 
-    private mutating func dumpTimes(_ base: Offset) throws {
+    private mutating func dumpTimeIndex(_ base: Offset) throws {
         let bytes = try content()
         if !json { try output.write("Dumping \(path)\n") }
         let batches = try batches(base)
         let index = TimeIndex(decoding: bytes)
-        // Both the batches and the entries are in the order of their offsets.
+        // Batches and index entries are both sorted by offset, so one pass suffices.
         var count = 0
-        var greatest = Timestamp.none
+        var maxTimestamp = Timestamp.none
         for entry in index.entries {
             let offset = base + Int64(entry.relativeOffset)
             try write([("timestamp", .int(entry.timestamp.milliseconds)), ("offset", .int(offset.rawValue))])
             while count < batches.count, batches[count].header.baseOffset <= offset {
-                greatest = max(greatest, batches[count].header.maxTimestamp)
+                maxTimestamp = max(maxTimestamp, batches[count].header.maxTimestamp)
                 count += 1
             }
             guard count > 0, batches[count - 1].header.lastOffset >= offset else {
                 try reportProblem("no batch holds offset \(offset)")
                 continue
             }
-            if greatest > entry.timestamp {
+            if maxTimestamp > entry.timestamp {
                 try reportProblem(
-                    "up to offset \(offset) the greatest timestamp is \(greatest), not \(entry.timestamp)")
+                    "up to offset \(offset) the greatest timestamp is \(maxTimestamp), not \(entry.timestamp)")
             }
         }
         try checkTrailingBytes(bytes, used: index.entries.count * TimeIndex.entrySize)

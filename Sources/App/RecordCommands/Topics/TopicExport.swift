@@ -1,6 +1,5 @@
-// `martlet topic export` and `martlet topic import`: write a topic as lines of JSON, and read them. The first line has
-// the number of partitions and the settings. The others are records as `martlet consume -o json` prints them, which
-// keep every byte.
+// `martlet topic export` and `martlet topic import`: save and restore a topic as JSON lines. The first line holds the
+// partition count and settings. The remaining lines are records in the lossless format of `martlet consume -o json`.
 
 import Basics
 import Bytes
@@ -12,7 +11,7 @@ import KafkaProtocol
 import Reactor
 
 package enum TopicExport {
-    package static let export = CommandSpec(
+    package static let exportCommand = CommandSpec(
         name: "export", summary: "Write a topic with its settings to standard output.", arguments: "TOPIC",
         details: """
             Prints all committed records up to the present end, with keys, values, headers, partitions and times. martlet topic import reads
@@ -30,7 +29,7 @@ package enum TopicExport {
         ],
         run: runExport)
 
-    package static let restore = CommandSpec(
+    package static let importCommand = CommandSpec(
         name: "import", summary: "Read a topic that martlet topic export has written.", arguments: "TOPIC [FILE…]",
         details: """
             Creates the topic with the partitions and settings of the exported one, unless it exists. Without a file it reads standard input.
@@ -54,19 +53,20 @@ package enum TopicExport {
         let session = try Session(arguments)
         let topic: TopicInfo = try session.admin { $0.topic(name, completion: $1) }
         let settings: [ConfigEntry] = try session.admin { $0.describeConfigs(.topic(name), completion: $1) }
-        let own = settings.filter { $0.sourceName == "topic" && !TieringConfiguration.isInternalState($0.name) }.map {
-            ($0.name, Json.optional($0.value))
-        }
-        let head = Json.object([
-            ("exported", .string(name)), ("partitions", .int(topic.partitions.count)), ("settings", .object(own)),
+        let overrides = settings.filter { $0.sourceName == "topic" && !TieringConfiguration.isInternalState($0.name) }
+            .map {
+                ($0.name, Json.optional($0.value))
+            }
+        let header = Json.object([
+            ("exported", .string(name)), ("partitions", .int(topic.partitions.count)), ("settings", .object(overrides)),
         ])
-        try head.print()
+        try header.print()
         let consumeArguments = [
             name, "--offset", arguments.value("--offset") ?? "start", "-e", "--read-committed", "-o", "json",
         ]
-        let reading = try Arguments(
+        let parsedArguments = try Arguments(
             ConsumeCommand.spec, path: arguments.path, tokens: (consumeArguments + arguments.connectionArguments)[...])
-        try ConsumeCommand.run(reading)
+        try ConsumeCommand.run(parsedArguments)
     }
 }
 
@@ -87,8 +87,8 @@ struct ExportedTopic {
 
     /// Creates the topic `name`, unless it exists.
     func create(_ name: String, arguments: Arguments, session: Session) throws {
-        let known: [TopicInfo] = try session.admin { $0.describeTopics([name], completion: $1) }
-        guard known.first.map(\.error.isError) ?? true else {
+        let existing: [TopicInfo] = try session.admin { $0.describeTopics([name], completion: $1) }
+        guard existing.first.map(\.error.isError) ?? true else {
             return session.printDiagnostic("topic \(name) exists; it keeps its settings")
         }
         var topic = NewTopic(name)
@@ -98,8 +98,8 @@ struct ExportedTopic {
         let key = "message.timestamp.type"
         let usesLogAppendTime = settings.contains { $0.name == key && $0.value == "LogAppendTime" }
         topic.configs = settings.filter { $0.name != key }.map { (name: $0.name, value: $0.value) }
-        let wanted = topic
-        let outcomes: [Admin.Outcome] = try session.admin { $0.createTopics([wanted], completion: $1) }
+        let newTopic = topic
+        let outcomes: [Admin.Outcome] = try session.admin { $0.createTopics([newTopic], completion: $1) }
         if let error = outcomes.first?.error { throw Failure(error) }
         let hint = usesLogAppendTime ? "; afterwards, set \(key)=LogAppendTime, which the original has" : ""
         session.printDiagnostic("created topic \(name) with \(partitions) partitions\(hint)")

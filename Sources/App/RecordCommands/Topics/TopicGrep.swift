@@ -8,7 +8,7 @@ import Reactor
 import Records
 
 package enum TopicGrep {
-    /// Limit of the results of one step. The command shows its progress after each step.
+    /// The maximum number of matches per search step. Progress is updated after each step.
     private static let stepSize = 200
     private static let maxFetchedBytes = 16 << 20
 
@@ -45,7 +45,7 @@ package enum TopicGrep {
                 "find records by a header, and print them whole"
             ),
         ],
-        runForCode: run)
+        runReturningExitCode: run)
 
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
         let topic = try arguments.required(0, name: "TOPIC")
@@ -66,15 +66,15 @@ package enum TopicGrep {
         var count = 0
         while search.remaining > 0, count < limit {
             let end = clock.now + .milliseconds(500)
-            let found = try search.advance(limit: min(stepSize, limit - count), shouldStop: { clock.now >= end }) {
+            let matches = try search.advance(limit: min(stepSize, limit - count), shouldStop: { clock.now >= end }) {
                 blocks in
                 try session.admin { $0.fetchMatching(filter, in: blocks, maxBytes: maxFetchedBytes, completion: $1) }
             }
             showProgress(
-                total - search.remaining, total: total, isShown: !session.isQuiet && count == 0 && found.isEmpty)
-            for item in found { try printer.print(item.record, of: item.partition) }
+                total - search.remaining, total: total, isShown: !session.isQuiet && count == 0 && matches.isEmpty)
+            for item in matches { try printer.print(item.record, of: item.partition) }
             try printer.output.flush()
-            count += found.count
+            count += matches.count
         }
         ProgressMeter.clear()
         if count == 0 { session.printDiagnostic("nothing found in \(total) records of \(topic)") }
@@ -92,10 +92,10 @@ package enum TopicGrep {
     {
         let info: TopicInfo = try session.admin { $0.topic(topic, completion: $1) }
         var partitions = info.topicPartitions
-        if let wanted = try arguments.int("-p", in: 0...Int(Int32.max)) {
-            partitions = partitions.filter { Int($0.partition) == wanted }
+        if let requested = try arguments.int("-p", in: 0...Int(Int32.max)) {
+            partitions = partitions.filter { Int($0.partition) == requested }
             guard !partitions.isEmpty else {
-                throw Failure("topic '\(topic)' has no partition \(wanted)", code: .notFound)
+                throw Failure("topic '\(topic)' has no partition \(requested)", code: .notFound)
             }
         }
         let from = try time("--from", arguments: arguments)
@@ -105,7 +105,7 @@ package enum TopicGrep {
         let offsets = try Failure.wrapping { try session.offsetsByPartition(partitions.with([first, last, .end])) }
         return partitions.map { partition in
             let end = offsets[partition]?[.end] ?? .zero
-            // A time after the last record has no offset.
+            // ListOffsets finds no offset for a time after the last record, so fall back to the end offset.
             func offset(_ spec: OffsetSpec) -> Offset {
                 offsets[partition]?[spec].flatMap { $0 < .zero ? nil : $0 } ?? end
             }

@@ -8,9 +8,9 @@ import Records
 enum RecordVariables {
     static let prefix = "RECORD_"
     /// The size limit of a key or header. On Linux, exec fails if a variable exceeds 128 KiB.
-    private static let maxValue = 32 << 10
-    /// Limit of all headers, which share the space with the other variables of the process.
-    private static let maxHeaders = 256 << 10
+    private static let maxValueBytes = 32 << 10
+    /// The size limit of all headers together, since they share the environment space with the other variables.
+    private static let maxHeaderBytes = 256 << 10
 
     /// Returns the variables in the form NAME=VALUE.
     static func all(_ item: AcquiredRecords.Item, of partition: TopicPartition) -> [[UInt8]] {
@@ -20,14 +20,14 @@ enum RecordVariables {
             ("TIMESTAMP", "\(record.timestamp)"), ("DELIVERY_COUNT", "\(item.deliveryCount)"),
         ].map { Array("\(prefix)\($0)=\($1)".utf8) }
         if let key = record.key.flatMap({ variable("KEY", value: $0) }) { variables.append(key) }
-        var rest = maxHeaders
+        var remainingBytes = maxHeaderBytes
         for header in record.headers {
             guard let value = header.value, let variable = variable("HEADER_" + name(header.key), value: value),
-                variable.count <= rest
+                variable.count <= remainingBytes
             else {
                 continue
             }
-            rest -= variable.count
+            remainingBytes -= variable.count
             variables.append(variable)
         }
         return variables
@@ -35,7 +35,7 @@ enum RecordVariables {
 
     private static func variable(_ name: String, value: ByteSlice) -> [UInt8]? {
         let bytes = value.array
-        guard name.utf8.count + bytes.count <= maxValue, !bytes.contains(0) else { return nil }
+        guard name.utf8.count + bytes.count <= maxValueBytes, !bytes.contains(0) else { return nil }
         return Array("\(prefix)\(name)=".utf8) + bytes
     }
 

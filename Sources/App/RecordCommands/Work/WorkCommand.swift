@@ -1,4 +1,5 @@
-// `martlet work TOPIC -g GROUP`: takes records from a share group, and hands each to a program or prints it.
+// `martlet work TOPIC -g GROUP`: consumes records as a share group member, and prints each one or passes it to a child
+// process.
 
 import Basics
 import ClientCore

@@ -18,12 +18,12 @@ package final class WorkJob {
     enum Event: Sendable {
         case consumer(ShareConsumer.Event)
         /// The job's child process has exited.
-        case ended(Int, ChildProcess.TerminationStatus)
+        case exited(Int, ChildProcess.TerminationStatus)
         /// The job's child process has reached the time limit.
-        case overdue(Int)
+        case timedOut(Int)
         /// The job's grace period after SIGTERM has expired.
         case unresponsive(Int)
-        /// The time of `--idle` may have passed without a record.
+        /// The `--idle` timeout may have expired.
         case idle
         case stop
     }
@@ -32,8 +32,8 @@ package final class WorkJob {
     private struct Job {
         var item: AcquiredRecords.Item
         var source: AcquiredRecords
-        var program: ChildProcess?
-        var isOverdue = false
+        var process: ChildProcess?
+        var hasTimedOut = false
     }
 
     /// How long a child process has to exit after SIGTERM. Its record stays locked meanwhile.
@@ -43,10 +43,10 @@ package final class WorkJob {
     private let session: Session
     private let settings: ShareConsumerSettings
     private let command: String?
-    private let parallel: Int
+    private let parallelism: Int
     private let count: Int?
     private let timeLimit: Duration
-    private let idleTime: Duration?
+    private let idleTimeout: Duration?
     private let printer: RecordPrinter
     private let events = BlockingQueue<Event, Never>()
     private var consumer: Confined<ShareConsumer>?
@@ -58,15 +58,15 @@ package final class WorkJob {
     private var idle: IdleTimer?
     /// Whether the one-time check for a missing dead-letter topic has run.
     private var hasWarnedOfDrops = false
-    /// Why the worker ends early.
+    /// The error that is stopping the worker early, if any.
     private var failure: Failure?
 
     /// With `queue`, consumes `count` records from that topic and stops early when idle.
     package init(_ arguments: Arguments, queue: (topic: String, count: Int)? = nil) throws {
         self.arguments = arguments
-        idleTime = try arguments.duration("--idle") ?? (queue == nil ? nil : .seconds(5))
+        idleTimeout = try arguments.duration("--idle") ?? (queue == nil ? nil : .seconds(5))
         command = arguments.value("--exec")
-        parallel = try arguments.int("--parallel", in: 1...1000) ?? 1
+        parallelism = try arguments.int("--parallel", in: 1...1000) ?? 1
         count = try queue?.count ?? arguments.int("-n", in: 1...Int.max)
         timeLimit = try arguments.duration("--time-limit") ?? .seconds(3600)
         printer = RecordPrinter(try arguments.recordFormat(), isJson: try arguments.wantsJson())
@@ -80,7 +80,7 @@ package final class WorkJob {
         var settings = ShareConsumerSettings(group: group, topics: topics)
         if command != nil {
             // Acquire only as many records as can run now, so none waits here while another worker is idle.
-            settings.maxRecords = min(parallel, count ?? parallel)
+            settings.maxRecords = min(parallelism, count ?? parallelism)
             settings.isExact = true
             settings.fetchesEagerly = true
             settings.maxHold = timeLimit + WorkJob.terminationGracePeriod + .seconds(5)
@@ -94,18 +94,20 @@ package final class WorkJob {
 
     package func run() throws {
         for topic in settings.topics { _ = try session.existingTopic(topic) }
-        if arguments.has("--from-beginning") { try beginAtStart() } else { warnOfEarlierRecords() }
-        try begin()
-        idle = idleTime.map { [events] in IdleTimer($0, on: session.loop) { events.put(.idle) } }
+        if arguments.has("--from-beginning") { try setOffsetResetToEarliest() } else { warnOfEarlierRecords() }
+        try startConsumer()
+        idle = idleTimeout.map { [events] in IdleTimer($0, on: session.loop) { events.put(.idle) } }
         printer.output.onBrokenPipe = { _ = try? self.close() }
         while !(isStopping && running.isEmpty) {
             for event in events.takeAll() { try handle(event) }
-            startPrograms()
+            startProcesses()
             tally.show(running: running.count)
         }
         try close()
         tally.end()
-        if command != nil, tally.done > 0 || failure == nil { session.printDiagnostic("martlet work: \(tally)") }
+        if command != nil, tally.acknowledged > 0 || failure == nil {
+            session.printDiagnostic("martlet work: \(tally)")
+        }
         if let failure { throw failure }
     }
 
@@ -123,11 +125,11 @@ package final class WorkJob {
             session.printDiagnostic(
                 "martlet work: \(count) \(count == 1 ? "record was" : "records were") in \(topic) before this group, which begins with "
                     + "new ones. A new group takes them with --from-beginning; this one after martlet group reset "
-                    + "\(settings.group.shellWord) --to-earliest --execute, while no worker runs")
+                    + "\(settings.group.shellQuoted) --to-earliest --execute, while no worker runs")
         }
     }
 
-    private func beginAtStart() throws {
+    private func setOffsetResetToEarliest() throws {
         let group = settings.group
         try session.admin {
             $0.alterConfigs(
@@ -136,7 +138,7 @@ package final class WorkJob {
         }
     }
 
-    private func begin() throws {
+    private func startConsumer() throws {
         let events = events
         consumer = session.make { [settings] client in
             let consumer = ShareConsumer(client, settings: settings)
@@ -144,7 +146,7 @@ package final class WorkJob {
             consumer.start()
             return consumer
         }
-        try session.real.onSignal { _ in events.put(.stop) }
+        try session.runtime.onSignal { _ in events.put(.stop) }
     }
 
     /// Sends the last acknowledgements and leaves the group.
@@ -164,11 +166,11 @@ package final class WorkJob {
     private func handle(_ event: Event) throws {
         switch event {
         case .consumer(let event): try handle(event)
-        case .ended(let id, let ending): finish(id, ending: ending)
-        case .overdue(let id):
-            running[id]?.isOverdue = true
+        case .exited(let id, let status): finish(id, status: status)
+        case .timedOut(let id):
+            running[id]?.hasTimedOut = true
             terminate(id)
-        case .unresponsive(let id): running[id]?.program?.kill()
+        case .unresponsive(let id): running[id]?.process?.kill()
         case .idle:
             if !running.isEmpty || !waiting.isEmpty { idle?.recordArrived() }
             if idle?.hasExpired() ?? false { stop() }
@@ -185,7 +187,7 @@ package final class WorkJob {
 
     private func handle(_ event: ShareConsumer.Event) throws {
         switch event {
-        case .records(let records): try accept(records)
+        case .records(let records): try handleRecords(records)
         case .rejected(let partition, let offsets, let error):
             report(partition, offsets: offsets, text: "\(error); other workers may get the record again")
         case .lost(let partition, let offsets):
@@ -199,7 +201,7 @@ package final class WorkJob {
 
     /// Sends SIGTERM, then SIGKILL after the grace period, so a stuck process cannot hold its slot forever.
     private func terminate(_ id: Int) {
-        running[id]?.program?.terminate()
+        running[id]?.process?.terminate()
         let events = events
         let loop = session.loop
         loop.post { _ = loop.schedule(at: loop.now + WorkJob.terminationGracePeriod) { events.put(.unresponsive(id)) } }
@@ -236,7 +238,7 @@ package final class WorkJob {
 
     // MARK: Records
 
-    private func accept(_ records: AcquiredRecords) throws {
+    private func handleRecords(_ records: AcquiredRecords) throws {
         idle?.recordArrived()
         let content = records.read()
         for gap in content.gaps { acknowledge(records, offsets: gap, type: .gap) }
@@ -272,22 +274,25 @@ package final class WorkJob {
     /// would waste a delivery attempt.
     private func enforceRecordLimit() {
         guard let count else { return }
-        if tally.done >= count { stop() } else { setLimit(min(settings.maxRecords, count - tally.done)) }
+        if tally.acknowledged >= count {
+            stop()
+        } else {
+            setLimit(min(settings.maxRecords, count - tally.acknowledged))
+        }
     }
 
-    private func startPrograms() {
-        while running.count < parallel, !waiting.isEmpty, let command {
+    private func startProcesses() {
+        while running.count < parallelism, !waiting.isEmpty, let command {
             var job = waiting.removeFirst()
             guard !job.source.lock.isLost else { continue }
             do {
-                let program = try ChildProcess(
+                let process = try ChildProcess(
                     shell: command, variables: RecordVariables.all(job.item, of: job.source.partition),
-                    prefix: RecordVariables.prefix,
-                    input: printer.input(job.item.record, of: job.source.partition))
-                job.program = program
+                    prefix: RecordVariables.prefix, input: printer.input(job.item.record, of: job.source.partition))
+                job.process = process
                 lastJobNumber += 1
                 running[lastJobNumber] = job
-                watch(program, id: lastJobNumber)
+                watch(process, id: lastJobNumber)
             } catch {
                 acknowledge(job.source, offset: job.item.record.offset.rawValue, type: .release)
                 stop(Failure("the command cannot be started: \(error)"))
@@ -295,25 +300,25 @@ package final class WorkJob {
         }
     }
 
-    private func watch(_ program: ChildProcess, id: Int) {
+    private func watch(_ process: ChildProcess, id: Int) {
         let events = events
         let loop = session.loop
         let timeLimit = timeLimit
         loop.post {
-            let timer = loop.schedule(at: loop.now + timeLimit) { events.put(.overdue(id)) }
+            let timer = loop.schedule(at: loop.now + timeLimit) { events.put(.timedOut(id)) }
             _ = Thread(name: "work", stackSize: 256 << 10) {
-                events.put(.ended(id, program.wait()))
+                events.put(.exited(id, process.wait()))
                 loop.post { loop.cancel(timer) }
             }
         }
     }
 
-    private func finish(_ id: Int, ending: ChildProcess.TerminationStatus) {
+    private func finish(_ id: Int, status: ChildProcess.TerminationStatus) {
         guard let job = running.removeValue(forKey: id) else { return }
         idle?.recordArrived()
         let offset = job.item.record.offset.rawValue
         let type: AcknowledgementType
-        switch ending {
+        switch status {
         case .exited(0): type = .accept
         case .exited(WorkCommand.rejectExitCode): type = .reject
         default: type = .release
@@ -323,14 +328,14 @@ package final class WorkJob {
         acknowledge(job.source, offset: offset, type: type)
         if type != .accept {
             let attempt = "delivery \(job.item.deliveryCount)"
-            let reason = job.isOverdue ? "ended after the time limit" : ending.text
+            let reason = job.hasTimedOut ? "ended after the time limit" : status.text
             report(
                 job.source.partition, offsets: [offset...offset],
                 text: "\(reason), \(type == .reject ? "rejected" : "released") (\(attempt))")
         }
         if type == .reject { warnOfDrops() }
         if type == .release { warnOfLastDelivery(job) }
-        if case .exited(let code) = ending, code == 126 || code == 127 {
+        if case .exited(let code) = status, code == 126 || code == 127 {
             stop(Failure("the command cannot be run (exit code \(code)); its record was released"))
         }
     }
@@ -359,7 +364,7 @@ package final class WorkJob {
     }
 
     private var deadLetterAdvice: String {
-        "give it one: martlet group set \(settings.group.shellWord) \(DeadLetterTopic.nameKey)=dlq.NAME"
+        "give it one: martlet group set \(settings.group.shellQuoted) \(DeadLetterTopic.nameKey)=dlq.NAME"
     }
 }
 

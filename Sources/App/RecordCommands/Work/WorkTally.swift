@@ -1,4 +1,4 @@
-// Counts the records that a worker has finished. The terminal shows the counts in one line while the worker runs.
+// Counts a worker's accepted, released and rejected records, and shows the counts as a progress line on the terminal.
 
 import ClientCore
 import CommandKit
@@ -10,8 +10,8 @@ struct WorkTally: CustomStringConvertible {
     private var rejected = 0
     private let meter = ProgressMeter(isShown: StandardStream.error.isTerminal && !StandardStream.output.isTerminal)
 
-    /// The number of records that this worker has acknowledged. Released records count, too.
-    var done: Int { accepted + released + rejected }
+    /// The number of records acknowledged in any way, including released ones.
+    var acknowledged: Int { accepted + released + rejected }
 
     mutating func count(_ type: AcknowledgementType) {
         switch type {

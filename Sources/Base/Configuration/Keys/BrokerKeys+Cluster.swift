@@ -48,12 +48,10 @@ extension BrokerKeys {
         summary: "The largest part of the metadata log in a response.")
     static let controllerPerformanceSamplePeriodMs = Setting<Int>(
         "controller.performance.sample.period.ms", kind: .long, default: "60000", range: .atLeast(100),
-        support: .notApplicable,
-        summary: "The time between performance reports of the controller.")
+        support: .notApplicable, summary: "The time between performance reports of the controller.")
     static let controllerPerformanceAlwaysLogThresholdMs = Setting<Int>(
         "controller.performance.always.log.threshold.ms", kind: .long, default: "2000", range: .atLeast(0),
-        support: .notApplicable,
-        summary: "Slower events of the controller are always logged.")
+        support: .notApplicable, summary: "Slower events of the controller are always logged.")
     static let controllerSocketTimeoutMs = Setting<Int>(
         "controller.socket.timeout.ms", default: "30000", support: .notApplicable,
         summary: "The time that a broker waits for a response from the controller.")
@@ -71,8 +69,7 @@ extension BrokerKeys {
         summary: "How long a broker tries to register before it gives up.")
     static let serverMaxStartupTimeMs = Setting<Int>(
         "server.max.startup.time.ms", kind: .long, default: "9223372036854775807", range: .atLeast(0),
-        support: .notApplicable,
-        summary: "How long a start may take.")
+        support: .notApplicable, summary: "How long a start may take.")
     package static let metadataLogDir = Setting<String?>(
         "metadata.log.dir",
         summary: "The directory of the metadata log; the first of log.dirs if not set.")

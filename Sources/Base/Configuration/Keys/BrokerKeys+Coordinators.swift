@@ -30,8 +30,7 @@ extension BrokerKeys {
         summary: "How long the share coordinator gathers writes.")
     static let shareCoordinatorCachedBufferMaxBytes = Setting<Int>(
         "share.coordinator.cached.buffer.max.bytes", default: "1048588", range: .atLeast(524_288), mode: .clusterWide,
-        support: .notApplicable,
-        summary: "The largest write buffer that the share coordinator keeps.")
+        support: .notApplicable, summary: "The largest write buffer that the share coordinator keeps.")
     static let shareCoordinatorLoadBufferSize = Setting<Int>(
         "share.coordinator.load.buffer.size", default: "5242880", range: .atLeast(1), support: .notApplicable,
         summary: "Memory for loading the topic __share_group_state.")
@@ -67,8 +66,7 @@ extension BrokerKeys {
         summary: "How long an unused transactional id is kept.")
     static let transactionAbortTimedOutTransactionCleanupIntervalMs = Setting<Int>(
         "transaction.abort.timed.out.transaction.cleanup.interval.ms", default: "10000", range: .atLeast(1),
-        support: .notApplicable,
-        summary: "The interval of the search for overdue transactions.")
+        support: .notApplicable, summary: "The interval of the search for overdue transactions.")
     package static let transactionRemoveExpiredTransactionCleanupIntervalMs = Setting<Int>(
         "transaction.remove.expired.transaction.cleanup.interval.ms", default: "3600000", range: .atLeast(1),
         summary: "The interval of the search for unused transactional ids.")

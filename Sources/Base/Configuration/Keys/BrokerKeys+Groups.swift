@@ -54,8 +54,7 @@ extension BrokerKeys {
         summary: "The time that the coordinator collects writes.")
     static let groupCoordinatorCachedBufferMaxBytes = Setting<Int>(
         "group.coordinator.cached.buffer.max.bytes", default: "1048588", range: .atLeast(524_288), mode: .clusterWide,
-        support: .notApplicable,
-        summary: "The largest write buffer that the coordinator keeps.")
+        support: .notApplicable, summary: "The largest write buffer that the coordinator keeps.")
     package static let groupConsumerSessionTimeoutMs = Setting<Int>(
         "group.consumer.session.timeout.ms", default: "45000", range: .atLeast(1),
         summary: "The time without a heartbeat after which the coordinator removes a member.")
@@ -178,12 +177,10 @@ extension BrokerKeys {
         summary: "The wait before share group state is initialized again.")
     static let groupSharePersisterClassName = Setting<String>(
         "group.share.persister.class.name", default: "org.apache.kafka.server.share.persister.DefaultStatePersister",
-        support: .notApplicable,
-        summary: "The class that keeps share group state.")
+        support: .notApplicable, summary: "The class that keeps share group state.")
     static let groupShareDlqManagerClassName = Setting<String>(
         "group.share.dlq.manager.class.name", default: "org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager",
-        support: .notApplicable,
-        summary: "The class that writes dead letters.")
+        support: .notApplicable, summary: "The class that writes dead letters.")
     package static let groupStreamsSessionTimeoutMs = Setting<Int>(
         "group.streams.session.timeout.ms", default: "45000", range: .atLeast(1),
         summary: "The time without a heartbeat after which the coordinator removes a member of a streams group.")

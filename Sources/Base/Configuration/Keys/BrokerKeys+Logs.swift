@@ -60,8 +60,7 @@ extension BrokerKeys {
         summary: "Memory of compaction for its keys.")
     static let logCleanerIoBufferSize = Setting<Int>(
         "log.cleaner.io.buffer.size", default: "524288", range: .atLeast(0), mode: .clusterWide,
-        support: .notApplicable,
-        summary: "Memory of compaction for reading and writing.")
+        support: .notApplicable, summary: "Memory of compaction for reading and writing.")
     package static let logCleanerIoBufferLoadFactor = Setting<Double>(
         "log.cleaner.io.buffer.load.factor", default: "0.9", mode: .clusterWide,
         summary: "How full the table of keys may get.")
@@ -79,8 +78,7 @@ extension BrokerKeys {
         summary: "The shortest time that a record stays uncompacted.")
     package static let logCleanerMaxCompactionLagMs = Setting<Int>(
         "log.cleaner.max.compaction.lag.ms", kind: .long, default: "9223372036854775807", range: .atLeast(1),
-        mode: .clusterWide,
-        summary: "The longest time that a record stays uncompacted.")
+        mode: .clusterWide, summary: "The longest time that a record stays uncompacted.")
     package static let logIndexSizeMaxBytes = Setting<Int>(
         "log.index.size.max.bytes", default: "10485760", range: .atLeast(4), mode: .clusterWide,
         summary: "Limit of the size of an index file.")
@@ -92,8 +90,7 @@ extension BrokerKeys {
         summary: "The default durability of topics.")
     package static let logFlushIntervalMessages = Setting<Int>(
         "log.flush.interval.messages", kind: .long, default: "9223372036854775807", range: .atLeast(1),
-        mode: .clusterWide,
-        summary: "The number of records after which a log is synced.")
+        mode: .clusterWide, summary: "The number of records after which a log is synced.")
     package static let logFlushIntervalMs = Setting<Int?>(
         "log.flush.interval.ms", kind: .long, mode: .clusterWide,
         summary: "The time after which a log is synced.")
@@ -123,12 +120,10 @@ extension BrokerKeys {
         summary: "The longest wait before the first search for old segments.")
     package static let logMessageTimestampType = Setting<String>(
         "log.message.timestamp.type", default: "CreateTime", range: .oneOf(["CreateTime", "LogAppendTime"]),
-        mode: .clusterWide,
-        summary: "The source of record timestamps: producer or broker.")
+        mode: .clusterWide, summary: "The source of record timestamps: producer or broker.")
     package static let logMessageTimestampBeforeMaxMs = Setting<Int>(
         "log.message.timestamp.before.max.ms", kind: .long, default: "9223372036854775807", range: .atLeast(0),
-        mode: .clusterWide,
-        summary: "How far a timestamp may lie behind the broker's clock.")
+        mode: .clusterWide, summary: "How far a timestamp may lie behind the broker's clock.")
     package static let logMessageTimestampAfterMaxMs = Setting<Int>(
         "log.message.timestamp.after.max.ms", kind: .long, default: "3600000", range: .atLeast(0), mode: .clusterWide,
         summary: "How far a timestamp may lie ahead of the broker's clock.")
@@ -143,12 +138,10 @@ extension BrokerKeys {
         summary: "Time that a segment may wait for the copy to remote storage.")
     static let logRemoteCopyLagBytes = Setting<Int>(
         "log.remote.copy.lag.bytes", kind: .long, default: "-1", range: .atLeast(-2), mode: .clusterWide,
-        support: .ignored,
-        summary: "Bytes that may wait for the copy to remote storage.")
+        support: .ignored, summary: "Bytes that may wait for the copy to remote storage.")
     static let numRecoveryThreadsPerDataDir = Setting<Int>(
         "num.recovery.threads.per.data.dir", default: "2", range: .atLeast(1), mode: .clusterWide,
-        support: .notApplicable,
-        summary: "Threads that open logs at start.")
+        support: .notApplicable, summary: "Threads that open logs at start.")
     package static let messageMaxBytes = Setting<Int>(
         "message.max.bytes", default: "1048588", range: .atLeast(0), mode: .clusterWide,
         summary: "The largest record batch.")
@@ -158,8 +151,7 @@ extension BrokerKeys {
         summary: "The compression of stored batches.")
     package static let compressionGzipLevel = Setting<Int>(
         "compression.gzip.level", default: "-1", range: .oneOf(["-1", "1", "2", "3", "4", "5", "6", "7", "8", "9"]),
-        mode: .clusterWide,
-        summary: "Level for gzip when the broker compresses.")
+        mode: .clusterWide, summary: "Level for gzip when the broker compresses.")
     package static let compressionLz4Level = Setting<Int>(
         "compression.lz4.level", default: "9", range: .between(1, 17), mode: .clusterWide,
         summary: "Level for lz4 when the broker compresses.")

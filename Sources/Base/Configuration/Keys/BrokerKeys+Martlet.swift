@@ -32,9 +32,8 @@ extension BrokerKeys {
         summary: "Topics that the balance moves only away from lost and drained brokers.")
     package static let balanceIntervalMs = Setting<Int>(
         "martlet.balance.interval.ms", kind: .long, default: "30000", range: .between(100, 3_600_000),
-        mode: .clusterWide,
-        summary: "How often brokers report their load, and the balance plans.")
-    package static let balanceMovesMax = Setting<Int>(
+        mode: .clusterWide, summary: "How often brokers report their load, and the balance plans.")
+    package static let maxBalanceMoves = Setting<Int>(
         "martlet.balance.moves.max", default: "4", range: .between(1, 1000), mode: .clusterWide,
         summary: "Replicas that the balance copies at the same time, and leaders that it moves in a second.")
     package static let balanceReplaceAfterMs = Setting<Int>(
@@ -124,7 +123,7 @@ extension BrokerKeys {
         summary: """
             With fewer free bytes on a disk, the node rejects producers; -1 means 5 % of the disk, but at most 64 MiB.
             """)
-    package static let openSegmentsMax = Setting<Int>(
+    package static let maxOpenSegments = Setting<Int>(
         "martlet.open.segments.max", default: "4096", range: .atLeast(1),
         summary: "Limit of sealed segments that stay open; each may have three mapped files.")
     package static let diskThrottleBytes = Setting<Int>(
@@ -134,11 +133,11 @@ extension BrokerKeys {
     static let martletSection: [ConfigurationKey] = [
         threads.key, poolThreads.key, oauthbearerAcceptUnsigned.key, adminListener.key, balance.key,
         balanceBytesPerSecond.key, balanceCapacityBytes.key, balanceDrain.key, balanceExcludedTopics.key,
-        balanceIntervalMs.key, balanceMovesMax.key, balanceReplaceAfterMs.key, balanceStayMs.key,
+        balanceIntervalMs.key, maxBalanceMoves.key, balanceReplaceAfterMs.key, balanceStayMs.key,
         balanceTolerancePercent.key, delayMaxMs.key, delayTopicMinIsr.key, delayTopicNumPartitions.key,
         delayTopicReplicationFactor.key, amqpListeners.key, amqpDefaultUser.key, amqpDefaultPassword.key,
         amqpDefaultVhost.key, amqpGuestRemote.key, amqpConsumerTimeoutMs.key, amqpLingerMs.key, amqpQueuesMaxBytes.key,
         managementListener.key, console.key, consoleListener.key, auditLog.key, diskReserveBytes.key,
-        openSegmentsMax.key, diskThrottleBytes.key,
+        maxOpenSegments.key, diskThrottleBytes.key,
     ]
 }

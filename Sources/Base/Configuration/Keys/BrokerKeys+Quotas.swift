@@ -30,16 +30,13 @@ extension BrokerKeys {
         summary: "The length of a sample of the quota for copies between log directories.")
     package static let leaderReplicationThrottledRate = Setting<Int>(
         "leader.replication.throttled.rate", kind: .long, default: "9223372036854775807", range: .atLeast(0),
-        mode: .clusterWide,
-        summary: "Limit of bytes per second that leaders send to throttled replicas.")
+        mode: .clusterWide, summary: "Limit of bytes per second that leaders send to throttled replicas.")
     package static let followerReplicationThrottledRate = Setting<Int>(
         "follower.replication.throttled.rate", kind: .long, default: "9223372036854775807", range: .atLeast(0),
-        mode: .clusterWide,
-        summary: "Limit of bytes per second that throttled followers fetch.")
+        mode: .clusterWide, summary: "Limit of bytes per second that throttled followers fetch.")
     package static let replicaAlterLogDirsIoMaxBytesPerSecond = Setting<Int>(
         "replica.alter.log.dirs.io.max.bytes.per.second", kind: .long, default: "9223372036854775807",
-        range: .atLeast(0), mode: .clusterWide,
-        summary: "Limit of bytes per second for moves between log directories.")
+        range: .atLeast(0), mode: .clusterWide, summary: "Limit of bytes per second for moves between log directories.")
 
     static let quotasSection: [ConfigurationKey] = [
         clientQuotaCallbackClass.key, quotaWindowNum.key, quotaWindowSizeSeconds.key, controllerQuotaWindowNum.key,

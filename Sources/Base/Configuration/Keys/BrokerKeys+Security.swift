@@ -141,8 +141,7 @@ extension BrokerKeys {
     static let principalBuilderClass = Setting<String>(
         "principal.builder.class",
         default: "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", mode: .perBroker,
-        support: .refused,
-        summary: "The class that makes principals.")
+        support: .refused, summary: "The class that makes principals.")
     static let saslLoginClass = Setting<String?>(
         "sasl.login.class", support: .refused,
         summary: "A class that logs in.")

@@ -13,8 +13,7 @@ extension BrokerKeys {
     static let remoteLogMetadataManagerClassName = Setting<String>(
         "remote.log.metadata.manager.class.name",
         default: "org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager",
-        support: .notApplicable,
-        summary: "The class that keeps the list of remote segments.")
+        support: .notApplicable, summary: "The class that keeps the list of remote segments.")
     static let remoteLogMetadataManagerClassPath = Setting<String?>(
         "remote.log.metadata.manager.class.path", support: .notApplicable,
         summary: "Where the class for the metadata of remote storage is found.")
@@ -33,27 +32,22 @@ extension BrokerKeys {
         summary: "Disk space for indexes of remote segments.")
     static let remoteLogIndexFileCacheTtlMs = Setting<Int>(
         "remote.log.index.file.cache.ttl.ms", kind: .long, default: "900000", range: .atLeast(-1),
-        support: .notApplicable,
-        summary: "How long an unused index of a remote segment is kept.")
+        support: .notApplicable, summary: "How long an unused index of a remote segment is kept.")
     static let remoteLogManagerThreadPoolSize = Setting<Int>(
         "remote.log.manager.thread.pool.size", default: "2", range: .atLeast(1), support: .notApplicable,
         summary: "The former name of remote.log.manager.follower.thread.pool.size.")
     static let remoteLogManagerCopierThreadPoolSize = Setting<Int>(
         "remote.log.manager.copier.thread.pool.size", default: "10", range: .atLeast(1), mode: .clusterWide,
-        support: .notApplicable,
-        summary: "Threads that copy segments.")
+        support: .notApplicable, summary: "Threads that copy segments.")
     static let remoteLogManagerExpirationThreadPoolSize = Setting<Int>(
         "remote.log.manager.expiration.thread.pool.size", default: "10", range: .atLeast(1), mode: .clusterWide,
-        support: .notApplicable,
-        summary: "Threads that delete old remote segments.")
+        support: .notApplicable, summary: "Threads that delete old remote segments.")
     static let remoteLogManagerFollowerThreadPoolSize = Setting<Int>(
         "remote.log.manager.follower.thread.pool.size", default: "2", range: .atLeast(1), mode: .clusterWide,
-        support: .notApplicable,
-        summary: "Threads that keep followers informed.")
+        support: .notApplicable, summary: "Threads that keep followers informed.")
     static let remoteLogManagerTaskIntervalMs = Setting<Int>(
         "remote.log.manager.task.interval.ms", kind: .long, default: "30000", range: .atLeast(1),
-        support: .notApplicable,
-        summary: "The interval of the search for segments to copy.")
+        support: .notApplicable, summary: "The interval of the search for segments to copy.")
     package static let remoteLogManagerTaskRetryBackoffMs = Setting<Int>(
         "remote.log.manager.task.retry.backoff.ms", kind: .long, default: "500", range: .atLeast(1),
         summary: "The wait before a failed request to the bucket is tried again; it doubles each time.")
@@ -65,8 +59,7 @@ extension BrokerKeys {
         summary: "The random part of the wait before a failed copy to remote storage is tried again.")
     package static let remoteLogManagerCopyMaxBytesPerSecond = Setting<Int>(
         "remote.log.manager.copy.max.bytes.per.second", kind: .long, default: "9223372036854775807", range: .atLeast(1),
-        mode: .clusterWide,
-        summary: "Limit of the bytes per second that this broker uploads.")
+        mode: .clusterWide, summary: "Limit of the bytes per second that this broker uploads.")
     static let remoteLogManagerCopyQuotaWindowNum = Setting<Int>(
         "remote.log.manager.copy.quota.window.num", default: "11", range: .atLeast(1), support: .notApplicable,
         summary: "Samples of the quota for copies to remote storage.")
@@ -132,8 +125,7 @@ extension BrokerKeys {
             """)
     package static let remoteRollMs = Setting<Int>(
         "martlet.remote.roll.ms", kind: .long, default: "3600000", range: .between(100, 31_536_000_000),
-        mode: .clusterWide,
-        summary: "The age at which a record is in the bucket at the latest.")
+        mode: .clusterWide, summary: "The age at which a record is in the bucket at the latest.")
     package static let remoteCacheBytes = Setting<Int>(
         "martlet.remote.cache.bytes", kind: .long, default: "536870912", range: .atLeast(1), mode: .clusterWide,
         summary: "Disk space for records that were read from the bucket.")
@@ -142,15 +134,13 @@ extension BrokerKeys {
         summary: "The size of the parts in which new objects are read.")
     package static let remotePurgeDelayMs = Setting<Int>(
         "martlet.remote.purge.delay.ms", kind: .long, default: "86400000", range: .between(0, 31_536_000_000),
-        mode: .clusterWide,
-        summary: "For how long a deleted topic stays in the bucket, and can be restored.")
+        mode: .clusterWide, summary: "For how long a deleted topic stays in the bucket, and can be restored.")
     package static let remoteOwner = Setting<[String]>(
         "martlet.remote.owner", default: "", mode: .clusterWide,
         summary: "The words by which this cluster knows that the objects under its id are its own. Brokers keep it.")
     package static let remoteFirstProducerId = Setting<Int>(
         "martlet.remote.first.producer.id", kind: .long, default: "0", range: .between(0, 4_000_000_000_000_000_000),
-        mode: .clusterWide,
-        summary: "The least id of a new producer. A restore sets it.")
+        mode: .clusterWide, summary: "The least id of a new producer. A restore sets it.")
 
     static let tieringSection: [ConfigurationKey] = [
         remoteLogStorageManagerClassName.key, remoteLogStorageManagerClassPath.key,

@@ -43,8 +43,7 @@ package enum GroupKeys {
         summary: "Where a share group begins: earliest, latest, by_duration:….")
     package static let shareIsolationLevel = Setting<String>(
         "share.isolation.level", default: "read_uncommitted", range: .oneOf(["read_committed", "read_uncommitted"]),
-        mode: .clusterWide,
-        summary: "Which records a share group sees.")
+        mode: .clusterWide, summary: "Which records a share group sees.")
     package static let errorsDeadletterqueueTopicName = Setting<String>(
         "errors.deadletterqueue.topic.name", default: "", mode: .clusterWide,
         summary: "The topic for dropped records.")
@@ -91,8 +90,7 @@ package enum GroupKeys {
             """)
     package static let shareReleaseBackoffMode = Setting<String>(
         "share.release.backoff.mode", default: "off", range: .oneOf(["off", "fixed", "exponential"]),
-        mode: .clusterWide,
-        summary: "Whether records that come back from a member wait before their next delivery.")
+        mode: .clusterWide, summary: "Whether records that come back from a member wait before their next delivery.")
     package static let shareReleaseBackoffMs = Setting<Int>(
         "share.release.backoff.ms", kind: .long, default: "2000", range: .atLeast(1), mode: .clusterWide,
         summary: "The delay after the first failed delivery. With exponential it doubles with each further one.")

@@ -11,8 +11,7 @@ package enum TopicKeys {
         summary: "The compression of stored batches; producer keeps the codec of the producer.")
     package static let compressionGzipLevel = Setting<Int>(
         "compression.gzip.level", default: "-1", range: .oneOf(["-1", "1", "2", "3", "4", "5", "6", "7", "8", "9"]),
-        mode: .clusterWide,
-        summary: "Level for gzip when the broker compresses; -1 is the library's default.")
+        mode: .clusterWide, summary: "Level for gzip when the broker compresses; -1 is the library's default.")
     package static let compressionLz4Level = Setting<Int>(
         "compression.lz4.level", default: "9", range: .between(1, 17), mode: .clusterWide,
         summary: "Level for lz4 when the broker compresses.")
@@ -108,12 +107,10 @@ package enum TopicKeys {
         summary: "How far a record's timestamp may lie ahead of the broker's clock.")
     package static let messageTimestampBeforeMaxMs = Setting<Int>(
         "message.timestamp.before.max.ms", kind: .long, default: "9223372036854775807", range: .atLeast(0),
-        mode: .clusterWide,
-        summary: "How far a record's timestamp may lie behind the broker's clock.")
+        mode: .clusterWide, summary: "How far a record's timestamp may lie behind the broker's clock.")
     package static let messageTimestampType = Setting<String>(
         "message.timestamp.type", default: "CreateTime", range: .oneOf(["CreateTime", "LogAppendTime"]),
-        mode: .clusterWide,
-        summary: "The source of record timestamps: producer or broker.")
+        mode: .clusterWide, summary: "The source of record timestamps: producer or broker.")
     package static let minCleanableDirtyRatio = Setting<Double>(
         "min.cleanable.dirty.ratio", default: "0.5", range: .between(0, 1), mode: .clusterWide,
         summary: "The share of uncompacted bytes at which compaction begins.")
@@ -207,8 +204,7 @@ package let topicSynonyms: [String: [String]] = [
     "remote.copy.lag.ms": ["log.remote.copy.lag.ms"],
     "retention.bytes": ["log.retention.bytes"],
     "retention.ms": ["log.retention.ms", "log.retention.minutes", "log.retention.hours"],
-    "segment.bytes": ["log.segment.bytes"],
-    "segment.index.bytes": ["log.index.size.max.bytes"],
+    "segment.bytes": ["log.segment.bytes"], "segment.index.bytes": ["log.index.size.max.bytes"],
     "segment.jitter.ms": ["log.roll.jitter.ms", "log.roll.jitter.hours"],
     "segment.ms": ["log.roll.ms", "log.roll.hours"],
     "unclean.leader.election.enable": ["unclean.leader.election.enable"],

@@ -35,8 +35,7 @@ package struct NodeConfiguration: Sendable {
     /// - Parameter readJaasFile: Reads the JAAS file at a path.
     package init(
         _ values: [ConfiguredValue], acceptsUnsupported: Bool = false, refusesUnknown: Bool = false,
-        isForStart: Bool = true,
-        isFormatted: (String) -> Bool = { _ in false },
+        isForStart: Bool = true, isFormatted: (String) -> Bool = { _ in false },
         readJaasFile: (String) -> JaasFile = { _ in JaasFile(problem: "it was not read") }
     ) throws(InvalidConfiguration) {
         var problems: [ConfigurationProblem] = []
@@ -85,8 +84,7 @@ package struct NodeConfiguration: Sendable {
 
     private static let listenerKeys = [
         "listeners", "advertised.listeners", "listener.security.protocol.map", "controller.listener.names",
-        "process.roles",
-        "inter.broker.listener.name",
+        "process.roles", "inter.broker.listener.name",
     ]
     private static let quorumKeys = [
         "node.id", "broker.id", "controller.quorum.voters", "controller.quorum.bootstrap.servers",

@@ -111,8 +111,7 @@ extension Admin {
         }
         sendToMartletBrokers(request, about: topic) { response, found in
             let parts = DiagnosticRpc.fields(of: response.responses.first?.errorMessage)
-            guard let result = response.responses.first,
-                parts.count >= 4
+            guard let result = response.responses.first, parts.count >= 4
             else {
                 return response.responses.first?.errorCode
             }

@@ -176,8 +176,7 @@ extension RejectionInfo {
         guard let (_, parts) = entry.parts(of: "rejection", minCount: 7), let time = Int64(parts[0]) else { return nil }
         self.init(
             time: Timestamp(milliseconds: time), principal: parts[1], operation: parts[2], type: parts[3],
-            name: parts[4],
-            host: parts[5], count: Int(parts[6]) ?? 1)
+            name: parts[4], host: parts[5], count: Int(parts[6]) ?? 1)
     }
 }
 
@@ -187,8 +186,7 @@ extension PushingClient {
             guard let (id, parts) = entry.parts(of: "client", minCount: 6) else { return nil }
             return PushingClient(
                 broker: broker, instance: id, clientId: parts[0], software: "\(parts[1]) \(parts[2])",
-                address: parts[3],
-                interval: .milliseconds(Int64(parts[4]) ?? 0),
+                address: parts[3], interval: .milliseconds(Int64(parts[4]) ?? 0),
                 pushedAt: Int64(parts[5]).map { Timestamp(milliseconds: $0) })
         }
         let metrics = entries.compactMap { entry -> Metric? in

@@ -109,8 +109,7 @@ extension GroupHistory {
                 }
                 members[String(name.dropFirst(7))] = Member(
                     timeSinceHeartbeat: timeSinceHeartbeat < 0 ? nil : .milliseconds(timeSinceHeartbeat),
-                    sessionTimeout: .milliseconds(session),
-                    isAwaited: parts.count > 2 && parts[2] == "true")
+                    sessionTimeout: .milliseconds(session), isAwaited: parts.count > 2 && parts[2] == "true")
             case let name where name.hasPrefix("progress."):
                 let place = name.dropFirst(9).split(separator: ".", maxSplits: 1)
                 guard place.count == 2, let number = Int32(place[0]), let time = Int64(value) else { continue }

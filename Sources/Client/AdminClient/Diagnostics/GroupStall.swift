@@ -111,7 +111,7 @@ package struct GroupStall: Sendable {
             candidates.count == 1
             ? "\(candidates[0].partition.topic):\(candidates[0].partition.partition)" : "TOPIC:PARTITION"
         return
-            "if a log names a record that fails, go on behind it before the members restart: martlet group reset \(group.shellWord) \(position) "
+            "if a log names a record that fails, go on behind it before the members restart: martlet group reset \(group.shellQuoted) \(position) "
             + "--to-offset OFFSET --fence --execute, where OFFSET is the one after the record"
     }
 

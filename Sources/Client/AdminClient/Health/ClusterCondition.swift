@@ -10,8 +10,7 @@ import KafkaProtocol
 package struct ClusterCondition: Sendable {
     private static let checks: [@Sendable (ClusterCondition) -> [ClusterProblem]] = [
         { $0.leaderlessQuorum }, { $0.offlinePartitions }, { $0.fencedBrokers }, { $0.silentVoters },
-        { $0.refusedWrites },
-        { $0.missingReplicas }, { $0.nodeProblems },
+        { $0.refusedWrites }, { $0.missingReplicas }, { $0.nodeProblems },
     ]
 
     package var nodes: [NodeInfo]
@@ -99,8 +98,7 @@ package struct ClusterCondition: Sendable {
         return [
             ClusterProblem(
                 .offline, kind: "offline-partition", of: partitions.offline, singular: "has \(rest)",
-                plural: "have \(rest)",
-                remedy: "start the brokers with the replicas")
+                plural: "have \(rest)", remedy: "start the brokers with the replicas")
         ]
     }
 

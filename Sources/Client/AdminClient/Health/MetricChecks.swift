@@ -50,8 +50,7 @@ private struct MetricCheck: Sendable {
             remedy: "end the upgrade, or the move from Apache Kafka: martlet cluster nodes, martlet cluster quorum"),
         MetricCheck(
             metric: "martlet_balance_impossible_moves", severity: .warning, kind: "impossible-moves",
-            subject: "the balance",
-            text: "cannot make {value} move{s} away from lost or drained brokers",
+            subject: "the balance", text: "cannot make {value} move{s} away from lost or drained brokers",
             remedy: "`martlet cluster balance` says why"),
         MetricCheck(
             metric: "martlet_queue_stalled_seconds", severity: .degraded, kind: "stalled-queue",
@@ -85,23 +84,20 @@ private struct MetricCheck: Sendable {
             remedy: "its log names the partition: make another replica the leader, which then uploads its copy"),
         MetricCheck(
             metric: "martlet_bucket_foreign_writers", severity: .warning, kind: "foreign-objects",
-            subject: "the bucket",
-            text: "has objects of topic {topic} from a copy of this cluster; they are ignored",
+            subject: "the bucket", text: "has objects of topic {topic} from a copy of this cluster; they are ignored",
             remedy: "stop the copy or give it another rsm.config.key.prefix; the leader's log names the objects"),
         MetricCheck(
             metric: "martlet_bucket_unknown_topics", severity: .warning, kind: "unknown-objects", subject: "the bucket",
             text: "has {value} topic{s} that the cluster does not know", remedy: "`martlet topic restore` lists them"),
         MetricCheck(
             metric: ClusterProblem.groupStallMetric, severity: .warning, kind: ClusterProblem.groupStall,
-            subject: "group {group}",
-            text: "has committed nothing of topic {topic} for {time}, though records wait",
+            subject: "group {group}", text: "has committed nothing of topic {topic} for {time}, though records wait",
             remedy: "see `martlet group explain {group}`",
             // Some groups commit once a minute.
             applies: { $0 >= 120 }),
         MetricCheck(
             metric: "martlet_streams_not_ready_seconds", severity: .warning, kind: "streams-not-ready",
-            subject: "group {group}",
-            text: "has had no tasks for {time} because of {reason}",
+            subject: "group {group}", text: "has had no tasks for {time} because of {reason}",
             remedy: "`martlet group explain {group}` names the topics",
             // Allow time for internal topics to be created.
             applies: { $0 >= 30 }),
@@ -137,7 +133,7 @@ private struct MetricCheck: Sendable {
         text = text.replacing("{time}", with: TimeExpression.text(.seconds(metric.value)))
         // Substitute labels last, because their values may look like placeholders.
         for (label, value) in metric.labels.sorted(by: { $0.key < $1.key }) {
-            text = text.replacing("{\(label)}", with: isCommand && label != "remedy" ? value.shellWord : value)
+            text = text.replacing("{\(label)}", with: isCommand && label != "remedy" ? value.shellQuoted : value)
         }
         return text
     }

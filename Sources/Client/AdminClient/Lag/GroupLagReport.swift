@@ -7,7 +7,7 @@ import Environment
 package struct GroupLagReport: Sendable {
     package struct Partition: Sendable {
         package var partition: TopicPartition
-        package var position: ReadingPosition
+        package var position: ConsumerLagPosition
         /// For share groups, which finish records in any order, the number of those that are not finished.
         package var unfinished: Int64?
         /// The age of the first record that is not finished.

@@ -1,5 +1,5 @@
-// The position at which a group resumes reading each of its partitions. `ReadingPosition` defines which partitions are
-// included.
+// The position at which a group resumes reading each of its partitions. `ConsumerLagPosition` defines which partitions
+// are included.
 
 package import Basics
 package import ClientCore
@@ -7,7 +7,7 @@ import Environment
 
 package struct GroupPositions: Sendable {
     package var group: DescribedGroup
-    package var positions: [TopicPartition: ReadingPosition]
+    package var positions: [TopicPartition: ConsumerLagPosition]
     /// Nil if the coordinator keeps no history or the user is not authorized to see it.
     package var history: GroupHistory?
     /// When the coordinator sent the history, by the clock of this client.
@@ -49,7 +49,8 @@ package struct GroupPositions: Sendable {
         let bounds = try client.bounds(of: partitions.sorted())
         for partition in partitions {
             guard let bounds = bounds[partition] else { continue }
-            positions[partition] = ReadingPosition(committed: offsets[partition], start: bounds.start, end: bounds.end)
+            positions[partition] = ConsumerLagPosition(
+                committed: offsets[partition], start: bounds.start, end: bounds.end)
         }
     }
 }

@@ -5,7 +5,7 @@ package import Basics
 package struct LagSamples: Sendable {
     private struct Sample: Sendable {
         var at: Instant
-        var positions: [TopicPartition: ReadingPosition]
+        var positions: [TopicPartition: ConsumerLagPosition]
     }
 
     private static let window: Duration = .seconds(60)

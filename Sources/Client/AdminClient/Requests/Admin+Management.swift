@@ -16,8 +16,7 @@ package struct ManagementCall: Sendable {
     /// The properties that a published message may have. The API silently ignores others.
     package static let propertyNames = [
         "content_type", "content_encoding", "delivery_mode", "priority", "correlation_id", "reply_to", "expiration",
-        "message_id",
-        "timestamp", "type", "user_id", "app_id",
+        "message_id", "timestamp", "type", "user_id", "app_id",
     ]
     /// Keeps the request under the broker's 1 MiB limit.
     fileprivate static let maxBody = 1_000_000

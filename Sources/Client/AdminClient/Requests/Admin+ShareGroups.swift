@@ -110,8 +110,7 @@ extension DescribedGroup {
     fileprivate init(_ group: ShareGroupDescribeResponse.DescribedGroup) {
         self.init(
             id: group.groupId, type: "share", state: group.groupState, protocolType: "share",
-            assignor: group.assignorName,
-            epoch: group.groupEpoch, assignmentEpoch: group.assignmentEpoch)
+            assignor: group.assignorName, epoch: group.groupEpoch, assignmentEpoch: group.assignmentEpoch)
         members = group.members.map { member in
             DescribedMember(
                 id: member.memberId, clientId: member.clientId, host: member.clientHost, rack: member.rackId,

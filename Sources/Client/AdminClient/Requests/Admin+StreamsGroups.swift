@@ -50,8 +50,7 @@ extension DescribedGroup {
     fileprivate init(_ group: StreamsGroupDescribeResponse.DescribedGroup) {
         self.init(
             id: group.groupId, type: "streams", state: group.groupState, protocolType: "streams",
-            assignor: group.assignorName ?? "",
-            epoch: group.groupEpoch, assignmentEpoch: group.assignmentEpoch)
+            assignor: group.assignorName ?? "", epoch: group.groupEpoch, assignmentEpoch: group.assignmentEpoch)
         subtopologies = (group.topology?.subtopologies ?? []).map { part in
             DescribedSubtopology(
                 id: part.subtopologyId, reads: part.sourceTopics + part.repartitionSourceTopics.map(\.name),

@@ -223,8 +223,7 @@ extension Admin {
     /// another.
     package func alterConfigs(
         _ resource: ConfigResource, changes: [ConfigChange], validateOnly: Bool = false,
-        by destination: Destination? = nil,
-        completion: @escaping ResultHandler<Void>
+        by destination: Destination? = nil, completion: @escaping ResultHandler<Void>
     ) {
         let request = IncrementalAlterConfigsRequest {
             $0.validateOnly = validateOnly

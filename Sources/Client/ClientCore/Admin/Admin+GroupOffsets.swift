@@ -47,8 +47,7 @@ extension Admin {
     /// the coordinator checks its epoch.
     package func fetchOffsets(
         _ coordinator: CoordinatorClient, partitions: [TopicPartition]?, requireStable: Bool = false,
-        member: MemberIdentity? = nil,
-        completion: @escaping ResultHandler<[CommittedOffset]>
+        member: MemberIdentity? = nil, completion: @escaping ResultHandler<[CommittedOffset]>
     ) {
         let topics = partitions.map { byTopic($0) }
         withTopicIds(of: topics?.map(\.topic) ?? []) {
@@ -110,8 +109,7 @@ extension Admin {
 
     private func handleOffsets(
         _ response: OffsetFetchResponse, coordinator: CoordinatorClient, partitions: [TopicPartition]?,
-        requireStable: Bool,
-        member: MemberIdentity?,
+        requireStable: Bool, member: MemberIdentity?,
         completion: @escaping ResultHandler<[CommittedOffset]>
     ) {
         let code = Self.code(response)
@@ -183,8 +181,7 @@ extension Admin {
     /// attempt.
     package func commitOffsets(
         _ coordinator: CoordinatorClient, offsets: [OffsetToCommit], member: MemberIdentity? = nil,
-        while shouldSend: @escaping () -> Bool = { true },
-        completion: @escaping ResultHandler<[OffsetOutcome]>
+        while shouldSend: @escaping () -> Bool = { true }, completion: @escaping ResultHandler<[OffsetOutcome]>
     ) {
         let byPartition = Dictionary(offsets.map { ($0.partition, $0) }) { _, last in last }
         let topics = byTopic(Array(byPartition.keys))

@@ -126,7 +126,7 @@ package struct FetchedRecordIterator {
             if header.isControl || header.lastOffset < fetched.from { continue }
             if header.isTransactional, abortedProducers.contains(header.producerId) { continue }
             do throws(RecordError) {
-                reader = try RecordReader(batch, expansionLimit: FetchedRecordIterator.expansionLimit)
+                reader = try RecordReader(batch, maxDecompressedBytes: FetchedRecordIterator.expansionLimit)
             } catch {
                 throw failure("\(error)")
             }
@@ -150,7 +150,7 @@ extension RecordBatch {
     /// Whether a control batch marks an aborted transaction. Its key has a version (int16) and a type (int16); type 0
     /// is abort.
     fileprivate var isAbortMarker: Bool {
-        guard var reader = try? RecordReader(self, expansionLimit: 1 << 16), let record = try? reader.next(),
+        guard var reader = try? RecordReader(self, maxDecompressedBytes: 1 << 16), let record = try? reader.next(),
             let key = record.key, key.count >= 4
         else { return false }
         return key.load(Int16.self, at: 2) == 0

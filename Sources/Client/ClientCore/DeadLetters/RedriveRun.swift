@@ -176,8 +176,7 @@ private struct RedriveWriter {
             }
             producer.value.addOffsets(
                 [progress.partition: progress.redriven], metadata: progress.commitMetadata, of: coordinator.value,
-                member: nil,
-                deadline: admin.deadline
+                member: nil, deadline: admin.deadline
             ) { result in
                 if case .failure(let error) = result { return done(.failure(error)) }
                 producer.value.commitTransaction(deadline: admin.deadline) { done($0.map { last }) }

@@ -175,13 +175,13 @@ package enum ClassicAssignor: String, Hashable, Sendable, CaseIterable {
         let topics = Dictionary(grouping: partitions, by: \.topic).sorted { $0.key < $1.key }
         let subscribers = topics.map { topic in members.indices.filter { members[$0].topics.contains(topic.key) } }
         var balance = PartitionBalance(
-            owners: topics.map { $0.value.map { target[$0] ?? PartitionBalance.nobody } },
-            formerOwners: topics.map { $0.value.map { previousOwners[$0] ?? PartitionBalance.nobody } },
+            owners: topics.map { $0.value.map { target[$0] ?? PartitionBalance.unassigned } },
+            previousOwners: topics.map { $0.value.map { previousOwners[$0] ?? PartitionBalance.unassigned } },
             subscribers: subscribers, memberCount: members.count)
         balance.rebalance()
         var result: [TopicPartition: Int] = [:]
         for (topic, owners) in zip(topics, balance.owners) {
-            for (partition, owner) in zip(topic.value, owners) where owner != PartitionBalance.nobody {
+            for (partition, owner) in zip(topic.value, owners) where owner != PartitionBalance.unassigned {
                 result[partition] = owner
             }
         }

@@ -74,8 +74,7 @@ package final class CoordinatorClient {
         let sendAgain = { [self] (request: Request) in
             send(
                 request, while: shouldSend, retryRequest: retryRequest, timeout: timeout, deadline: deadline,
-                code: code,
-                completion: completion)
+                code: code, completion: completion)
         }
         let resend = { sendAgain(request) }
         guard let address else { return find(deadline, resend: resend, completion: { completion(.failure($0)) }) }

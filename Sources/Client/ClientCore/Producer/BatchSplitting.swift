@@ -8,7 +8,8 @@ extension ClosedBatch {
     /// Returns batches of at most `maxBytes` bytes before compression, or of one record each. They divide the sequence
     /// numbers of this batch, which the broker has not stored. Returns nil if the batch cannot be decoded.
     func split(upTo maxBytes: Int, settings: ProducerSettings) -> [ClosedBatch]? {
-        guard let batch = RecordBatch(bytes), var reader = try? RecordReader(batch, expansionLimit: uncompressedBytes)
+        guard let batch = RecordBatch(bytes),
+            var reader = try? RecordReader(batch, maxDecompressedBytes: uncompressedBytes)
         else { return nil }
         var parts: [ClosedBatch] = []
         func makeOpen() -> OpenBatch {

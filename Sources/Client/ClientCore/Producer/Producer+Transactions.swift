@@ -230,8 +230,7 @@ extension Producer {
     /// Makes offsets of a group part of the transaction. `member` is the consumer that has read up to them.
     package func addOffsets(
         _ offsets: [TopicPartition: Offset], metadata: String = "", of group: CoordinatorClient,
-        member: MemberIdentity?,
-        deadline: Instant,
+        member: MemberIdentity?, deadline: Instant,
         completion: @escaping ResultHandler<Void>
     ) {
         guard let transaction, let current = identity.current, !transaction.isEnding else {

@@ -21,8 +21,7 @@ extension Admin {
     /// Fetches from the leaders that the client knows.
     private func fetchOnce(
         _ positions: [(partition: TopicPartition, offset: Offset)], topics: [String], readsCommitted: Bool,
-        maxBytes: Int,
-        completion: @escaping ResultHandler<[FetchedRecords]>
+        maxBytes: Int, completion: @escaping ResultHandler<[FetchedRecords]>
     ) {
         let isKnown = positions.allSatisfy { client.metadata.leader(of: $0.partition) != nil }
         let fetch = {

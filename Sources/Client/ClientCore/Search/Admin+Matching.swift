@@ -77,8 +77,7 @@ private struct Matches {
     init?(_ entry: DescribeConfigsResponse.DescribeConfigsResourceResult, blocks: [RecordSearch.Block]) {
         let parts = (entry.value ?? "").split(separator: "\t", omittingEmptySubsequences: false)
         guard parts.count == 3, let number = Int32(entry.name.dropFirst("partition.".count)),
-            let next = Int64(parts[0]),
-            let block = blocks.first(where: { $0.partition.partition == number })
+            let next = Int64(parts[0]), let block = blocks.first(where: { $0.partition.partition == number })
         else { return nil }
         partition = block.partition
         progress = FetchedRecords(

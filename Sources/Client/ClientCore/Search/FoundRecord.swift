@@ -14,7 +14,7 @@ package struct FoundRecord: Sendable {
     /// Copies at most `maxFieldBytes` bytes of the key and of the value.
     package init(_ record: Record, in partition: TopicPartition, maxFieldBytes: Int = .max) {
         self.partition = partition
-        self.record = record.copied(maxPart: maxFieldBytes)
+        self.record = record.copied(maxFieldBytes: maxFieldBytes)
         valueSize = record.value?.count ?? 0
     }
 }

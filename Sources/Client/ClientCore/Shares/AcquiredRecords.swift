@@ -110,7 +110,7 @@ package struct AcquiredRecords: Sendable {
         guard batch.hasValidChecksum else { throw DamageError(reason: "the checksum of a record batch is wrong") }
         var found: [Record] = []
         do throws(RecordError) {
-            var reader = try RecordReader(batch, expansionLimit: FetchedRecordIterator.expansionLimit)
+            var reader = try RecordReader(batch, maxDecompressedBytes: FetchedRecordIterator.expansionLimit)
             while let record = try reader.next() { found.append(record) }
         } catch {
             throw DamageError(reason: "\(error)")

@@ -10,7 +10,7 @@ import KafkaProtocol
 struct ReplicaCapacity {
     private var remaining: [NodeId: Int] = [:]
 
-    /// `limits` has the number of replicas that a broker has files for.
+    /// `limits` holds the number of replicas that each broker's open-file limit allows.
     init(_ limits: [NodeId: Int], in image: ClusterImage) {
         for (id, limit) in limits { remaining[id] = limit - image.replicaCounts[id, default: 0] }
     }
@@ -19,15 +19,14 @@ struct ReplicaCapacity {
 
     mutating func reserve(_ broker: NodeId) { remaining[broker]? -= 1 }
 
-    /// Reserves files for new partitions, or throws and reserves none.
+    /// Reserves capacity for the new partitions in `records`, or throws and reserves nothing.
     mutating func reserve(for records: [VersionedRecord]) throws(ApiError) {
         var brokers: [NodeId] = []
-        for case .partition(let made) in records.map(\.record) { brokers += made.replicas.map(NodeId.init) }
+        for case .partition(let partition) in records.map(\.record) { brokers += partition.replicas.map(NodeId.init) }
         try reserve(brokers)
     }
 
-    /// Reserves files for a replica on each of `brokers`, or throws and reserves none. A broker occurs once for each
-    /// replica.
+    /// Reserves capacity for one replica per entry in `brokers`, which may repeat, or throws and reserves nothing.
     mutating func reserve(_ brokers: [NodeId]) throws(ApiError) {
         var added: [NodeId: Int] = [:]
         for id in brokers where remaining[id] != nil { added[id, default: 0] += 1 }

@@ -34,11 +34,13 @@ extension Controller {
     {
         if requirements.needsQueues { try requireQueueSupport(brokers, code: code) }
         for feature in requirements.features {
-            guard let unable = brokers.first(where: { image.brokers[$0]?.supports(feature) == false }) else { continue }
+            guard let unsupported = brokers.first(where: { image.brokers[$0]?.supports(feature) == false }) else {
+                continue
+            }
             throw ApiError(
                 code,
                 message:
-                    "Broker \(unable) runs Apache Kafka or an older release of Martlet, and does not support \(feature.name)."
+                    "Broker \(unsupported) runs Apache Kafka or an older release of Martlet, and does not support \(feature.name)."
                     + " Use other brokers, or first remove the topic's setting. A delay log is deleted two hours after its day ends."
             )
         }

@@ -1,16 +1,21 @@
-// The placement of new replicas: round robin over the racks, and over the brokers of each rack.
+// Rack-aware replica placement, like Kafka's StripedReplicaPlacer: round-robin over racks, and over the brokers in each
+// rack.
 //
-// Goals, in this order: the replicas of each partition are spread evenly over racks; they are spread evenly over
-// brokers, and so are the next leaders if a broker fails; active brokers come before fenced ones. A broker that has no
-// files for more replicas gets none as long as there are enough others. Two rules always hold: no broker gets two
-// replicas of a partition, and the first replica, which leads, is on an active broker.
+// Goals, in priority order:
+// - Spread each partition's replicas evenly over racks.
+// - Spread replicas evenly over brokers, including the replicas that take over leadership when a broker fails.
+// - Prefer active brokers to fenced ones.
 //
-// Each partition begins one rack after the one before. After as many partitions as there are active brokers the order
-// is shuffled, so that the same sets of brokers do not repeat.
+// A broker at its replica capacity is skipped as long as enough others remain.
+//
+// Invariant: no broker gets two replicas of a partition, and the first replica (the leader) is on an active broker.
+//
+// Each partition starts one rack after the previous one. The order is shuffled after as many partitions as there are
+// active brokers, so that the same replica sets do not repeat.
 
 import Basics
 
-/// The placement of the partitions of one request.
+/// The placement state for one topic's new partitions. A round places one partition.
 struct StripedPlacement {
     /// A broker that can get replicas.
     struct Candidate: Hashable, Sendable {
@@ -22,17 +27,17 @@ struct StripedPlacement {
     /// Yields brokers round-robin, each at most once per partition.
     private struct Ring {
         var brokers: [NodeId] = []
-        /// Whether each round begins after the last broker of the round before, and not one broker further than that
-        /// round. With several racks a ring may have a different number of turns in each round.
-        var continues = false
+        /// Whether a round starts after the last broker that the previous round used, rather than one position after
+        /// that round's start. With several racks, a ring may supply a different number of brokers in each round.
+        var resumesAfterLastUsed = false
         private var index = 0
         private var offset = 0
         private var round = 0
 
         mutating func begin(at offset: Int) { self.offset = brokers.isEmpty ? 0 : offset % brokers.count }
 
-        /// Changes the order. The rounds begin anew: a broker that was used in the last round of some number is free in
-        /// the next one.
+        /// Shuffles the brokers and resets the round. Round numbers restart after a shuffle, and a repeated number must
+        /// not leave brokers marked as used.
         mutating func shuffle(using random: inout some RandomNumberGenerator) {
             brokers.shuffle(using: &random)
             round = -1
@@ -42,7 +47,7 @@ struct StripedPlacement {
             guard !brokers.isEmpty else { return nil }
             if self.round != round {
                 self.round = round
-                offset = (offset + (continues ? max(index, 1) : 1)) % brokers.count
+                offset = (offset + (resumesAfterLastUsed ? max(index, 1) : 1)) % brokers.count
                 index = 0
             }
             guard index < brokers.count else { return nil }
@@ -60,16 +65,16 @@ struct StripedPlacement {
     }
 
     private var racks: [Rack] = []
-    private var first = 0
+    private var firstRackIndex = 0
     private var round = 0
     private(set) var count: Int
     private(set) var activeCount: Int
     private var capacity: ReplicaCapacity
     private let active: Set<NodeId>
     /// How many partitions of the topic each broker leads.
-    private var ledCounts: [NodeId: Int] = [:]
+    private var leaderCounts: [NodeId: Int] = [:]
 
-    /// `existing` has the replicas of the topic's present partitions; the placement continues after them.
+    /// `existing` lists the replicas of the topic's current partitions; placement continues where they left off.
     init(
         _ candidates: [Candidate], existing: [[NodeId]], capacity: ReplicaCapacity,
         using random: inout some RandomNumberGenerator
@@ -78,7 +83,7 @@ struct StripedPlacement {
         count = candidates.count
         active = Set(candidates.filter { !$0.isFenced }.map(\.id))
         activeCount = active.count
-        for leader in existing.compactMap(\.first) { ledCounts[leader, default: 0] += 1 }
+        for leader in existing.compactMap(\.first) { leaderCounts[leader, default: 0] += 1 }
         let sorted = candidates.sorted { $0.id < $1.id }
         let names = Set(sorted.map(\.rack)).sorted { (left: String?, right: String?) in
             guard let left, let right else { return right != nil }
@@ -98,14 +103,15 @@ struct StripedPlacement {
             racks.append(rack)
         }
         for index in racks.indices where racks.count > 1 {
-            racks[index].active.continues = true
-            racks[index].fenced.continues = true
+            racks[index].active.resumesAfterLastUsed = true
+            racks[index].fenced.resumesAfterLastUsed = true
         }
         let lastLeader = existing.last?.first
         let lastRack = sorted.first { $0.id == lastLeader }.flatMap { found in
             racks.firstIndex { $0.name == found.rack }
         }
-        first = lastRack.map { ($0 + 1) % racks.count } ?? Int.random(in: 0..<max(1, racks.count), using: &random)
+        firstRackIndex =
+            lastRack.map { ($0 + 1) % racks.count } ?? Int.random(in: 0..<max(1, racks.count), using: &random)
     }
 
     /// Returns the replicas of the next partition. The caller has checked that there are enough brokers, and an active
@@ -114,20 +120,20 @@ struct StripedPlacement {
         precondition(factor <= count && activeCount > 0, "enough brokers, and an active one")
         removeFullBrokers(factor: factor)
         if round >= activeCount, activeCount > 1 { shuffle(using: &random) }
-        if first == racks.count { first = 0 }
+        if firstRackIndex == racks.count { firstRackIndex = 0 }
         var leader = nil as NodeId?
-        var leaderRack = first
+        var leaderRack = firstRackIndex
         while leader == nil {
             leader = racks[leaderRack].active.next(in: round)
             if leader == nil { leaderRack = (leaderRack + 1) % racks.count }
         }
         var replicas = leader.map { [$0] } ?? []
-        var rack = first
-        var passesLeader = true
+        var rack = firstRackIndex
+        var skipsLeaderRack = true
         while replicas.count < factor {
-            // The leader's rack has its replica already in the first round.
-            if passesLeader, rack == leaderRack {
-                passesLeader = false
+            // Skip the leader's rack on the first pass, because it already has a replica.
+            if skipsLeaderRack, rack == leaderRack {
+                skipsLeaderRack = false
             } else if let id = racks[rack].next(in: round) {
                 replicas.append(id)
             }
@@ -135,12 +141,12 @@ struct StripedPlacement {
         }
         // Rack and broker rotation can fall into lockstep (three racks of three brokers), so the same broker in each
         // rack would always lead. Rotate the list to put the broker with the fewest leaderships first.
-        let leads = replicas.indices.filter { active.contains(replicas[$0]) }
-            .min { ledCounts[replicas[$0], default: 0] < ledCounts[replicas[$1], default: 0] }
-        if let leads, leads > 0 { replicas = Array(replicas[leads...] + replicas[..<leads]) }
-        ledCounts[replicas[0], default: 0] += 1
+        let leaderIndex = replicas.indices.filter { active.contains(replicas[$0]) }
+            .min { leaderCounts[replicas[$0], default: 0] < leaderCounts[replicas[$1], default: 0] }
+        if let leaderIndex, leaderIndex > 0 { replicas = Array(replicas[leaderIndex...] + replicas[..<leaderIndex]) }
+        leaderCounts[replicas[0], default: 0] += 1
         round += 1
-        first += 1
+        firstRackIndex += 1
         for id in replicas { capacity.reserve(id) }
         return replicas
     }

@@ -15,22 +15,22 @@ import KafkaProtocol
 /// The balancer's state, for metrics.
 package struct BalanceStatus: Sendable {
     package var report: BalanceReport
-    /// The moves that this controller has begun.
+    /// The number of moves that this controller has started, by reason.
     package var moveCounts: [BalanceMove.Reason: Int] = [:]
 }
 
 final class Balancer {
-    /// The least time between two steps, unless the interval is shorter.
+    /// The minimum time between steps, unless the configured interval is shorter.
     private static let stepDelay: Duration = .seconds(1)
 
     private unowned let driver: MetadataDriver
     private var loads = BalanceLoads()
     private(set) var status: BalanceStatus
-    /// The image of the last step.
+    /// The image on which the last step was planned.
     private var image: ClusterImage
-    /// The copies in progress at the end of the last step.
-    private var copies: [BalanceMove] = []
-    private var isDeciding = false
+    /// The replica moves in progress at the end of the last step.
+    private var activeReplicaMoves: [BalanceMove] = []
+    private var isStepInProgress = false
     /// Whether a change during the current step calls for another step soon.
     private var hasPendingChanges = false
     private var isClosed = false
@@ -41,7 +41,7 @@ final class Balancer {
         image = driver.controller.image
         status = BalanceStatus(
             report: BalanceReport(image.balanceSettings(driver.node), reason: "the controller makes its first plan"))
-        loads.recordBrokers(of: image, at: driver.loop.now)
+        loads.updateDownBrokers(of: image, at: driver.loop.now)
         beginStepSoon()
     }
 
@@ -57,9 +57,9 @@ final class Balancer {
     }
 
     func imageChanged() {
-        let now = driver.controller.image
-        loads.recordBrokers(of: now, at: driver.loop.now)
-        if !driver.controller.hasSameBrokers(as: image) || copies.contains(where: { !isRunning($0) }) {
+        let currentImage = driver.controller.image
+        loads.updateDownBrokers(of: currentImage, at: driver.loop.now)
+        if !driver.controller.hasSameBrokers(as: image) || activeReplicaMoves.contains(where: { !isRunning($0) }) {
             beginStepSoon()
         }
     }
@@ -71,7 +71,7 @@ final class Balancer {
     private func isRunning(_ copy: BalanceMove) -> Bool { partition(of: copy)?.adding == [copy.to] }
 
     private func beginStepSoon() {
-        if isDeciding {
+        if isStepInProgress {
             hasPendingChanges = true
         } else {
             timer.set(driver.loop.now + min(Balancer.stepDelay, interval))
@@ -82,11 +82,11 @@ final class Balancer {
 
     private func beginStep() {
         guard !isClosed else { return }
-        isDeciding = true
+        isStepInProgress = true
         hasPendingChanges = false
         image = driver.controller.image
         loads.prune(to: image)
-        logEndedCopies()
+        logFinishedMoves()
         let controller = driver.controller
         let loads = loads
         let limits = driver.replicaLimits
@@ -95,7 +95,7 @@ final class Balancer {
         let wallClock = driver.environment.clock.wallClock
         let balancer = Confined(self, to: loop)
         driver.environment.pool.run {
-            let decision = controller.balance(loads, limits: limits, now: now, wallClock: wallClock)
+            let decision = controller.planBalanceStep(loads, replicaLimits: limits, now: now, wallClock: wallClock)
             loop.post { balancer.value.execute(decision) }
         }
     }
@@ -106,7 +106,7 @@ final class Balancer {
         let step = decision.step
         logChanges(to: step.report)
         status.report = step.report
-        copies = step.report.copies
+        activeReplicaMoves = step.report.copies
         guard !decision.records.isEmpty else { return finishStep(hasMoved: false) }
         driver.append(decision.records) { [self] failure in
             guard !isClosed else { return }
@@ -117,28 +117,28 @@ final class Balancer {
             } else {
                 record(step)
             }
-            finishStep(hasMoved: failure == nil && !(step.starts.isEmpty && step.cancellations.isEmpty))
+            finishStep(hasMoved: failure == nil && !(step.movesToStart.isEmpty && step.cancellations.isEmpty))
         }
     }
 
     private func finishStep(hasMoved: Bool) {
-        isDeciding = false
+        isStepInProgress = false
         if hasMoved || hasPendingChanges { beginStepSoon() } else { timer.set(driver.loop.now + interval) }
     }
 
-    // MARK: Log
+    // MARK: Logging
 
     private func record(_ step: BalanceStep) {
-        for move in step.starts.map(\.move) {
+        for move in step.movesToStart.map(\.move) {
             status.moveCounts[move.reason, default: 0] += 1
-            if move.kind == .replica { copies.append(move) }
+            if move.kind == .replica { activeReplicaMoves.append(move) }
             let text = move.kind == .replica ? "the balance copies a replica" : "the balance moves a leader"
             driver.logger.info(
                 "controller", message: text,
                 fields: fields(move) + [("bytes", "\(move.bytes)"), ("reason", move.explanation)])
         }
         for move in step.cancellations.map(\.move) {
-            copies.removeAll { $0.partition == move.partition }
+            activeReplicaMoves.removeAll { $0.partition == move.partition }
             driver.logger.warning(
                 "controller", message: "the balance has cancelled a copy",
                 fields: fields(move) + [("reason", move.explanation)])
@@ -149,26 +149,26 @@ final class Balancer {
         [("partition", "\(move.partition)"), ("from", "\(move.from)"), ("to", "\(move.to)")]
     }
 
-    private func logEndedCopies() {
-        for copy in copies where !isRunning(copy) {
-            let hasArrived = partition(of: copy)?.replicas.contains(copy.to) ?? false
-            let text = hasArrived ? "the balance has moved a replica" : "somebody else has ended a copy of the balance"
+    private func logFinishedMoves() {
+        for copy in activeReplicaMoves where !isRunning(copy) {
+            let didComplete = partition(of: copy)?.replicas.contains(copy.to) ?? false
+            let text = didComplete ? "the balance has moved a replica" : "somebody else has ended a copy of the balance"
             driver.logger.info("controller", message: text, fields: fields(copy))
         }
-        copies = copies.filter(isRunning)
+        activeReplicaMoves = activeReplicaMoves.filter(isRunning)
     }
 
     private func logChanges(to report: BalanceReport) {
         let before = status.report
         let logger = driver.logger
-        let known = before.brokers.filter { $0.state == "lost" }.map(\.id)
+        let alreadyLost = before.brokers.filter { $0.state == "lost" }.map(\.id)
         for broker in report.brokers
-        where broker.state == "lost" && broker.now.replicas > 0 && !known.contains(broker.id) {
+        where broker.state == "lost" && broker.current.replicas > 0 && !alreadyLost.contains(broker.id) {
             logger.warning(
                 "controller",
                 message:
                     "a broker has been down for martlet.balance.replace.after.ms; the balance plans to replace its replicas",
-                fields: [("broker", "\(broker.id)"), ("replicas", "\(broker.now.replicas)")])
+                fields: [("broker", "\(broker.id)"), ("replicas", "\(broker.current.replicas)")])
         }
         if let first = report.obstacles.first, before.obstacles.isEmpty {
             logger.warning(

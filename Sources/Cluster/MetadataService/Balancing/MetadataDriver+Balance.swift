@@ -9,14 +9,14 @@ import Environment
 package import KafkaProtocol
 
 extension MetadataDriver {
-    /// Call it when the image or the active controller has changed.
-    package func updateBalance() {
+    /// Starts, stops or notifies the balancer. Call whenever the image or the active controller changes.
+    package func updateBalancer() {
         let isLeading = isActive && !isClosed
         guard isLeading, controller.image.balanceMode(node) != .off else {
             balancer?.close()
             balancer = nil
             if isLeading {
-                let records = controller.endBalance()
+                let records = controller.clearBalanceLedger()
                 if !records.isEmpty { append(records) { _ in } }
             }
             return
@@ -24,18 +24,18 @@ extension MetadataDriver {
         if let balancer { balancer.imageChanged() } else { balancer = Balancer(self) }
     }
 
-    /// Does nothing unless this node runs the balance.
+    /// Passes a broker's load report to the balancer, if this node runs it.
     package func recordLoad(_ load: BalanceLoads.Load, of broker: NodeId) { balancer?.record(load, of: broker) }
 }
 
 extension DescribeConfigsResponse.DescribeConfigsResult {
-    /// The result for the resource `name` of the type `balanceType`.
+    /// Encodes the balancer's report as the DescribeConfigs result for the private resource type `balanceType`.
     package init(_ report: BalanceReport, name: String) {
         self = DiagnosticRpc.balance.result(name: name, entries: report.entries.map { ($0, DiagnosticRpc.row($1)) })
     }
 }
 
-/// A broker forwards this request only for the report of the balance.
+/// A broker forwards DescribeConfigs to the controller only to fetch the balancer's report.
 extension DescribeConfigsRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         guard resources.count <= 1, resources.allSatisfy({ $0.resourceType == DiagnosticRpc.balance.rawValue })
@@ -43,9 +43,9 @@ extension DescribeConfigsRequest: ControllerRequest {
             return completion(.success(errorResponse(.invalidRequest)))
         }
         let settings = driver.controller.image.balanceSettings(driver.node)
-        // The last report may be from before a change of the mode.
-        let known = (driver.balancer?.status.report).flatMap { $0.mode == settings.mode ? $0 : nil }
-        let report = known ?? BalanceReport(settings, reason: "the controller makes its first plan")
+        // Ignore a report that predates a mode change.
+        let latestReport = (driver.balancer?.status.report).flatMap { $0.mode == settings.mode ? $0 : nil }
+        let report = latestReport ?? BalanceReport(settings, reason: "the controller makes its first plan")
         completion(.success(Response { $0.results = resources.map { .init(report, name: $0.resourceName) } }))
     }
 

@@ -1,5 +1,5 @@
-// Requests to describe the metadata quorum and to change its voters (KIP-595, KIP-836, KIP-853). The quorum's leader
-// handles them.
+// Handlers for DescribeQuorum, AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter (KIP-595, KIP-836, KIP-853). They run
+// on the quorum leader.
 
 import Authorization
 import Basics
@@ -19,16 +19,20 @@ extension DescribeQuorumRequest: ControllerRequest {
                         Response.TopicData {
                             $0.topicName = topic.topicName
                             $0.partitions = topic.partitions.map { partition in
-                                let isKnown =
+                                let isMetadataPartition =
                                     topic.topicName == MetadataStore.partition.topic && partition.partitionIndex == 0
                                 return Response.PartitionData {
                                     $0.partitionIndex = partition.partitionIndex
-                                    if isKnown { $0.fill(driver) } else { $0.errorCode = .unknownTopicOrPartition }
+                                    if isMetadataPartition {
+                                        $0.fill(driver)
+                                    } else {
+                                        $0.errorCode = .unknownTopicOrPartition
+                                    }
                                 }
                             }
                         }
                     }
-                    // The response has endpoints only if it describes the quorum.
+                    // List the voters' endpoints only if the metadata partition was described.
                     guard $0.topics.contains(where: { $0.partitions.contains { !$0.errorCode.isError } }) else {
                         return
                     }
@@ -41,7 +45,7 @@ extension DescribeQuorumRequest: ControllerRequest {
                 }))
     }
 
-    /// A node that does not lead the quorum responds with an error of the partition.
+    /// A node that is not the quorum leader responds with a partition-level error.
     package func errorResponse(_ code: ErrorCode) -> Response {
         Response {
             guard code == .notController else {
@@ -64,8 +68,8 @@ extension DescribeQuorumRequest: ControllerRequest {
 }
 
 extension ErrorCode {
-    /// The leader of the quorum is the active controller, so requests that change voters use NOT_LEADER_OR_FOLLOWER for
-    /// NOT_CONTROLLER.
+    /// The Raft APIs report NOT_LEADER_OR_FOLLOWER instead of NOT_CONTROLLER. Both mean the same here, because the
+    /// quorum leader is the active controller.
     fileprivate var asQuorumError: ErrorCode { self == .notController ? .notLeaderOrFollower : self }
     fileprivate var asControllerError: ErrorCode { self == .notLeaderOrFollower ? .notController : self }
 }
@@ -74,30 +78,30 @@ extension DescribeQuorumResponse.PartitionData {
     fileprivate mutating func fill(_ driver: MetadataDriver) {
         let quorum = driver.quorum
         let now = driver.loop.now
-        let wall = driver.environment.clock.wallClock.milliseconds
-        func time(_ instant: Instant?) -> Int64 { instant.map { wall - (now - $0).wholeMilliseconds } ?? -1 }
+        let wallClockMs = driver.environment.clock.wallClock.milliseconds
+        func time(_ instant: Instant?) -> Int64 { instant.map { wallClockMs - (now - $0).wholeMilliseconds } ?? -1 }
         leaderId = quorum.local.id.rawValue
         leaderEpoch = quorum.epoch.rawValue
-        highWatermark = quorum.committedInEpoch?.rawValue ?? -1
-        let own = DescribeQuorumResponse.ReplicaState {
+        highWatermark = quorum.leaderHighWatermark?.rawValue ?? -1
+        let leaderState = DescribeQuorumResponse.ReplicaState {
             $0.replicaId = quorum.local.id.rawValue
             $0.replicaDirectoryId = quorum.local.directory
             $0.logEndOffset = quorum.log.end.rawValue
-            $0.lastFetchTimestamp = wall
-            $0.lastCaughtUpTimestamp = wall
+            $0.lastFetchTimestamp = wallClockMs
+            $0.lastCaughtUpTimestamp = wallClockMs
         }
         for follower in quorum.followers
-        where quorum.voters.contains(follower.key) || now - follower.lastFetch < Quorum.observerTimeout {
+        where quorum.voters.contains(follower.key) || now - follower.lastFetchAt < Quorum.observerTimeout {
             let state = DescribeQuorumResponse.ReplicaState {
                 $0.replicaId = follower.key.id.rawValue
                 $0.replicaDirectoryId = follower.directory
                 $0.logEndOffset = follower.offset.rawValue
-                $0.lastFetchTimestamp = follower.offset == .none ? -1 : time(follower.lastFetch)
+                $0.lastFetchTimestamp = follower.offset == .none ? -1 : time(follower.lastFetchAt)
                 $0.lastCaughtUpTimestamp = time(follower.caughtUpAt)
             }
             if quorum.voters.contains(follower.key) { currentVoters.append(state) } else { observers.append(state) }
         }
-        if quorum.isVoter { currentVoters.append(own) } else { observers.append(own) }
+        if quorum.isVoter { currentVoters.append(leaderState) } else { observers.append(leaderState) }
         currentVoters.sort { $0.replicaId < $1.replicaId }
     }
 }
@@ -115,20 +119,20 @@ extension VoterChangeError {
 }
 
 extension Voter {
-    /// Returns the address for other controllers; nil if the voter names none.
+    /// Returns the voter's controller listener address, if it has one.
     fileprivate func address(for driver: MetadataDriver) -> SocketAddress? {
         let names = driver.node.controllerListenerNames
         let endpoint = endpoints.first { names.isEmpty || names.contains($0.name) }
         return endpoint.map { SocketAddress(host: $0.host, port: $0.port) }
     }
 
-    /// Whether the voter has an id, a directory id and an address for other controllers.
+    /// Whether the voter has a node ID, a directory ID and a controller listener address.
     fileprivate func isComplete(for driver: MetadataDriver) -> Bool {
         key.id.rawValue >= 0 && key.directory != .zero && address(for: driver) != nil
     }
 
-    /// Asks the new voter which levels of kraft.version it supports. A voter that cannot be reached, or that does not
-    /// support the present level, could cost the quorum its majority (KIP-853).
+    /// Queries the new voter's supported kraft.version levels with ApiVersions. Adding a voter that is unreachable or
+    /// does not support the current level could cost the quorum its majority (KIP-853).
     fileprivate func fetchVersions(
         _ driver: MetadataDriver, completion: @escaping (Result<Voter, RequestError>) -> Void
     ) {
@@ -144,12 +148,12 @@ extension Voter {
             guard case .success(let response) = result, !response.errorCode.isError else {
                 return completion(.failure(RequestError(code: .requestTimedOut)))
             }
-            let known = response.supportedFeatures.first { $0.name == "kraft.version" }
-            guard let known, known.minVersion <= known.maxVersion,
-                (known.minVersion...known.maxVersion).contains(driver.kraftVersion)
+            let supported = response.supportedFeatures.first { $0.name == "kraft.version" }
+            guard let supported, supported.minVersion <= supported.maxVersion,
+                (supported.minVersion...supported.maxVersion).contains(driver.kraftVersion)
             else { return completion(.failure(RequestError(code: .invalidRequest))) }
             var voter = self
-            voter.versions = known.minVersion...known.maxVersion
+            voter.versions = supported.minVersion...supported.maxVersion
             completion(.success(voter))
         }
     }
@@ -196,7 +200,7 @@ extension AddRaftVoterRequest: ControllerRequest {
         }
     }
 
-    package func errorResponse(_ code: ErrorCode) -> Response { Response(refused: code.asQuorumError) }
+    package func errorResponse(_ code: ErrorCode) -> Response { Response(denied: code.asQuorumError) }
 
     package static func errorCodes(in response: Response) -> [ErrorCode] { [response.errorCode.asControllerError] }
 }
@@ -215,32 +219,37 @@ extension RemoveRaftVoterRequest: ControllerRequest {
         }
     }
 
-    package func errorResponse(_ code: ErrorCode) -> Response { Response(refused: code.asQuorumError) }
+    package func errorResponse(_ code: ErrorCode) -> Response { Response(denied: code.asQuorumError) }
 
     package static func errorCodes(in response: Response) -> [ErrorCode] { [response.errorCode.asControllerError] }
 }
 
 extension UpdateRaftVoterRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
-        func end(_ code: ErrorCode) { completion(.success(errorResponse(code, by: driver))) }
-        guard clusterId == nil || clusterId == driver.senderInfo.clusterId else { return end(.inconsistentClusterId) }
-        guard currentLeaderEpoch == driver.epoch.rawValue else { return end(.notController) }
+        func respond(_ code: ErrorCode) { completion(.success(errorResponse(code, by: driver))) }
+        guard clusterId == nil || clusterId == driver.senderInfo.clusterId else {
+            return respond(.inconsistentClusterId)
+        }
+        guard currentLeaderEpoch == driver.epoch.rawValue else { return respond(.notController) }
         let low = kRaftVersionFeature.minSupportedVersion
         let high = kRaftVersionFeature.maxSupportedVersion
         let voter = Voter(
             key: ReplicaKey(id: NodeId(voterId), directory: voterDirectoryId),
             endpoints: listeners.map { Voter.Endpoint($0) },
             versions: low...max(low, high))
-        guard low >= 0, high >= low, voter.isComplete(for: driver) else { return end(.invalidRequest) }
-        if driver.quorum.voters.isDynamic, !(low...high).contains(driver.kraftVersion) { return end(.invalidRequest) }
+        guard low >= 0, high >= low, voter.isComplete(for: driver) else { return respond(.invalidRequest) }
+        if driver.quorum.voters.isDynamic, !(low...high).contains(driver.kraftVersion) {
+            return respond(.invalidRequest)
+        }
         // The commit may need the voter's next fetch, which waits behind this request on its connection.
         driver.changeVoters(.update(voter), deadline: driver.loop.now + .seconds(30), finishesWhenWritten: true) {
             error in
-            end(error?.code ?? .none)
+            respond(error?.code ?? .none)
         }
     }
 
-    /// Adds the present leader to the response. An epoch that differs from the leader's has an error of its own.
+    /// Adds the current leader to the response. An epoch mismatch is reported as FENCED_LEADER_EPOCH or
+    /// UNKNOWN_LEADER_EPOCH.
     package func errorResponse(_ code: ErrorCode, by driver: MetadataDriver?) -> Response {
         guard let driver else { return errorResponse(code) }
         let epoch = driver.epoch.rawValue

@@ -1,4 +1,4 @@
-// The settings of the metadata quorum in a node's configuration.
+// Reads the metadata quorum's timeouts, voters and endpoints from the node configuration.
 
 import Basics
 package import Configuration
@@ -32,17 +32,18 @@ extension NodeConfiguration {
 
     /// This controller's advertised quorum endpoints, starting with the listener it uses itself. Empty without a
     /// controller listener.
-    package var ownQuorumEndpoints: [Voter.Endpoint] {
+    package var localQuorumEndpoints: [Voter.Endpoint] {
         guard isController else { return [] }
         return controllerEndpoints.filter { $0.port != 0 }.compactMap { listener in
             // Other controllers connect to this address verbatim, so a wildcard is unusable.
-            let isAny = listener.host.isEmpty || listener.host == "0.0.0.0"
-            if isAny, hasQuorumPeers { return nil }
-            return Voter.Endpoint(name: listener.name, host: isAny ? "localhost" : listener.host, port: listener.port)
+            let isWildcard = listener.host.isEmpty || listener.host == "0.0.0.0"
+            if isWildcard, hasQuorumPeers { return nil }
+            return Voter.Endpoint(
+                name: listener.name, host: isWildcard ? "localhost" : listener.host, port: listener.port)
         }
     }
 
-    /// Returns the endpoint at which this node reaches a controller. While listeners change, a controller has several.
+    /// Selects the endpoint that this node uses to reach a controller, which has several during a listener migration.
     func quorumEndpoint(among endpoints: [Voter.Endpoint]) -> Voter.Endpoint? {
         controllerListenerNames.lazy.compactMap { name in endpoints.first { $0.name == name } }.first ?? endpoints.first
     }

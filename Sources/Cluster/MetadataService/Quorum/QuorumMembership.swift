@@ -1,9 +1,8 @@
-// Keeps a controller's own entry among the voters up to date, if the log names them (KIP-853). A voter whose listener
-// has changed sends the new endpoint to the leader. A controller that is no voter joins the quorum if
-// `controller.quorum.auto.join.enable` is set. If it has lost its metadata directory, it first removes the voter with
-// its old directory id.
+// Keeps this controller's entry in a dynamic voter set up to date (KIP-853). A voter whose listener has changed sends
+// its new endpoint to the leader. A non-voting controller joins the quorum if `controller.quorum.auto.join.enable` is
+// set. If it has lost its metadata directory, it first removes the voter with its old directory ID.
 //
-// Owner: the controller's loop. One request is in flight at a time, and a rejected one is tried again later.
+// Owner: the controller's loop. One request is in flight at a time, and rejected requests are retried later.
 
 import Basics
 import Configuration
@@ -18,7 +17,7 @@ package final class QuorumMembership {
     private let controllerClient: ControllerClient
     private let loop: any EventLoop
     private var isRequestInFlight = false
-    /// The leader has an older release, which responds only when the change is committed.
+    /// Set if the leader runs an older release, which can respond only after the change is committed.
     private var waitsForCommit = false
 
     package init(driver: MetadataDriver, controllerClient: ControllerClient) {
@@ -27,22 +26,26 @@ package final class QuorumMembership {
         loop = driver.loop
     }
 
-    /// Sends the request that the present voters ask for, if any. Call it when the leader or the log has changed.
+    /// Sends the request needed to correct this controller's voter entry, if any. Call whenever the leader or the log
+    /// changes.
     package func updateVoterSet() {
         let quorum = driver.quorum
-        let own = driver.senderInfo.endpoints
-        guard !isRequestInFlight, !driver.isClosed, driver.node.isController, !own.isEmpty, quorum.leader != nil else {
+        let localEndpoints = driver.senderInfo.endpoints
+        guard !isRequestInFlight, !driver.isClosed, driver.node.isController, !localEndpoints.isEmpty,
+            quorum.leader != nil
+        else {
             return
         }
         if quorum.isVoter {
-            guard quorum.voters.isDynamic, !driver.isActive, quorum.voters.moved(quorum.local, to: own) != quorum.voters
+            guard quorum.voters.isDynamic, !driver.isActive,
+                quorum.voters.updatingEndpoints(quorum.local, to: localEndpoints) != quorum.voters
             else { return }
-            send(update(own))
+            send(updateVoterRequest(localEndpoints))
         } else if driver.node[BrokerKeys.controllerQuorumAutoJoinEnable], quorum.voters.isDynamic {
-            if let former = quorum.voters[quorum.local.id] {
-                send(removal(of: former.key))
+            if let staleVoter = quorum.voters[quorum.local.id] {
+                send(removeVoterRequest(of: staleVoter.key))
             } else {
-                send(addition(own))
+                send(addVoterRequest(localEndpoints))
             }
         }
     }
@@ -51,7 +54,7 @@ package final class QuorumMembership {
         isRequestInFlight = true
         controllerClient.send(request, deadline: loop.now + .seconds(10)) { result in
             if case .failure(.unsupported) = result { self.waitsForCommit = true }
-            // The voters in the log show whether the change has succeeded.
+            // Check the voter set again later; it shows whether the change succeeded.
             _ = self.loop.schedule(at: self.loop.now + QuorumMembership.retryDelay) {
                 self.isRequestInFlight = false
                 self.updateVoterSet()
@@ -59,7 +62,7 @@ package final class QuorumMembership {
         }
     }
 
-    private func update(_ endpoints: [Voter.Endpoint]) -> UpdateRaftVoterRequest {
+    private func updateVoterRequest(_ endpoints: [Voter.Endpoint]) -> UpdateRaftVoterRequest {
         let key = driver.quorum.local
         let epoch = driver.epoch
         return UpdateRaftVoterRequest {
@@ -72,12 +75,12 @@ package final class QuorumMembership {
         }
     }
 
-    private func addition(_ endpoints: [Voter.Endpoint]) -> AddRaftVoterRequest {
+    private func addVoterRequest(_ endpoints: [Voter.Endpoint]) -> AddRaftVoterRequest {
         let key = driver.quorum.local
         return AddRaftVoterRequest {
             $0.clusterId = driver.senderInfo.clusterId
             $0.timeoutMs = 10_000
-            // The commit may need fetches of this very replica.
+            // Avoid waiting for the commit, which may depend on this replica's own fetches.
             $0.ackWhenCommitted = waitsForCommit
             $0.voterId = key.id.rawValue
             $0.voterDirectoryId = key.directory
@@ -85,7 +88,7 @@ package final class QuorumMembership {
         }
     }
 
-    private func removal(of key: ReplicaKey) -> RemoveRaftVoterRequest {
+    private func removeVoterRequest(of key: ReplicaKey) -> RemoveRaftVoterRequest {
         RemoveRaftVoterRequest {
             $0.clusterId = driver.senderInfo.clusterId
             $0.voterId = key.id.rawValue

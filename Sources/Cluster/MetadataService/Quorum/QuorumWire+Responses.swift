@@ -15,18 +15,18 @@ package enum QuorumPayload {
     case chunk(ByteSlice)
 }
 
-/// A response of one replica of the metadata log to another, as the protocol has it.
+/// A Kafka protocol message that encodes a `QuorumResponse`.
 package protocol QuorumResponseMessage: ResponseWithErrorCode {
     associatedtype NodeEndpoint: LeaderAddress
-    /// Address of the leader that the response names.
+    /// The address of the leader reported in the response.
     var nodeEndpoints: [NodeEndpoint] { get set }
-    /// `data` has the batches or the bytes that belong to `response`.
+    /// `data` is the payload of `response`: record batches or snapshot bytes.
     init(_ response: QuorumResponse, data: RecordsField)
     /// Returns nil if the response is invalid.
     func decoded() -> (response: QuorumResponse, payload: QuorumPayload)?
 }
 
-/// The address of a controller in a response; the type of the port differs.
+/// A controller address in a response. The port's integer type varies between messages.
 package protocol LeaderAddress: WireStruct {
     associatedtype Port: FixedWidthInteger
     var nodeId: Int32 { get set }
@@ -51,7 +51,7 @@ extension EndQuorumEpochResponse.NodeEndpoint: LeaderAddress {}
 extension FetchResponse.NodeEndpoint: LeaderAddress {}
 extension FetchSnapshotResponse.NodeEndpoint: LeaderAddress {}
 
-/// The part of a response about the metadata log: an error, and the epoch and leader that the sender knows.
+/// The partition-level fields of a quorum response: the error code and the responder's current epoch and leader.
 package protocol QuorumPartitionResponse: WireStruct {
     var errorCode: ErrorCode { get set }
     var leaderId: Int32 { get set }
@@ -129,7 +129,7 @@ extension VoteResponse: QuorumResponseMessage {
     }
 }
 
-/// The response to BeginQuorumEpoch or EndQuorumEpoch, which has no more than the error and the leader.
+/// A BeginQuorumEpoch or EndQuorumEpoch response, which contains only the error code and the current leader.
 package protocol QuorumEpochResponse: QuorumResponseMessage {
     associatedtype TopicData: QuorumTopic where TopicData.PartitionData: QuorumPartitionResponse
     var topics: [TopicData] { get set }

@@ -1,13 +1,12 @@
-// Converts the quorum's requests to those of the protocol, and back: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch and
-// FetchSnapshot of the metadata log. Also converts the voters to a control record. `QuorumWire+Responses` has the
-// responses.
+// Converts quorum requests to and from Kafka protocol messages (Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch and
+// FetchSnapshot), and voter sets to and from control records. Responses are in `QuorumWire+Responses`.
 
 import Basics
 import Bytes
 package import KafkaProtocol
 package import Raft
 
-/// What requests say about their sender.
+/// Information about this node that goes into its quorum requests.
 package struct QuorumSenderInfo: Sendable {
     var clusterId: String
     var endpoints: [Voter.Endpoint]
@@ -22,16 +21,16 @@ package struct QuorumSenderInfo: Sendable {
     }
 }
 
-/// A request of one replica of the metadata log to another, as the protocol has it.
+/// A Kafka protocol message that encodes a `QuorumRequest`.
 package protocol QuorumRequestMessage: RequestMessage where Response: QuorumResponseMessage {
-    /// Nil if the sender does not know its cluster.
+    /// Nil if the sender does not know its cluster ID.
     var clusterId: String? { get }
-    /// Endpoints of a new leader that announces itself; empty in other requests.
+    /// The new leader's endpoints in BeginQuorumEpoch; empty in other requests.
     var announcedEndpoints: [Voter.Endpoint] { get }
-    /// Returns nil if the request is invalid or not about the metadata log. Older versions do not name the voter; they
-    /// mean `local`.
+    /// Returns nil if the request is invalid or not for the metadata partition. Older versions do not identify the
+    /// target voter, which then defaults to `local`.
     func decoded(for local: ReplicaKey, version: Int16) -> QuorumRequest?
-    /// The response to a request that `decoded` returns nil for.
+    /// The response to send when `decoded` returns nil.
     var invalidRequestResponse: Response { get }
 }
 
@@ -40,9 +39,9 @@ extension QuorumRequestMessage {
     package var invalidRequestResponse: Response { Response(errorCode: .invalidRequest) }
 }
 
-// MARK: Parts of several messages
+// MARK: Shared message fields
 
-/// The list of topics in a message of the quorum has one topic with one partition: the metadata log.
+/// A topic entry in a quorum message. Each message has one topic with one partition: the metadata log.
 package protocol QuorumTopic: WireStruct {
     associatedtype PartitionData: WireStruct
     var topicName: String { get set }
@@ -66,13 +65,13 @@ extension Array where Element: QuorumTopic {
         ]
     }
 
-    /// Nil if the message is not about the metadata log.
+    /// The metadata partition's entry; nil if the message is for another topic.
     var metadataLog: Element.PartitionData? {
         first.flatMap { $0.topicName == MetadataStore.partition.topic ? $0.partitions.first : nil }
     }
 }
 
-/// An endpoint of a controller in a message or record.
+/// A controller endpoint in a message or record.
 protocol NamedEndpoint: WireStruct {
     var name: String { get set }
     var host: String { get set }
@@ -99,7 +98,7 @@ extension Voter.Endpoint {
     init(_ endpoint: some NamedEndpoint) { self.init(name: endpoint.name, host: endpoint.host, port: endpoint.port) }
 }
 
-/// The end of a log or of a snapshot in a message.
+/// An epoch end offset or snapshot ID in a message.
 protocol EndOffsetAndEpoch: WireStruct {
     var endOffset: Int64 { get set }
     var epoch: Int32 { get set }
@@ -213,7 +212,7 @@ extension FetchRequest: QuorumRequestMessage {
             $0.clusterId = sender.clusterId
             $0.replicaId = fetch.replica.id.rawValue
             $0.replicaState.replicaId = fetch.replica.id.rawValue
-            $0.maxWaitMs = Int32(clamping: fetch.wait.wholeMilliseconds)
+            $0.maxWaitMs = Int32(clamping: fetch.maxWait.wholeMilliseconds)
             $0.maxBytes = Int32(clamping: sender.maxFetchBytes)
             $0.sessionEpoch = -1
             $0.topics = [
@@ -235,7 +234,7 @@ extension FetchRequest: QuorumRequestMessage {
         }
     }
 
-    /// Fetches of the metadata log name it by topic id, which versions before 13 do not have.
+    /// Metadata fetches identify the topic by ID, so they require version 13 or later.
     package func decoded(for local: ReplicaKey, version: Int16) -> QuorumRequest? {
         guard let topic = topics.first, let data = topic.partitions.first, maxWaitMs >= 0,
             topic.topicId == .metadataTopic
@@ -246,7 +245,7 @@ extension FetchRequest: QuorumRequestMessage {
                 epoch: LeaderEpoch(data.currentLeaderEpoch),
                 replica: ReplicaKey(id: id, directory: data.replicaDirectoryId), offset: Offset(data.fetchOffset),
                 lastEpoch: LeaderEpoch(data.lastFetchedEpoch), highWatermark: Offset(data.highWatermark),
-                wait: .milliseconds(maxWaitMs)))
+                maxWait: .milliseconds(maxWaitMs)))
     }
 }
 
@@ -272,11 +271,11 @@ extension FetchSnapshotRequest: QuorumRequestMessage {
         }
     }
 
-    /// A partition other than the metadata log, which has no snapshots; nil if the request names none.
+    /// The requested partition if it is not the metadata partition, the only one that has snapshots.
     private var otherPartition: TopicPartition? {
         guard let topic = topics.first, let data = topic.partitions.first else { return nil }
-        let named = TopicPartition(topic.name, data.partition)
-        return named == MetadataStore.partition ? nil : named
+        let requested = TopicPartition(topic.name, data.partition)
+        return requested == MetadataStore.partition ? nil : requested
     }
 
     package func decoded(for local: ReplicaKey, version: Int16) -> QuorumRequest? {

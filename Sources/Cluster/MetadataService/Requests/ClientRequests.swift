@@ -1,5 +1,6 @@
-// Requests of clients that the active controller handles. Any broker accepts them and forwards them (KIP-590,
-// `Envelope`). The response leaves when all loops of the controller's node have applied the change.
+// Handlers for clients' topic and partition admin requests on the active controller. Any broker accepts these requests
+// and forwards them in an Envelope (KIP-590). The response is sent once all loops on the controller's node have applied
+// the change.
 
 import Authorization
 import Basics
@@ -9,8 +10,9 @@ package import KafkaProtocol
 
 extension MetadataDriver {
     /// Runs `decide` on the controller. `completion` runs when the records are committed and visible on this node.
-    func askController<Reply>(
-        _ decide: (inout Controller) -> Decision<Reply>, completion: @escaping (Result<Reply, MetadataFailure>) -> Void
+    func submitClientRequest<Reply>(
+        _ decide: (inout Controller) -> ControllerResult<Reply>,
+        completion: @escaping (Result<Reply, MetadataFailure>) -> Void
     ) {
         submit(decide) { result in
             guard case .success = result else { return completion(result) }
@@ -23,8 +25,9 @@ extension MetadataDriver {
 
 extension CreateTopicsRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
-        driver.askController(
-            by: requester, refusingFrom: 6, decide: { $0.createTopics(self, limits: driver.replicaLimits, quota: $1) },
+        driver.submitClientRequest(
+            by: requester, refusingFrom: 6,
+            decide: { $0.createTopics(self, replicaLimits: driver.replicaLimits, quota: $1) },
             completion: completion)
     }
 
@@ -39,7 +42,7 @@ extension CreateTopicsRequest: ControllerRequest {
 
 extension DeleteTopicsRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
-        driver.askController(
+        driver.submitClientRequest(
             by: requester, refusingFrom: 5, decide: { $0.deleteTopics(self, quota: $1) }, completion: completion)
     }
 
@@ -48,9 +51,9 @@ extension DeleteTopicsRequest: ControllerRequest {
 
 extension CreatePartitionsRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
-        driver.askController(
+        driver.submitClientRequest(
             by: requester, refusingFrom: 3,
-            decide: { $0.createPartitions(self, limits: driver.replicaLimits, quota: $1) },
+            decide: { $0.createPartitions(self, replicaLimits: driver.replicaLimits, quota: $1) },
             completion: completion)
     }
 
@@ -67,10 +70,10 @@ extension CreatePartitionsRequest: ControllerRequest {
 
 extension ElectLeadersRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
-        driver.askController({ $0.electLeaders(self) }, completion: completion)
+        driver.submitClientRequest({ $0.electLeaders(self) }, completion: completion)
     }
 
-    /// Each partition also has the error, since version 0 has no field for the whole request.
+    /// Repeats the error for each partition, because version 0 has no top-level error field.
     package func errorResponse(_ code: ErrorCode) -> Response {
         Response {
             $0.errorCode = code
@@ -85,10 +88,11 @@ extension ElectLeadersRequest: ControllerRequest {
 
 extension AlterPartitionReassignmentsRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
-        driver.askController({ $0.alterReassignments(self, limits: driver.replicaLimits) }, completion: completion)
+        driver.submitClientRequest(
+            { $0.alterReassignments(self, replicaLimits: driver.replicaLimits) }, completion: completion)
     }
 
-    /// Each partition also has the error.
+    /// Repeats the error for each partition.
     package func errorResponse(_ code: ErrorCode) -> Response {
         Response {
             $0.errorCode = code
@@ -104,6 +108,6 @@ extension ListPartitionReassignmentsResponse: ResponseWithErrorCode {}
 
 extension ListPartitionReassignmentsRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
-        driver.askController({ Decision(reply: $0.listReassignments(self)) }, completion: completion)
+        driver.submitClientRequest({ ControllerResult(response: $0.listReassignments(self)) }, completion: completion)
     }
 }

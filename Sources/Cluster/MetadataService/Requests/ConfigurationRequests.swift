@@ -1,5 +1,5 @@
-// AlterConfigs replaces all values of a resource, IncrementalAlterConfigs (KIP-339) changes some. Each resource has its
-// own result.
+// Controller handlers for AlterConfigs, which replaces all of a resource's settings, and IncrementalAlterConfigs
+// (KIP-339), which changes individual ones and also carries AMQP definition changes. Each resource gets its own result.
 
 import Authorization
 import Basics
@@ -24,7 +24,7 @@ extension AlterConfigsRequest: ControllerRequest {
     }
 
     package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
-        driver.askController({ $0.alterConfigurations(changes, validateOnly: validateOnly) }) {
+        driver.submitClientRequest({ $0.alterConfigurations(changes, validateOnly: validateOnly) }) {
             completion($0.map(Self.response))
         }
     }
@@ -45,15 +45,16 @@ extension IncrementalAlterConfigsRequest: ControllerRequest {
 
     package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         if resources.count == 1, resources[0].resourceType == DiagnosticRpc.amqp.rawValue, !validateOnly {
-            return changeDefinitions(on: driver, completion: completion)
+            return alterAmqpDefinitions(on: driver, completion: completion)
         }
-        driver.askController({ $0.alterConfigurations(changes, validateOnly: validateOnly) }) {
+        driver.submitClientRequest({ $0.alterConfigurations(changes, validateOnly: validateOnly) }) {
             completion($0.map(Self.response))
         }
     }
 
-    private func changeDefinitions(on driver: MetadataDriver, completion: @escaping Completion) {
-        driver.askController({ $0.changeDefinitions(changes[0], limits: driver.replicaLimits) }) { result in
+    private func alterAmqpDefinitions(on driver: MetadataDriver, completion: @escaping Completion) {
+        driver.submitClientRequest({ $0.alterAmqpDefinitions(changes[0], replicaLimits: driver.replicaLimits) }) {
+            result in
             completion(
                 result.map {
                     var response = Self.response([$0])

@@ -1,11 +1,10 @@
-// Sends requests to the active controller, on this node or another. Each node has one client, on the controller's loop.
-// Inside that loop call `send`, from other loops `NodeContext.sendToController`.
+// Sends requests to the active controller, whether local or remote. Each node has one client, confined to the
+// controller's loop. Call `send` on that loop, and `NodeContext.sendToController` from other loops.
 //
-// A request is a message that conforms to `ControllerRequest`. If this node has the active controller, the request's
-// `handle` gets it; else it goes to the leader of the quorum. After NOT_CONTROLLER, a lost connection or while there is
-// no leader, the client tries again with backoff until the deadline, and at once when another controller becomes
-// active. So the controller may get a request twice, and must recognise the second one. All other errors are responses
-// to the caller.
+// If this node is the active controller, the `ControllerRequest` is handled directly; otherwise it is sent to the
+// quorum leader. After NOT_CONTROLLER or a lost connection, and while there is no leader, the client retries with
+// backoff until the deadline, and immediately when the controller changes. The controller may therefore receive a
+// request twice and must tolerate duplicates. All other errors are returned to the caller.
 
 package import Basics
 import ClusterImage
@@ -18,35 +17,35 @@ import Raft
 
 package final class ControllerClient {
     /// A request and its retry state.
-    private struct SentRequest<Request: ControllerRequest> {
+    private struct RequestState<Request: ControllerRequest> {
         var request: Request
-        /// The client that it is forwarded for; nil for requests of this node.
+        /// The client on whose behalf the request is forwarded; nil for this node's own requests.
         var client: RequestingClient?
         /// The form to retry with after an attempt that may have executed; nil to resend the request unchanged.
-        var repeated: RepeatedRequest<Request>?
-        /// No attempt begins later.
+        var retryForm: RetryForm<Request>?
+        /// No attempt starts after this time.
         var retryDeadline: Instant
         var deadline: Instant
         var completion: (Result<Request.Response, ControllerClientError>) -> Void
 
-        var next: SentRequest {
-            guard let repeated else { return self }
+        var next: RequestState {
+            guard let retryForm else { return self }
             var next = self
-            next.request = repeated.request
-            next.repeated = nil
-            next.completion = { [completion] in completion($0.map(repeated.restore)) }
+            next.request = retryForm.request
+            next.retryForm = nil
+            next.completion = { [completion] in completion($0.map(retryForm.translateResponse)) }
             return next
         }
     }
 
-    /// An attempt that waits for its retry delay.
+    /// A retry that is waiting for its backoff to elapse.
     private struct PendingRetry {
-        var number: UInt64
+        var id: UInt64
         var timer: TimerToken
         var attempt: () -> Void
     }
 
-    /// A request to another node that has no response yet.
+    /// An in-flight request to another node.
     private struct PendingRequest {
         var leader: NodeId
         var address: SocketAddress
@@ -57,8 +56,9 @@ package final class ControllerClient {
     /// The per-attempt response timeout. A forwarded request may take longer, but expires unless it reaches the
     /// controller within this time.
     private static let attemptTimeout: Duration = .seconds(5)
-    /// After a change of the leader, the former one still has this time to respond: it may have done so just before.
-    private static let formerLeaderTimeout: Duration = .milliseconds(500)
+    /// The grace period for responses from the previous leader, which may have responded just before the leader
+    /// changed.
+    private static let previousLeaderGracePeriod: Duration = .milliseconds(500)
 
     private let loop: any EventLoop
     let driver: MetadataDriver
@@ -66,10 +66,11 @@ package final class ControllerClient {
     private let random: any RandomSource
     private var pendingRetries: [PendingRetry] = []
     private var pendingRequests: [UInt64: PendingRequest] = [:]
-    private var nextNumber: UInt64 = 1
+    private var nextId: UInt64 = 1
     private var isClosed = false
     private var clock = ControllerClock()
-    /// The next time at which a missing controller is logged, since a new quorum needs some time.
+    /// When to next warn that there is no active controller. The first warning is delayed to give a new quorum time to
+    /// elect one.
     private var nextWarningAt: Instant
 
     package init(driver: MetadataDriver, peers: NodePeers, random: any RandomSource) {
@@ -82,18 +83,20 @@ package final class ControllerClient {
 
     private static let warningInterval: Duration = .seconds(5)
 
-    /// Why there is no active controller to send to; nil if there is one.
+    /// Explains why no active controller is available; nil if one is known.
     package var unavailableReason: String? {
         guard driver.quorum.leader == nil else { return nil }
         func refusing(_ rejection: ControllerRejection) -> String? {
             let found = driver.rejections.filter { $0.value == rejection }.map(\.key.description).sorted()
             return found.isEmpty ? nil : found.joined(separator: ", ")
         }
-        if let foreign = refusing(.otherCluster) { return "a controller of another cluster responds at \(foreign)" }
-        if let refusing = refusing(.missingRight) {
+        if let foreign = refusing(.clusterIdMismatch) {
+            return "a controller of another cluster responds at \(foreign)"
+        }
+        if let refusing = refusing(.missingPermission) {
             return "controllers refuse this node (\(refusing)): \(missingPermissionAdvice)"
         }
-        let missing = driver.missingVoters
+        let missing = driver.unresponsiveVotersDescription
         return "the metadata quorum has no leader" + (missing.isEmpty ? "" : "; voters that do not respond: \(missing)")
     }
 
@@ -114,34 +117,34 @@ package final class ControllerClient {
         loop.assertInside()
         let timed = TimedCompletion(on: loop, by: deadline, timeoutValue: .failure(.timedOut), completion: completion)
         let clientDeadline = client.flatMap { _ in request.clientTimeout }.map { loop.now + $0 } ?? deadline
-        let sent = SentRequest(
+        let sent = RequestState(
             request: request, client: client,
-            repeated: client.flatMap { request.repeated(driver.controller.image, version: $0.version) },
+            retryForm: client.flatMap { request.retryForm(driver.controller.image, version: $0.version) },
             retryDeadline: min(deadline, clientDeadline), deadline: deadline
         ) { timed.finish($0) }
         attempt(sent, backoff: Backoff())
     }
 
-    private func attempt<Request: ControllerRequest>(_ sent: SentRequest<Request>, backoff: Backoff) {
+    private func attempt<Request: ControllerRequest>(_ sent: RequestState<Request>, backoff: Backoff) {
         guard !isClosed else { return sent.completion(.failure(.stopped)) }
         guard loop.now < sent.retryDeadline, sent.client?.cancellation?.isCanceled != true else {
             return sent.completion(.failure(.timedOut))
         }
-        let retry = { self.wait(backoff, until: sent.retryDeadline) { self.attempt(sent.next, backoff: $0) } }
+        let retry = { self.scheduleRetry(backoff, until: sent.retryDeadline) { self.attempt(sent.next, backoff: $0) } }
         if driver.isActive { return handleLocally(sent, orRetry: retry) }
         guard let leader = driver.quorum.leader, leader != driver.quorum.local.id,
             let address = driver.controllerAddress(leader)
         else {
             logUnavailableReason()
-            return wait(backoff, until: sent.retryDeadline) { self.attempt(sent, backoff: $0) }
+            return scheduleRetry(backoff, until: sent.retryDeadline) { self.attempt(sent, backoff: $0) }
         }
-        let number = nextNumber
-        nextNumber += 1
+        let id = nextId
+        nextId += 1
         let lane: NodePeers.Lane =
             sent.client == nil && !(sent.request is CreateTopicsRequest) ? .controller : .forwarding
-        pendingRequests[number] = PendingRequest(leader: leader, address: address, lane: lane, retry: retry)
+        pendingRequests[id] = PendingRequest(leader: leader, address: address, lane: lane, retry: retry)
         transmit(sent, to: leader, address: address, lane: lane) { result in
-            guard self.pendingRequests.removeValue(forKey: number) != nil else { return }
+            guard self.pendingRequests.removeValue(forKey: id) != nil else { return }
             switch result {
             case .success(let response?) where !Request.isFromInactiveController(response):
                 sent.completion(.success(response))
@@ -151,9 +154,9 @@ package final class ControllerClient {
         }
     }
 
-    /// Handles the request on this node, which has the active controller.
+    /// Handles the request in-process when this node is the active controller.
     private func handleLocally<Request: ControllerRequest>(
-        _ sent: SentRequest<Request>, orRetry retry: @escaping () -> Void
+        _ sent: RequestState<Request>, orRetry retry: @escaping () -> Void
     ) {
         sent.request.handle(on: driver, for: sent.client) { result in
             switch result {
@@ -167,12 +170,13 @@ package final class ControllerClient {
         }
     }
 
-    /// Sends the request as this node's own, or in an envelope. The result is nil if the request must be sent again.
+    /// Sends the request directly or, for a client, in an Envelope. A nil result means that the request must be
+    /// retried.
     ///
-    /// A request of a client may take long, and must not be handled twice. So only a closed connection or a change of
-    /// the controller (`controllerChanged`) ends the wait for its response.
+    /// A client request may take a long time and must not execute twice, so it has no per-attempt timeout. Only a
+    /// closed connection or a controller change (`controllerChanged`) triggers a retry.
     private func transmit<Request: ControllerRequest>(
-        _ sent: SentRequest<Request>, to leader: NodeId, address: SocketAddress, lane: NodePeers.Lane,
+        _ sent: RequestState<Request>, to leader: NodeId, address: SocketAddress, lane: NodePeers.Lane,
         completion: @escaping (Result<Request.Response?, ControllerClientError>) -> Void
     ) {
         func decoded<Response>(_ result: Result<Response, ChannelError>) -> Result<Response?, ControllerClientError> {
@@ -184,43 +188,45 @@ package final class ControllerClient {
         }
         let remaining = sent.deadline - loop.now
         guard let client = sent.client else {
-            // An older controller would ignore AckWhenCommitted, and respond at another time than the caller expects.
+            // An older controller would ignore AckWhenCommitted and respond at a different point than the caller
+            // expects.
             return peers.send(
                 sent.request, to: address, lane: lane,
                 timeout: lane == .forwarding ? remaining : min(remaining, ControllerClient.attemptTimeout),
                 requiresAllFields: sent.request is AddRaftVoterRequest
             ) { result in
                 if case .success(let response as BrokerHeartbeatResponse) = result {
-                    self.clock.learn(response.controllerTime, of: leader, at: self.loop.now)
+                    self.clock.update(response.controllerTime, of: leader, at: self.loop.now)
                 }
                 completion(decoded(result))
             }
         }
-        let end = clock.time(of: leader, at: min(sent.retryDeadline, loop.now + ControllerClient.attemptTimeout))
+        let envelopeDeadline = clock.time(
+            of: leader, at: min(sent.retryDeadline, loop.now + ControllerClient.attemptTimeout))
         peers.send(
-            client.envelope(sent.request, deadline: end), to: address, lane: lane, timeout: remaining,
+            client.envelope(sent.request, deadline: envelopeDeadline), to: address, lane: lane, timeout: remaining,
             carriedKey: Request.apiKey
         ) { result in
-            completion(decoded(result).flatMap { $0.map { client.open($0, type: Request.self) } ?? .success(nil) })
+            completion(decoded(result).flatMap { $0.map { client.unwrap($0, type: Request.self) } ?? .success(nil) })
         }
     }
 
-    private func wait(_ backoff: Backoff, until deadline: Instant, attempt: @escaping (Backoff) -> Void) {
+    private func scheduleRetry(_ backoff: Backoff, until deadline: Instant, attempt: @escaping (Backoff) -> Void) {
         guard !isClosed else { return loop.runNext { attempt(backoff) } }
         var backoff = backoff
         var generator = RandomSourceGenerator(random)
         let delay = backoff.next(&generator)
-        let number = nextNumber
-        nextNumber += 1
+        let id = nextId
+        nextId += 1
         let next = backoff
         let timer = loop.schedule(at: min(loop.now + delay, deadline)) {
-            guard let index = self.pendingRetries.firstIndex(where: { $0.number == number }) else { return }
+            guard let index = self.pendingRetries.firstIndex(where: { $0.id == id }) else { return }
             self.pendingRetries.remove(at: index).attempt()
         }
-        pendingRetries.append(PendingRetry(number: number, timer: timer) { attempt(next) })
+        pendingRetries.append(PendingRetry(id: id, timer: timer) { attempt(next) })
     }
 
-    /// Whether this node has the active controller, and `broker` is unfenced.
+    /// Whether this node is the active controller and `broker` is unfenced.
     package func hasUnfenced(_ broker: NodeId) -> Bool {
         driver.isActive && driver.controller.image.isUnfenced(broker)
     }
@@ -228,17 +234,17 @@ package final class ControllerClient {
     /// Whether no other controller can become active.
     package var isOnlyVoter: Bool { driver.isActive && driver.quorum.voters.voters.count == 1 }
 
-    /// The end of the metadata that this node knows to be committed.
-    package var committedEnd: Offset { driver.publishedImage.endOffset }
+    /// The metadata end offset that this node knows to be committed.
+    package var committedEndOffset: Offset { driver.publishedImage.endOffset }
 
-    /// The leader of the quorum has changed. Waiting attempts start at once, those in flight to the former leader soon
-    /// after.
+    /// Call when the quorum leader changes. Pending retries start immediately; requests in flight to the previous
+    /// leader are retried after a grace period.
     package func controllerChanged() {
-        for (number, pending) in pendingRequests.sorted(by: { $0.key < $1.key })
+        for (id, pending) in pendingRequests.sorted(by: { $0.key < $1.key })
         where pending.leader != driver.quorum.leader {
-            _ = loop.schedule(at: loop.now + ControllerClient.formerLeaderTimeout) {
+            _ = loop.schedule(at: loop.now + ControllerClient.previousLeaderGracePeriod) {
                 guard pending.leader != self.driver.quorum.leader,
-                    self.pendingRequests.removeValue(forKey: number) != nil
+                    self.pendingRequests.removeValue(forKey: id) != nil
                 else {
                     return
                 }
@@ -255,7 +261,7 @@ package final class ControllerClient {
         }
     }
 
-    /// Sends no more requests. All that wait fail.
+    /// Stops sending requests and fails those waiting for a retry.
     package func close() {
         isClosed = true
         controllerChanged()

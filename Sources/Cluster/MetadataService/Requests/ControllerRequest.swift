@@ -1,4 +1,5 @@
-// The requests that the active controller handles, and their errors when there is none.
+// The protocol for requests that the active controller handles, their authorization, and the errors reported when no
+// controller responds.
 
 import Acl
 package import Authorization
@@ -24,21 +25,21 @@ package struct Requester: Sendable {
 package protocol ControllerRequest: ClusterRequest {
     typealias Completion = (Result<Response, MetadataFailure>) -> Void
 
-    /// Handles the request. Inside the controller's loop, and only while it is active. `completion` runs when the
-    /// records are committed. Only requests for tokens, and those that a quota limits, depend on who asks.
+    /// Handles the request. Called on the controller's loop, and only while the controller is active. `completion` runs
+    /// once the records are committed. Only delegation token requests and quota-limited requests use `requester`.
     func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion)
-    /// Returns `errorResponse`; requests that name the active controller add it.
+    /// Returns the error response, including the current leader if the response type has a field for it.
     func errorResponse(_ code: ErrorCode, by driver: MetadataDriver?) -> Response
     /// Returns the error codes that `errorResponse` sets.
     static func errorCodes(in response: Response) -> [ErrorCode]
-    /// Returns the response if the active controller has an older release, which does not know the request. `reason` is
-    /// for responses that have a message.
+    /// Returns the response to use when the active controller runs an older release that does not support the request.
+    /// `reason` becomes the error message, if the response has one.
     func unsupportedResponse(_ reason: String) -> Response
-    /// How long the client waits for the response, as the request says; nil if it does not say it.
+    /// The client's timeout as stated in the request, if any.
     var clientTimeout: Duration? { get }
     /// Returns the form to retry with after an attempt that may have executed; nil to resend unchanged. `image` is the
     /// metadata at the first attempt.
-    func repeated(_ image: ClusterImage, version: Int16) -> RepeatedRequest<Self>?
+    func retryForm(_ image: ClusterImage, version: Int16) -> RetryForm<Self>?
 }
 
 extension ControllerRequest {
@@ -46,10 +47,9 @@ extension ControllerRequest {
 
     package func unsupportedResponse(_ reason: String) -> Response { errorResponse(.unsupportedVersion) }
     package var clientTimeout: Duration? { nil }
-    package func repeated(_ image: ClusterImage, version: Int16) -> RepeatedRequest<Self>? { nil }
+    package func retryForm(_ image: ClusterImage, version: Int16) -> RetryForm<Self>? { nil }
 
-    /// Whether the response is from a node that does not have the active controller, so that the request must go to
-    /// another one.
+    /// Whether the responder is not the active controller, so the request must be retried elsewhere.
     static func isFromInactiveController(_ response: Response) -> Bool {
         errorCodes(in: response).contains(.notController)
     }
@@ -79,10 +79,12 @@ extension ControllerRequest {
             return handle(on: driver, by: requester, completion: completion)
         }
         var request = self
-        switch request.restrict(to: access, form: RequestForm(version: client.version, isForControllers: false)) {
-        case .none, .partlyWithoutResponse: request.handle(on: driver, by: requester, completion: completion)
-        case .refused(let response): completion(.success(response))
-        case .partly(let complete):
+        switch request.restrict(
+            to: access, form: AuthorizationContext(version: client.version, isForControllers: false))
+        {
+        case .none, .filteredWithoutResponse: request.handle(on: driver, by: requester, completion: completion)
+        case .denied(let response): completion(.success(response))
+        case .filtered(let complete):
             request.handle(on: driver, by: requester) { result in
                 completion(
                     result.map { response in
@@ -96,7 +98,7 @@ extension ControllerRequest {
 }
 
 extension Array where Element: ResultWithErrorMessage {
-    /// Sets the message of all elements.
+    /// Returns the results with `reason` as their error message.
     func explained(by reason: String) -> [Element] {
         map { element in
             var element = element
@@ -106,16 +108,16 @@ extension Array where Element: ResultWithErrorMessage {
     }
 }
 
-/// Why a request got no response of an active controller.
+/// The reason a request got no response from an active controller.
 package enum ControllerClientError: Error, Sendable {
     case timedOut
-    /// The node stops.
+    /// This node is shutting down.
     case stopped
-    /// The controller does not know the request.
+    /// The controller does not support the request.
     case unsupported
     /// The controller rejected the request, or sent an invalid response.
     case failed
-    /// This node has the active controller, but its metadata log takes no records.
+    /// This node is the active controller, but cannot append to its metadata log.
     case storage(StorageError)
 
     package var code: ErrorCode {

@@ -1,5 +1,5 @@
-// Forwards a client's request to the active controller on another node (KIP-590). An Envelope request carries it in the
-// client's version, with the client's identity.
+// Forwards a client's request to a remote active controller (KIP-590). An Envelope request carries the original
+// request, in the client's API version, along with the client's identity.
 
 import Acl
 import Authorization
@@ -8,7 +8,7 @@ import Bytes
 import Controller
 package import KafkaProtocol
 
-/// The client that a broker forwards a request for.
+/// The client on whose behalf a broker forwards a request.
 package struct RequestingClient: Sendable {
     var clientId: String?
     var correlationId: Int32
@@ -46,15 +46,15 @@ package struct RequestingClient: Sendable {
     func envelope(_ request: some ControllerRequest, deadline: Int64?) -> EnvelopeRequest {
         EnvelopeRequest {
             $0.deadline = deadline ?? -1
-            $0.requestData = request.frame(version: version, correlationId: correlationId, clientId: clientId).content
-            $0.requestPrincipal = ByteSlice(principal.data)
-            $0.clientHostAddress = ByteSlice(address)
+            $0.requestData = request.frame(version: version, correlationId: correlationId, clientId: clientId).frameBody
+            $0.requestPrincipal = ByteSlice(principal.serialized)
+            $0.clientHostAddress = ByteSlice(addressBytes)
         }
     }
 
-    /// Returns the response in an envelope; nil if another node has the active controller. After an error, and after an
-    /// invalid response, the request is not sent again, since the controller may have handled it.
-    func open<Request: ControllerRequest>(
+    /// Extracts the response from an envelope; nil if the responder is not the active controller. Other errors and
+    /// invalid responses are not retried, because the controller may have executed the request.
+    func unwrap<Request: ControllerRequest>(
         _ envelope: EnvelopeResponse, type: Request.Type
     ) -> Result<Request.Response?, ControllerClientError> {
         switch envelope.errorCode {
@@ -70,13 +70,13 @@ package struct RequestingClient: Sendable {
         return .success(response)
     }
 
-    /// The bytes of the address; those of 127.0.0.1 for a host without one.
-    private var address: [UInt8] { HostAddress(host)?.bytes ?? [127, 0, 0, 1] }
+    /// The client's IP address as bytes; 127.0.0.1 if `host` is not an IP address.
+    private var addressBytes: [UInt8] { HostAddress(host)?.bytes ?? [127, 0, 0, 1] }
 }
 
 extension Principal {
-    /// The principal as brokers pass it on: the version of the format, then the structure.
-    fileprivate var data: [UInt8] {
+    /// The serialized principal: an int16 format version followed by DefaultPrincipalData.
+    fileprivate var serialized: [UInt8] {
         var writer = ByteWriter(capacity: 64)
         writer.writeInteger(Int16(0))
         DefaultPrincipalData {
@@ -105,7 +105,7 @@ extension EnvelopeRequest: ControllerRequest {
         }
         var reader = ByteReader(requestData)
         guard let header = try? RequestHeader(from: &reader),
-            let type = driver.forwarded.first(where: { $0.apiKey == header.apiKey })
+            let type = driver.forwardableRequests.first(where: { $0.apiKey == header.apiKey })
         else { return completion(.success(errorResponse(.invalidRequest))) }
         guard type.versions.contains(header.requestApiVersion) else {
             return completion(.success(errorResponse(.unsupportedVersion)))
@@ -117,10 +117,10 @@ extension EnvelopeRequest: ControllerRequest {
         let client = RequestingClient(
             clientId: header.clientId, correlationId: header.correlationId, version: header.requestApiVersion,
             host: HostAddress(bytes: clientHostAddress.array)?.description ?? "", principal: principal)
-        EnvelopeRequest.handleContent(type, reader: &reader, client: client, on: driver, completion: completion)
+        EnvelopeRequest.handleEmbeddedRequest(type, reader: &reader, client: client, on: driver, completion: completion)
     }
 
-    private static func handleContent<Request: ControllerRequest>(
+    private static func handleEmbeddedRequest<Request: ControllerRequest>(
         _ type: Request.Type, reader: inout ByteReader, client: RequestingClient, on driver: MetadataDriver,
         completion: @escaping Completion
     ) {
@@ -138,8 +138,8 @@ extension EnvelopeRequest: ControllerRequest {
 }
 
 extension EnvelopeResponse: ResponseWithErrorCode {
-    /// A response of an inactive controller is not sent to the client. The envelope gets the error instead, and the
-    /// broker tries another controller.
+    /// Wraps `response`. NOT_CONTROLLER is set on the envelope rather than passed to the client, so that the broker
+    /// retries with another controller.
     package init<Request: ControllerRequest>(
         _ response: Request.Response, to type: Request.Type, version: Int16, correlationId: Int32
     ) {
@@ -147,15 +147,15 @@ extension EnvelopeResponse: ResponseWithErrorCode {
             if Request.isFromInactiveController(response) {
                 $0.errorCode = .notController
             } else {
-                $0.responseData = response.frame(version: version, correlationId: correlationId).content
+                $0.responseData = response.frame(version: version, correlationId: correlationId).frameBody
             }
         }
     }
 }
 
 extension [Outgoing] {
-    /// The bytes of the frame without its length.
-    fileprivate var content: ByteSlice {
+    /// The frame's bytes without the length prefix.
+    fileprivate var frameBody: ByteSlice {
         var bytes: [UInt8] = []
         for case .bytes(let slice) in self { bytes += slice.array }
         return ByteSlice(bytes).dropFirst(4)

@@ -5,7 +5,7 @@ package import Environment
 package import KafkaProtocol
 
 extension NodeContext {
-    /// Sends `request` to the active controller. `completion` runs inside `loop`, which must be the caller's.
+    /// Sends `request` to the active controller. `completion` runs on `loop`, which must be the caller's loop.
     package func sendToController<Request: ControllerRequest>(
         _ request: Request, of client: RequestingClient? = nil, timeout: Duration, on loop: any EventLoop,
         completion: @escaping (Result<Request.Response, ControllerClientError>) -> Void
@@ -21,8 +21,8 @@ extension NodeContext {
         }
     }
 
-    /// A connection has ended that brought heartbeats of `broker`.
-    package func heartbeatConnectionEnded(_ broker: NodeId) {
-        controllerLoop.post { self.metadata?.value.heartbeatConnectionEnded(broker) }
+    /// Notifies the controller that the connection carrying `broker`'s heartbeats has closed.
+    package func heartbeatConnectionClosed(_ broker: NodeId) {
+        controllerLoop.post { self.metadata?.value.heartbeatConnectionClosed(broker) }
     }
 }

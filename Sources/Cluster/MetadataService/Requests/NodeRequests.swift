@@ -1,5 +1,5 @@
-// Requests of nodes to the active controller: registration, heartbeats, producer ids, and the log directories and
-// in-sync replicas of partitions. `Controller` makes the decisions.
+// Handlers for node-level requests on the active controller: registration, heartbeats, feature updates, producer ID
+// allocation, log directory assignment and ISR changes. The logic itself is in `Controller`.
 
 import Authorization
 import Basics
@@ -26,8 +26,8 @@ extension BrokerRegistrationRequest: ControllerRequest {
         guard clusterId == driver.controller.image.clusterId else {
             return completion(.success(errorResponse(.inconsistentClusterId)))
         }
-        if let known = driver.controller.image.brokers[id], known.incarnation != incarnationId,
-            known.incarnation == driver.incarnation || driver.sessions.isAlive(id, now: driver.loop.now)
+        if let existing = driver.controller.image.brokers[id], existing.incarnation != incarnationId,
+            existing.incarnation == driver.incarnation || driver.sessions.isAlive(id, now: driver.loop.now)
         {
             return completion(.success(errorResponse(.duplicateBrokerRegistration)))
         }
@@ -39,11 +39,11 @@ extension BrokerRegistrationRequest: ControllerRequest {
         if let code = driver.controller.registrationError(for: description) {
             return completion(.success(errorResponse(code)))
         }
-        driver.sessions.forget(id)
+        driver.sessions.removeSession(id)
         // The broker has all its records if the same process registers again, or if the previous one recorded a clean
         // shutdown.
-        let known = driver.controller.image.brokers[id]
-        let hasAllRecords = known.map { $0.incarnation == incarnationId || $0.epoch == previousBrokerEpoch } ?? true
+        let existing = driver.controller.image.brokers[id]
+        let hasAllRecords = existing.map { $0.incarnation == incarnationId || $0.epoch == previousBrokerEpoch } ?? true
         let records = driver.controller.register(description, epoch: epoch, hadCleanShutdown: hasAllRecords)
         driver.append(records) { failure in
             completion(
@@ -58,13 +58,13 @@ extension BrokerHeartbeatRequest: ControllerRequest {
         let otherBrokers = wantShutDown ? driver.controller.activeBrokers(except: id) : []
         let now = driver.loop.now
         let mayShutDown = driver.sessions.haveAppliedShutdown(
-            of: id, others: otherBrokers, locallyApplied: driver.visibleEnd + -1, now: now)
+            of: id, others: otherBrokers, locallyApplied: driver.visibleEndOffset + -1, now: now)
         var decision = driver.controller.processHeartbeat(self, mayShutDown: mayShutDown)
-        if !decision.reply.errorCode.isError {
+        if !decision.response.errorCode.isError {
             driver.sessions.recordHeartbeat(
                 id, isStopping: wantShutDown, appliedOffset: Offset(currentMetadataOffset),
                 replicaLimit: replicaLimit < 0 ? nil : Int(replicaLimit), now: now)
-            if wantShutDown, !decision.reply.shouldShutDown, !decision.records.isEmpty {
+            if wantShutDown, !decision.response.shouldShutDown, !decision.records.isEmpty {
                 driver.sessions.recordControlledShutdown(
                     id, at: driver.nextOffset + Int64(decision.records.count - 1), now: now)
             }
@@ -83,10 +83,10 @@ extension BrokerHeartbeatRequest: ControllerRequest {
                     return response
                 })
         }
-        // Most heartbeats change nothing, and rely on no record that could be lost.
-        if decision.records.isEmpty, driver.pendingCommits.isEmpty { return respond(.success(decision.reply)) }
+        // Fast path: most heartbeats change nothing and depend on no uncommitted record.
+        if decision.records.isEmpty, driver.pendingCommits.isEmpty { return respond(.success(decision.response)) }
         driver.submit({ _ in decision }) { result in
-            // If this node stops, its logs must not close before all loops have applied the change.
+            // If this node is the one shutting down, its logs must not close before all loops have applied the change.
             if self.wantShutDown { driver.whenVisible { respond(result) } } else { respond(result) }
         }
     }
@@ -108,7 +108,7 @@ extension UnregisterBrokerRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         driver.submit({ $0.unregister(NodeId(self.brokerId)) }) { result in
             if case .success(let response) = result, !response.errorCode.isError {
-                driver.sessions.forget(NodeId(self.brokerId))
+                driver.sessions.removeSession(NodeId(self.brokerId))
             }
             completion(result)
         }
@@ -133,7 +133,7 @@ extension UpdateFeaturesRequest: ControllerRequest {
         let isUpgrade = featureUpdates.contains {
             $0.feature == "kraft.version" && $0.maxVersionLevel != driver.kraftVersion
         }
-        guard isUpgrade, !decision.reply.errorCode.isError, !validateOnly else {
+        guard isUpgrade, !decision.response.errorCode.isError, !validateOnly else {
             return driver.submit({ _ in decision }, completion: completion)
         }
         // The level of kraft.version is not in a metadata record: the leader writes the voters to the log instead
@@ -157,7 +157,7 @@ extension AllocateProducerIdsRequest: ControllerRequest {
         guard let broker = driver.controller.image.brokers[NodeId(brokerId)], broker.epoch == brokerEpoch else {
             return completion(.success(errorResponse(.staleBrokerEpoch)))
         }
-        guard driver.controller.hasProducerIds else {
+        guard driver.controller.canAllocateProducerIds else {
             driver.logger.error("controller", message: "all producer ids are used up: idempotent producers get no id")
             return completion(.success(errorResponse(.unknownServerError)))
         }
@@ -175,7 +175,7 @@ extension AllocateProducerIdsRequest: ControllerRequest {
 
 extension AssignReplicasToDirsRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
-        driver.submit({ $0.assignReplicas(self) }, completion: completion)
+        driver.submit({ $0.assignReplicasToDirectories(self) }, completion: completion)
     }
 }
 

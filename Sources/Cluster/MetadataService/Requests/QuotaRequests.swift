@@ -1,4 +1,4 @@
-// AlterClientQuotas, and the quota of partitions that a client creates and deletes (KIP-599).
+// Handles AlterClientQuotas and enforces the controller mutation quota on partition creation and deletion (KIP-599).
 
 import Authorization
 import Basics
@@ -11,21 +11,21 @@ import Quotas
 extension MetadataDriver {
     /// Submits a partition change under the client's mutation quota. From `strictVersion` on, changes over the quota
     /// are rejected; with older versions they succeed and the client is throttled afterward.
-    func askController<Reply: ResponseMessage>(
+    func submitClientRequest<Reply: ResponseMessage>(
         by requester: Requester, refusingFrom strictVersion: Int16,
-        decide: (inout Controller, PartitionQuota) -> Decision<Reply>,
+        decide: (inout Controller, PartitionQuota) -> ControllerResult<Reply>,
         completion: @escaping (Result<Reply, MetadataFailure>) -> Void
     ) {
         guard let client = requester.client, controller.image.quotas.isLimited(.mutation) else {
-            return self.askController({ decide(&$0) { _ in true } }, completion: completion)
+            return self.submitClientRequest({ decide(&$0) { _ in true } }, completion: completion)
         }
         let quotaClient = QuotaClient(user: client.principal.name, clientId: client.clientId ?? "")
         let start = loop.now
         var delay = Duration.zero
-        partitionQuota.setRules(controller.image.quotas)
-        self.askController({ controller in
+        mutationQuota.setRules(controller.image.quotas)
+        self.submitClientRequest({ controller in
             decide(&controller) { count in
-                let result = partitionQuota.take(
+                let result = mutationQuota.consume(
                     Double(count), of: quotaClient, at: start, isStrict: client.version >= strictVersion)
                 delay = max(delay, result.delay)
                 return !result.isRefused
@@ -47,13 +47,13 @@ extension AlterClientQuotasResponse.EntryData: ResultWithErrorMessage {}
 
 extension AlterClientQuotasRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
-        driver.askController({ $0.alterQuotas(self) }, completion: completion)
+        driver.submitClientRequest({ $0.alterQuotas(self) }, completion: completion)
     }
 
     package func errorResponse(_ code: ErrorCode) -> Response {
         Response {
             $0.entries = entries.map { entry in
-                Response.EntryData(refused: code) {
+                Response.EntryData(denied: code) {
                     $0.entity = entry.entity.map { part in
                         Response.EntityData {
                             $0.entityType = part.entityType

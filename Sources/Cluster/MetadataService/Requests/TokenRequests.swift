@@ -1,5 +1,5 @@
-// Requests for delegation tokens (KIP-48). The controller finds a token by its secret, and adds the secret to a new
-// one.
+// Controller handlers for delegation token requests (KIP-48). They look up tokens by HMAC and add the HMAC to the
+// response for a new token.
 
 import Authorization
 package import Basics
@@ -26,7 +26,7 @@ extension MetadataDriver {
             return completion(.success(CreateDelegationTokenResponse(errorCode: .delegationTokenAuthDisabled)))
         }
         let now = environment.clock.wallClock
-        askController({ $0.createToken(request, by: requester, at: now) }) { result in
+        submitClientRequest({ $0.createToken(request, by: requester, at: now) }) { result in
             completion(
                 result.map { response in
                     guard !response.errorCode.isError else { return response }
@@ -41,15 +41,16 @@ extension MetadataDriver {
         }
     }
 
-    fileprivate func changeToken(
-        _ secret: ByteSlice, period: Int64, isExpiry: Bool, by requester: Principal,
+    fileprivate func updateTokenExpiry(
+        _ secret: ByteSlice, period: Int64, isExpireRequest: Bool, by requester: Principal,
         completion: @escaping (Result<TokenExpiry, MetadataFailure>) -> Void
     ) {
         guard let tokenKey else { return completion(.success(TokenExpiry(errorCode: .delegationTokenAuthDisabled))) }
         let now = environment.clock.wallClock
         let id = controller.image.delegationTokens.first { tokenKey.isSecret(secret.array, of: $0.tokenId) }?.tokenId
-        askController(
-            { $0.changeToken(id, period: period, isExpiry: isExpiry, by: requester, at: now) }, completion: completion)
+        submitClientRequest(
+            { $0.updateTokenExpiry(id, period: period, isExpireRequest: isExpireRequest, by: requester, at: now) },
+            completion: completion)
     }
 
     /// Starts periodic removal of expired tokens. Call on the controller's loop after startup.
@@ -68,7 +69,7 @@ extension MetadataDriver {
     }
 }
 
-/// A request for a token. Nodes have no tokens.
+/// A delegation token request. Only clients send these; nodes have no tokens.
 package protocol DelegationTokenRequest: ControllerRequest where Response: ResponseWithErrorCode {
     /// Returns the error response for a `requester` that is not allowed to make this request.
     func errorResponse(_ code: ErrorCode, for requester: Principal) -> Response
@@ -86,7 +87,7 @@ extension RenewDelegationTokenRequest: DelegationTokenRequest {
     }
 
     package func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
-        driver.changeToken(hmac, period: renewPeriodMs, isExpiry: false, by: requester.principal) {
+        driver.updateTokenExpiry(hmac, period: renewPeriodMs, isExpireRequest: false, by: requester.principal) {
             completion($0.map(Response.init))
         }
     }
@@ -98,24 +99,24 @@ extension ExpireDelegationTokenRequest: DelegationTokenRequest {
     }
 
     package func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
-        driver.changeToken(hmac, period: expiryTimePeriodMs, isExpiry: true, by: requester.principal) {
+        driver.updateTokenExpiry(hmac, period: expiryTimePeriodMs, isExpireRequest: true, by: requester.principal) {
             completion($0.map(Response.init))
         }
     }
 }
 
 extension RenewDelegationTokenResponse {
-    fileprivate init(_ end: TokenExpiry) {
+    fileprivate init(_ expiry: TokenExpiry) {
         self.init()
-        errorCode = end.errorCode
-        expiryTimestampMs = end.milliseconds
+        errorCode = expiry.errorCode
+        expiryTimestampMs = expiry.milliseconds
     }
 }
 
 extension ExpireDelegationTokenResponse {
-    fileprivate init(_ end: TokenExpiry) {
+    fileprivate init(_ expiry: TokenExpiry) {
         self.init()
-        errorCode = end.errorCode
-        expiryTimestampMs = end.milliseconds
+        errorCode = expiry.errorCode
+        expiryTimestampMs = expiry.milliseconds
     }
 }

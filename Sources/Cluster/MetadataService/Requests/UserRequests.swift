@@ -1,5 +1,5 @@
-// AlterUserScramCredentials: the controller stores keys that are computed from the salted password. Nobody can log in
-// with them.
+// Handles AlterUserScramCredentials. The controller stores only keys derived from the salted password, which are not
+// sufficient to authenticate.
 
 import Authorization
 import Bytes
@@ -21,8 +21,8 @@ extension AlterUserScramCredentialsRequest: ControllerRequest {
                 keys.append(
                     ScramKeys(storedKey: ByteSlice(credential.storedKey), serverKey: ByteSlice(credential.serverKey)))
             }
-            let made = keys
-            driver.askController({ $0.alterUsers(self, keys: made) }, completion: completion)
+            let derivedKeys = keys
+            driver.submitClientRequest({ $0.alterScramCredentials(self, keys: derivedKeys) }, completion: completion)
         } catch {
             var response = errorResponse(.unsupportedSaslMechanism)
             for index in response.results.indices { response.results[index].errorMessage = "\(error)" }
@@ -33,7 +33,7 @@ extension AlterUserScramCredentialsRequest: ControllerRequest {
     package func errorResponse(_ code: ErrorCode) -> Response {
         let names = Set(deletions.map(\.name) + upsertions.map(\.name)).sorted()
         return Response {
-            $0.results = names.map { name in Response.AlterUserScramCredentialsResult(refused: code) { $0.user = name }
+            $0.results = names.map { name in Response.AlterUserScramCredentialsResult(denied: code) { $0.user = name }
             }
         }
     }

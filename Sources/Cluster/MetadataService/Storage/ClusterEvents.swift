@@ -11,12 +11,12 @@ import KafkaProtocol
 package import Log
 import Records
 
-/// A change made by one controller decision.
+/// A change recorded in one metadata batch.
 package struct ClusterEvent: Hashable, Sendable {
     package var time: Timestamp
-    /// A word such as `leader-elected`.
+    /// The event type, such as `leader-elected`.
     package var kind: String
-    /// What has changed: brokers, partitions, topics and so on.
+    /// The affected brokers, partitions, topics or other resources.
     package var subjects: [String]
     package var detail: String
     /// The new value of a setting; empty for other changes, and where the value is secret.
@@ -27,19 +27,19 @@ package struct ClusterEvent: Hashable, Sendable {
 package struct ClusterEventReader: Sendable {
     /// More than the default of `metadata.max.retention.bytes`.
     private static let maxBytes = 128 << 20
-    /// Offsets of one step back: about 1 MiB of no-op records.
+    /// The number of offsets per step of the backward scan: about 1 MiB of no-op records.
     private static let stepSize: Int64 = 14_000
-    /// The size of a batch with a no-op record. A quiet cluster writes two each second, a million in a week. No event
-    /// fits into so few bytes.
-    private static let noOpSize = 72
+    /// The size of a no-op batch. Batches this small cannot contain an event and are not decoded; an idle cluster
+    /// writes two per second, or a million per week.
+    private static let noOpBatchBytes = 72
 
     private let log: PartitionLog
 
     package init(_ log: PartitionLog) { self.log = log }
 
-    /// Returns the newest events, newest first, at least `maxCount` if there are so many. `image` has the names of
-    /// topics.
-    package func newest(_ maxCount: Int, image: ClusterImage) -> [ClusterEvent] {
+    /// Returns the most recent events, newest first. Scanning stops once `maxCount` are found, so the result may
+    /// contain more. `image` supplies topic names.
+    package func recentEvents(_ maxCount: Int, image: ClusterImage) -> [ClusterEvent] {
         var names = Dictionary(uniqueKeysWithValues: image.topics.lazy.map { ($0.key, $0.value.name) })
         var events: [ClusterEvent] = []
         var end = log.endOffset
@@ -49,12 +49,12 @@ package struct ClusterEventReader: Sendable {
             let begin = max(first, end + -ClusterEventReader.stepSize)
             var found: [ClusterEvent] = []
             var next = begin
-            while next < end, bytesLeft > 0, let batches = try? log.batches(from: next, maxCount: 1 << 20),
+            while next < end, bytesLeft > 0, let batches = try? log.batches(from: next, maxBytes: 1 << 20),
                 !batches.isEmpty
             {
                 for batch in batches where batch.header.baseOffset >= begin && batch.header.baseOffset < end {
                     bytesLeft -= batch.bytes.count
-                    if batch.bytes.count > ClusterEventReader.noOpSize {
+                    if batch.bytes.count > ClusterEventReader.noOpBatchBytes {
                         found += ClusterEvent.all(in: batch, names: &names)
                     }
                 }
@@ -65,7 +65,7 @@ package struct ClusterEventReader: Sendable {
         }
         let deleted = names.filter { image.topics[$0.key] == nil }.map { ($0.key.description, $0.value) }
         let byId = Dictionary(deleted) { first, _ in first }
-        return events.map { $0.naming(byId) }
+        return events.map { $0.resolvingTopicNames(byId) }
     }
 }
 
@@ -77,7 +77,7 @@ extension ClusterEvent {
     private static let idLength = 22
 
     /// Replaces topic IDs with names. Names of deleted topics come from older records.
-    fileprivate func naming(_ names: [String: String]) -> ClusterEvent {
+    fileprivate func resolvingTopicNames(_ names: [String: String]) -> ClusterEvent {
         var event = self
         event.subjects = subjects.map { subject in
             let name = names[String(subject.prefix(ClusterEvent.idLength))]
@@ -105,17 +105,16 @@ extension ClusterEvent {
                 events.append(
                     ClusterEvent(
                         time: batch.header.maxTimestamp, kind: change.kind, subjects: [change.subject],
-                        detail: change.detail,
-                        value: change.value))
+                        detail: change.detail, value: change.value))
             }
         }
         return events
     }
 
-    /// What one record has changed.
+    /// The change that one record makes.
     private struct Change {
-        /// Characters of a value.
-        private static let maxValue = 200
+        /// Setting values are truncated to this many characters.
+        private static let maxValueLength = 200
 
         var kind: String
         var subject: String
@@ -125,7 +124,7 @@ extension ClusterEvent {
         /// Nil for records of no interest to operators.
         init?(_ value: [UInt8], key: [UInt8]?, isControl: Bool, names: inout [Uuid: String]) {
             if isControl {
-                guard ControlType(key: key) == .leaderChange,
+                guard RaftControlType(key: key) == .leaderChange,
                     let message = try? LeaderChangeMessage(decoding: ByteSlice(value), version: 0),
                     message.leaderId >= 0
                 else { return nil }
@@ -134,7 +133,9 @@ extension ClusterEvent {
             }
             guard let record = try? MetadataRecord(decoding: ByteSlice(value)) else { return nil }
             if case .topic(let record) = record { names[record.topicId] = record.name }
-            guard let found = Change.ofNode(record) ?? Change.ofTopic(record, names: names) ?? Change.ofSetting(record)
+            guard
+                let found = Change.nodeChange(record) ?? Change.topicChange(record, names: names)
+                    ?? Change.settingChange(record)
             else { return nil }
             self = found
         }
@@ -146,7 +147,7 @@ extension ClusterEvent {
             self.value = value
         }
 
-        private static func ofNode(_ record: MetadataRecord) -> Change? {
+        private static func nodeChange(_ record: MetadataRecord) -> Change? {
             func broker(_ kind: String, _ id: Int32) -> Change { Change(kind: kind, subject: "broker \(id)") }
             switch record {
             case .registerBroker(let record): return broker("broker-registered", record.brokerId)
@@ -162,7 +163,7 @@ extension ClusterEvent {
             }
         }
 
-        private static func ofTopic(_ record: MetadataRecord, names: [Uuid: String]) -> Change? {
+        private static func topicChange(_ record: MetadataRecord, names: [Uuid: String]) -> Change? {
             switch record {
             case .topic(let record): return Change(kind: "topic-created", subject: record.name)
             case .removeTopic(let record):
@@ -188,9 +189,9 @@ extension ClusterEvent {
             return KeyTable.broker[key].map { $0.kind == .password } ?? true
         }
 
-        private static func ofSetting(_ record: MetadataRecord) -> Change? {
+        private static func settingChange(_ record: MetadataRecord) -> Change? {
             switch record {
-            // Clients of AMQP change these with each connection.
+            // Skip AMQP definitions, which can change with every client connection.
             case .config(let record) where MetadataKeyValueStore.isReserved(record.resourceName): return nil
             case .config(let record):
                 let kind = ConfigurationResource.Kind(rawValue: record.resourceType)
@@ -199,7 +200,7 @@ extension ClusterEvent {
                 return Change(
                     kind: record.value == nil ? "setting-removed" : "setting-changed", subject: record.name,
                     detail: owner,
-                    value: isSecret(record.name, kind: kind) ? "" : String((record.value ?? "").prefix(maxValue)))
+                    value: isSecret(record.name, kind: kind) ? "" : String((record.value ?? "").prefix(maxValueLength)))
             case .accessControlEntry(let record):
                 return Change(kind: "rule-created", subject: record.principal, detail: record.resourceName)
             case .removeAccessControlEntry: return Change(kind: "rule-deleted", subject: "a rule")

@@ -1,8 +1,7 @@
-// Options for formatting a node's storage: the first voters, and the levels of the cluster's features (KIP-853,
-// KIP-1022).
+// Options for formatting a node's storage: the initial voters and feature levels (KIP-853, KIP-1022).
 //
-// A node that belongs to a quorum of several must be formatted by a command, so that no two nodes begin two clusters. A
-// lone node formats itself, and so does one whose configuration names the voters and the cluster id.
+// A member of a multi-node quorum must be formatted explicitly, so that two nodes cannot bootstrap separate clusters. A
+// standalone node formats itself, as does a node whose configuration specifies the voters and the cluster ID.
 
 package import Basics
 package import ClusterImage
@@ -17,14 +16,14 @@ package struct FormatOptions: Sendable {
         case standalone
         /// These controllers, each as `ID@HOST:PORT:DIRECTORY`.
         case controllers([String])
-        /// None: the configuration names the voters, or the node joins an existing quorum.
+        /// No initial voters: the quorum is static, or the node joins an existing quorum.
         case none
     }
 
     var voters: Voters
     /// Feature levels that differ from the defaults of this release.
     package var levels: [String: Int16]
-    /// The first users.
+    /// The initial SCRAM credentials.
     package var users: [UserScramCredentialRecord] = []
 
     package init(voters: Voters, levels: [String: Int16] = [:]) {
@@ -32,7 +31,8 @@ package struct FormatOptions: Sendable {
         self.levels = levels
     }
 
-    /// Returns the options for a node that starts with empty log directories; throws if a command must format them.
+    /// Returns the options for formatting empty log directories at startup. Throws if `martlet storage format` is
+    /// required instead.
     package static func automatic(_ node: NodeConfiguration) throws(StartFailure) -> FormatOptions {
         guard !node.hasQuorumPeers || node[BrokerKeys.clusterId] != nil else {
             throw .refused(
@@ -42,7 +42,7 @@ package struct FormatOptions: Sendable {
         return try fromConfiguration(node)
     }
 
-    /// Returns the options that follow from the configuration; throws if it does not determine the first voters.
+    /// Derives the options from the configuration. Throws if it does not determine the initial voters.
     package static func fromConfiguration(_ node: NodeConfiguration) throws(StartFailure) -> FormatOptions {
         if !node.isController || !node.configuredVoters.isEmpty { return FormatOptions(voters: .none) }
         guard !node.hasQuorumPeers else {
@@ -53,8 +53,8 @@ package struct FormatOptions: Sendable {
         return FormatOptions(voters: .standalone)
     }
 
-    /// Sets the requested level of kraft.version. At level 0 the configuration names the voters; at level 1 an option
-    /// must. `isDynamic` says whether such an option was given.
+    /// Applies the requested kraft.version. Level 0 takes the voters from the configuration; level 1 requires a
+    /// command-line option that sets the initial voters. `isDynamic` tells whether such an option was given.
     package mutating func setKraftVersion(_ level: Int16, isDynamic: Bool, node: NodeConfiguration) throws(StartFailure)
     {
         let options = "--standalone, --initial-controllers or --no-initial-controllers"
@@ -75,14 +75,14 @@ package struct FormatOptions: Sendable {
 
     /// Returns the level of metadata.version for a release such as `4.1` or `4.1-IV0`.
     package static func metadataLevel(release: String) -> Int16? {
-        let first: [(release: String, level: Int16, count: Int16)] = [
+        let releases: [(release: String, level: Int16, count: Int16)] = [
             ("3.3", 7, 1), ("3.4", 8, 1), ("3.5", 9, 3), ("3.6", 12, 3), ("3.7", 15, 5), ("3.8", 20, 1), ("3.9", 21, 1),
             ("4.0", 22, 4), ("4.1", 26, 2), ("4.2", 28, 2), ("4.3", 30, 1), ("4.4", 31, 3),
         ]
         let parts = release.split(separator: "-", maxSplits: 1)
-        guard let name = parts.first, let known = first.first(where: { $0.release == name }) else { return nil }
+        guard let name = parts.first, let known = releases.first(where: { $0.release == name }) else { return nil }
         guard parts.count == 2 else { return known.level + known.count - 1 }
-        // Of the steps of 3.3, only the last one is supported.
+        // For release 3.3, only the last internal version (IV3) is supported.
         let shift: Int16 = name == "3.3" ? 3 : 0
         guard parts[1].hasPrefix("IV"), let step = Int16(parts[1].dropFirst(2)),
             (shift..<shift + known.count).contains(step)
@@ -90,25 +90,25 @@ package struct FormatOptions: Sendable {
         return known.level + step - shift
     }
 
-    /// Returns the directory id that the voters name for `node`; nil if they name none.
+    /// Returns the directory ID of `node` from the initial controllers list; nil if there is no such list.
     package func directory(of node: NodeId) throws(StartFailure) -> Uuid? {
-        guard case .controllers(let texts) = voters else { return nil }
-        let parsed = try FormatOptions.parse(texts)
-        guard let own = parsed.first(where: { $0.key.id == node }) else {
+        guard case .controllers(let specs) = voters else { return nil }
+        let parsed = try FormatOptions.parse(specs)
+        guard let localVoter = parsed.first(where: { $0.key.id == node }) else {
             throw .refused("the initial controllers do not name this node, whose node.id is \(node)")
         }
-        return own.key.directory
+        return localVoter.key.directory
     }
 
-    /// Returns the voters for the first checkpoint; nil if it names none.
-    package func record(own: Voter, node: NodeConfiguration) throws(StartFailure) -> VotersRecord? {
+    /// Returns the VotersRecord for the bootstrap checkpoint; nil if there are no initial voters.
+    package func record(localVoter: Voter, node: NodeConfiguration) throws(StartFailure) -> VotersRecord? {
         switch voters {
         case .none: return nil
-        case .standalone: return VoterSet([own]).record
-        case .controllers(let texts):
+        case .standalone: return VoterSet([localVoter]).record
+        case .controllers(let specs):
             let name = node.controllerListenerNames.first ?? "CONTROLLER"
             return VoterSet(
-                try FormatOptions.parse(texts).map { voter in
+                try FormatOptions.parse(specs).map { voter in
                     var voter = voter
                     voter.endpoints[0].name = name
                     return voter
@@ -117,9 +117,9 @@ package struct FormatOptions: Sendable {
         }
     }
 
-    private static func parse(_ texts: [String]) throws(StartFailure) -> [Voter] {
+    private static func parse(_ specs: [String]) throws(StartFailure) -> [Voter] {
         var voters: [Voter] = []
-        for text in texts {
+        for text in specs {
             let at = text.split(separator: "@", maxSplits: 1)
             let parts = at.count == 2 ? at[1].split(separator: ":") : []
             guard let id = at.first.flatMap({ Int32($0) }), id >= 0, parts.count >= 3,
@@ -137,22 +137,21 @@ package struct FormatOptions: Sendable {
     }
 
     private static let metadataVersion = "metadata.version"
-    private static let firstLevelWithUsers: Int16 = 11
-    private static let firstLevelWithEligibleLeaders: Int16 = 23
+    private static let scramMetadataVersion: Int16 = 11
+    private static let elrMetadataVersion: Int16 = 23
 
     /// Returns a feature's default level for a metadata.version, matching Kafka so that nodes of that release can join.
     /// Nil for independent features.
     private static func level(of feature: String, withMetadata level: Int16) -> Int16? {
-        // The levels of metadata.version with which the levels 1, 2 and so on begin.
+        // For each feature, the metadata.version levels at which its levels 1, 2 and so on become the default.
         let first: [String: [Int16]] = [
             "eligible.leader.replicas.version": [26], "group.version": [22], "share.version": [28, 31],
-            "streams.version": [29],
-            "transaction.version": [24, 24],
+            "streams.version": [29], "transaction.version": [24, 24],
         ]
         return first[feature].map { Int16(clamping: $0.count { $0 <= level }) }
     }
 
-    /// Returns the first records of a new cluster.
+    /// Validates the options and returns a new cluster's bootstrap records.
     package func records() throws(StartFailure) -> [VersionedRecord] {
         for (name, level) in levels.sorted(by: { $0.key < $1.key }) {
             guard let known = SupportedFeatures.all.first(where: { $0.name == name }) else {
@@ -164,13 +163,13 @@ package struct FormatOptions: Sendable {
             }
         }
         let metadataLevel = levels[FormatOptions.metadataVersion] ?? .max
-        guard users.isEmpty || metadataLevel >= FormatOptions.firstLevelWithUsers else {
-            throw .refused("users need metadata.version=\(FormatOptions.firstLevelWithUsers) (3.5) at least")
+        guard users.isEmpty || metadataLevel >= FormatOptions.scramMetadataVersion else {
+            throw .refused("users need metadata.version=\(FormatOptions.scramMetadataVersion) (3.5) at least")
         }
-        let replicas = "eligible.leader.replicas.version"
-        guard levels[replicas] ?? 0 == 0 || metadataLevel >= FormatOptions.firstLevelWithEligibleLeaders else {
+        let elrFeature = "eligible.leader.replicas.version"
+        guard levels[elrFeature] ?? 0 == 0 || metadataLevel >= FormatOptions.elrMetadataVersion else {
             throw .refused(
-                "\(replicas)=1 needs metadata.version=\(FormatOptions.firstLevelWithEligibleLeaders) (4.0) at least")
+                "\(elrFeature)=1 needs metadata.version=\(FormatOptions.elrMetadataVersion) (4.0) at least")
         }
         let features: [VersionedRecord] = SupportedFeatures.bootstrapRecords.compactMap { entry in
             guard case .featureLevel(var record) = entry.record else { return entry }

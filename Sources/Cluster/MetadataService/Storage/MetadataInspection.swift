@@ -1,6 +1,5 @@
-// Reads the metadata in a log directory for `martlet` commands: the newest complete snapshot and the log after it.
-// Changes nothing, and works beside a running node. Includes records that are not committed yet, but not the torn end
-// that a crash leaves.
+// Reads the metadata in a log directory for `martlet` commands: the newest complete snapshot and the log after it. It
+// is read-only and safe to use while the node runs. Includes uncommitted records, but not a torn write left by a crash.
 
 package import Basics
 package import ClusterImage
@@ -17,15 +16,15 @@ package struct MetadataInspection: Sendable {
     }
 
     package let image: ClusterImage
-    /// The voters in the log; empty if the configuration names them.
+    /// The voters stored in the log; empty for a static quorum.
     package let voters: [Voter]
     package let kraftVersion: Int16
     /// End offset of the snapshot; zero if there is none.
     package let snapshotEnd: Offset
-    /// Damage that ended the reading before the end of the log.
-    package let fault: String?
+    /// Describes the corruption that stopped the scan before the end of the log, if any.
+    package let corruption: String?
 
-    /// Reads the log directory `directory`; the directory of the metadata log itself works, too.
+    /// `directory` is either a log directory or the metadata partition's directory inside it.
     package init(_ directory: String, fileSystem: any FileSystem) throws(StorageError) {
         let name = "/" + MetadataStore.partition.description
         let root = directory.hasSuffix(name) ? String(directory.dropLast(name.utf8.count)) : directory
@@ -38,7 +37,7 @@ package struct MetadataInspection: Sendable {
             ClusterImage(clusterId: identity?.clusterId ?? ""), voters: VoterHistory(VoterSet()),
             directory: store.directory)
         snapshotEnd = try MetadataInspection.replaySnapshot(store, replay: &replay)
-        fault = try MetadataInspection.replayLog(store, from: snapshotEnd, replay: &replay)
+        corruption = try MetadataInspection.replayLog(store, from: snapshotEnd, replay: &replay)
         image = replay.image
         kraftVersion = replay.kraftVersion
         voters = replay.voters.latest.voters.map { voter in
@@ -48,7 +47,8 @@ package struct MetadataInspection: Sendable {
         }
     }
 
-    /// Applies the newest complete snapshot. The log has the records between it and a newer one that is incomplete.
+    /// Applies the newest complete snapshot. Newer incomplete snapshots can be skipped because the log still has their
+    /// records.
     private static func replaySnapshot(_ store: MetadataStore, replay: inout MetadataReplay) throws(StorageError)
         -> Offset
     {

@@ -1,4 +1,4 @@
-// Loads the metadata at the start of a node: the newest snapshot, and the records of the log after it.
+// Loads the metadata at startup and after a truncation, from the newest snapshot and the log records that follow it.
 
 import Basics
 import Bytes
@@ -19,8 +19,8 @@ package struct LoadedMetadata: Sendable {
     package var log: PartitionLog
     package var controller: Controller
     var quorum: Quorum
-    /// The feature levels from formatting, for the first leader.
-    var bootstrap: [VersionedRecord] = []
+    /// The feature levels chosen when storage was formatted. The first leader appends them.
+    var bootstrapRecords: [VersionedRecord] = []
     /// Bytes of the log after the newest snapshot.
     var bytesAfterSnapshot = 0
 }
@@ -57,17 +57,19 @@ package struct MetadataLoader: Sendable {
         let state = try store.readState()
         let start = try LogVerification.segments(in: store.directory, fileSystem: directory.fileSystem).first
         let snapshot = try newestSnapshot(reaching: start ?? .zero)
-        var bootstrap = try replaySnapshot(snapshot)
+        var bootstrapRecords = try replaySnapshot(snapshot)
         let end = snapshot?.file.end ?? .zero
         let log = try openLog(start: start, snapshot: end, maxEpoch: state.epoch)
-        // The log must begin again at the snapshot in two cases: the process ended after it had received the snapshot
-        // and before it had replaced the log, or the log has lost records that others had committed.
+        // Reset the log to the snapshot's end if the process exited between receiving the snapshot and replacing the
+        // log, or if the log lost records that other voters had committed.
         let last = (log.epochs.entries.last?.epoch ?? LeaderEpoch(0), log.endOffset)
         if let file = snapshot?.file, (file.epoch, end) > last || end > log.endOffset {
             try log.truncateFully(startingAt: end)
         }
         try replayLog(log, from: end)
-        if bootstrap.isEmpty, replay.image.level(of: "metadata.version") == 0 { bootstrap = try legacyBootstrap() }
+        if bootstrapRecords.isEmpty, replay.image.level(of: "metadata.version") == 0 {
+            bootstrapRecords = try legacyBootstrap()
+        }
         let id = snapshot.flatMap {
             $0.file.end == .zero ? nil : OffsetAndEpoch(end: $0.file.end, epoch: $0.file.epoch)
         }
@@ -82,11 +84,12 @@ package struct MetadataLoader: Sendable {
         return LoadedMetadata(
             store: store, loader: MetadataLoader(directory: directory, identity: identity, node: node, logger: logger),
             log: log,
-            controller: Controller(image: replay.image, node: node, seed: seed), quorum: quorum, bootstrap: bootstrap,
+            controller: Controller(image: replay.image, node: node, seed: seed), quorum: quorum,
+            bootstrapRecords: bootstrapRecords,
             bytesAfterSnapshot: replayedBytes)
     }
 
-    /// Loads the metadata up to the present end of the log.
+    /// Rebuilds the metadata up to the current log end offset.
     func reload(_ log: PartitionLog) throws(StorageError) -> ReloadedMetadata {
         var fresh = self
         let snapshot = try fresh.newestSnapshot(reaching: log.startOffset)
@@ -96,8 +99,8 @@ package struct MetadataLoader: Sendable {
             image: fresh.replay.image, snapshotVoters: fresh.replay.voters.voters(below: .zero))
     }
 
-    /// Returns the records in the bootstrap file of Kafka's earlier releases. Without that file a cluster begins at the
-    /// metadata.version of this release, as in Kafka.
+    /// Returns the records in the `bootstrap.checkpoint` file that older Kafka releases write. Without that file, a
+    /// cluster starts at this release's metadata.version, as in Kafka.
     private mutating func legacyBootstrap() throws(StorageError) -> [VersionedRecord] {
         let formatted = try replay.applySnapshot(store.legacyBootstrap(in: directory.path), endingAt: .zero)
         guard formatted.isEmpty else { return formatted }
@@ -106,7 +109,7 @@ package struct MetadataLoader: Sendable {
         }
     }
 
-    /// Applies the snapshot. Returns the records if it is the checkpoint from formatting.
+    /// Applies the snapshot or, if it is the bootstrap checkpoint, returns its records.
     private mutating func replaySnapshot(
         _ snapshot: (file: MetadataStore.SnapshotFile, batches: [RecordBatch])?
     ) throws(StorageError) -> [VersionedRecord] {
@@ -114,8 +117,9 @@ package struct MetadataLoader: Sendable {
         return try replay.applySnapshot(snapshot.batches, endingAt: snapshot.file.end)
     }
 
-    /// Returns the newest complete snapshot that the log continues. An incomplete one is skipped for an older one,
-    /// since the log has the records between them.
+    /// Returns the newest complete snapshot that ends at or after the log's `start`, after deleting obsolete and
+    /// partially transferred ones. A corrupt snapshot is skipped in favor of an older one, because the log has the
+    /// records in between.
     private func newestSnapshot(
         reaching start: Offset
     ) throws(StorageError) -> (file: MetadataStore.SnapshotFile, batches: [RecordBatch])? {
@@ -142,8 +146,8 @@ package struct MetadataLoader: Sendable {
         return nil
     }
 
-    /// Verifies and opens the log. Everything below `snapshot` was committed, and so it was durable on this node if
-    /// there is no other voter.
+    /// Verifies and opens the log. Everything below `snapshot` was committed, so on a single voter it must also have
+    /// been durable.
     private func openLog(
         start: Offset?, snapshot: Offset, maxEpoch: LeaderEpoch
     ) throws(StorageError) -> PartitionLog {
@@ -157,12 +161,13 @@ package struct MetadataLoader: Sendable {
         let verification = try LogVerification(
             directory: store.directory, fileSystem: directory.fileSystem, recoveryPoint: recoveryPoint,
             isClean: directory.isClean, maxEpoch: maxEpoch)
-        if let cut = try verification.run() {
+        if let truncation = try verification.run() {
             logger.warning(
                 "metadata", message: "truncated the metadata log: its end was not durable before the last stop",
                 fields: [
-                    ("file", cut.path), ("position", "\(cut.position)"), ("bytes", "\(cut.byteCount)"),
-                    ("offset", "\(cut.offset)"), ("reason", "\(cut.cause)"),
+                    ("file", truncation.path), ("position", "\(truncation.position)"),
+                    ("bytes", "\(truncation.byteCount)"),
+                    ("offset", "\(truncation.offset)"), ("reason", "\(truncation.cause)"),
                 ])
         }
         var settings = LogConfiguration()

@@ -1,4 +1,4 @@
-// Metadata records in batches of the log, and the control records of the quorum (KIP-595, KIP-630, KIP-853).
+// Encodes metadata records and KRaft control records for the log (KIP-595, KIP-630, KIP-853).
 //
 //     control record key:  version int16 (0) | type int16
 //                          2 leader change, 3 snapshot header, 4 snapshot footer, 5 kraft version, 6 voters
@@ -8,8 +8,8 @@ import ClusterImage
 import KafkaProtocol
 import Records
 
-/// The types of control records that concern the quorum.
-enum ControlType: Int16 {
+/// The KRaft control record types.
+enum RaftControlType: Int16 {
     case leaderChange = 2
     case snapshotHeader = 3
     case snapshotFooter = 4

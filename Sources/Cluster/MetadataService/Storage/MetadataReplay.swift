@@ -1,5 +1,5 @@
-// Applies batches of the metadata log and its snapshots to the image, the voters and the level of kraft.version. Used
-// at the start, after a truncation, and by `MetadataInspection`.
+// Replays metadata log batches and snapshots to rebuild the image, the voter history and the kraft.version level. Used
+// at startup, after a truncation, and by `MetadataInspection`.
 
 import Basics
 import Bytes
@@ -11,7 +11,7 @@ import Records
 
 struct MetadataReplay: Sendable {
     private(set) var image: ClusterImage
-    /// The voters of the configuration or snapshot, followed by those in the log.
+    /// The voter set from the configuration or snapshot, followed by those in the log.
     private(set) var voters: VoterHistory
     private(set) var kraftVersion: Int16 = 0
     /// For error messages.
@@ -27,43 +27,44 @@ struct MetadataReplay: Sendable {
     mutating func apply(_ batch: RecordBatch) throws(StorageError) {
         for (offset, record) in try decode(batch) {
             if batch.header.isControl {
-                try control(record, at: offset)
+                try applyControlRecord(record, at: offset)
                 image.skip(to: offset + 1)
             } else if let value = record.value {
-                image.replay(try metadata(value), at: offset)
+                image.replay(try decodeMetadataRecord(value), at: offset)
             }
         }
     }
 
-    /// Applies a snapshot of everything below `end`; its records have offsets of their own. The records of the
-    /// checkpoint from formatting, which ends at zero, are returned and not applied: the first leader writes them to
-    /// the log.
+    /// Applies a snapshot of everything below `end`. Offsets inside a snapshot are unrelated to log offsets. The
+    /// metadata records of the bootstrap checkpoint (`end` is zero) are returned instead of applied, because the first
+    /// leader writes them to the log.
     mutating func applySnapshot(_ snapshot: [RecordBatch], endingAt end: Offset) throws(StorageError)
         -> [VersionedRecord]
     {
-        var formatted: [VersionedRecord] = []
+        var bootstrapRecords: [VersionedRecord] = []
         for batch in snapshot {
             for (_, record) in try decode(batch) {
                 if batch.header.isControl {
-                    try control(record, at: nil)
+                    try applyControlRecord(record, at: nil)
                 } else if let value = record.value, end == .zero {
-                    formatted.append(
-                        VersionedRecord(try metadata(value), version: MetadataRecord.version(of: ByteSlice(value)) ?? 0)
+                    bootstrapRecords.append(
+                        VersionedRecord(
+                            try decodeMetadataRecord(value), version: MetadataRecord.version(of: ByteSlice(value)) ?? 0)
                     )
                 } else if let value = record.value {
-                    image.replay(try metadata(value), at: .none)
+                    image.replay(try decodeMetadataRecord(value), at: .none)
                 }
             }
         }
         image.skip(to: end)
-        return formatted
+        return bootstrapRecords
     }
 
     /// Applies a control record. `offset` is its position in the log; nil in a snapshot.
-    private mutating func control(_ record: PlainRecord, at offset: Offset?) throws(StorageError) {
+    private mutating func applyControlRecord(_ record: PlainRecord, at offset: Offset?) throws(StorageError) {
         guard let value = record.value else { return }
         do {
-            switch ControlType(key: record.key) {
+            switch RaftControlType(key: record.key) {
             case .voters:
                 let found = VoterSet(try VotersRecord(decoding: ByteSlice(value), version: 0))
                 if let offset { voters.append(found, at: offset) } else { voters = VoterHistory(found) }
@@ -84,7 +85,7 @@ struct MetadataReplay: Sendable {
         }
     }
 
-    private func metadata(_ value: [UInt8]) throws(StorageError) -> MetadataRecord {
+    private func decodeMetadataRecord(_ value: [UInt8]) throws(StorageError) -> MetadataRecord {
         do {
             return try MetadataRecord(decoding: ByteSlice(value))
         } catch {

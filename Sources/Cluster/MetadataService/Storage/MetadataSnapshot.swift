@@ -1,12 +1,12 @@
-// Snapshots of the metadata log (KIP-630). The name of a file has the end offset of the snapshot and the epoch of the
-// last record below it. A file has these batches:
+// Metadata snapshot files (KIP-630). The file name contains the snapshot's end offset and the epoch of its last record.
+// The layout is:
 //
 //     control batch    snapshot header with the timestamp of the last record below the end; kraft.version; voters
 //     batches          the image as records, whose offsets begin at 0
 //     control batch    snapshot footer, without which the file is incomplete
 //
-// A snapshot is written under another name, synced and renamed, and its directory is synced. Only then may the log
-// below its end be deleted, oldest segments first.
+// A snapshot is written to a temporary file, synced and renamed, and then its directory is synced. Only then may the
+// log below its end offset be deleted, oldest segments first.
 
 import Basics
 import Bytes
@@ -21,24 +21,24 @@ import Records
 struct MetadataSnapshot: Sendable {
     var end: Offset
     var epoch: LeaderEpoch
-    /// Nil if the configuration names the voters (kraft.version 0).
+    /// Nil for a static quorum (kraft.version 0).
     var voters: VotersRecord?
     var records: [VersionedRecord]
     /// Timestamp of the last record below `end`.
     var timestamp: Timestamp
 
-    /// Bytes of records after which a batch ends.
+    /// A new batch starts after this many bytes of records.
     private static let maxBatchBytes = 512 << 10
 
     /// Returns the batches of the snapshot file.
     func batches(at time: Timestamp) -> [RecordBatch] {
-        var controls = [
-            ControlType.snapshotHeader.record(
+        var controlRecords = [
+            RaftControlType.snapshotHeader.record(
                 SnapshotHeaderRecord { $0.lastContainedLogTimestamp = timestamp.milliseconds })
         ]
         if let voters {
-            controls.append(ControlType.kraftVersion.record(KRaftVersionRecord { $0.kRaftVersion = 1 }))
-            controls.append(ControlType.voters.record(voters))
+            controlRecords.append(RaftControlType.kraftVersion.record(KRaftVersionRecord { $0.kRaftVersion = 1 }))
+            controlRecords.append(RaftControlType.voters.record(voters))
         }
         var batches: [RecordBatch] = []
         var next = Offset.zero
@@ -47,7 +47,7 @@ struct MetadataSnapshot: Sendable {
                 RecordBatch(plain: records, at: next, epoch: epoch, timestamp: time, isControl: isControl))
             next = next + Int64(records.count)
         }
-        add(controls, isControl: true)
+        add(controlRecords, isControl: true)
         var pending: [PlainRecord] = []
         var bytes = 0
         for record in records {
@@ -60,7 +60,7 @@ struct MetadataSnapshot: Sendable {
             bytes = 0
         }
         if !pending.isEmpty { add(pending, isControl: false) }
-        add([ControlType.snapshotFooter.record(SnapshotFooterRecord())], isControl: true)
+        add([RaftControlType.snapshotFooter.record(SnapshotFooterRecord())], isControl: true)
         return batches
     }
 }
@@ -104,8 +104,8 @@ extension MetadataStore {
         try batches(in: directory + "/" + snapshot.name)
     }
 
-    /// Returns the bootstrap records that formatting with Kafka's earlier releases writes beside the log; none if there
-    /// is no such file.
+    /// Returns the batches in the `bootstrap.checkpoint` file that older Kafka releases write when formatting; empty if
+    /// the file does not exist.
     func legacyBootstrap(in directory: String) throws(StorageError) -> [RecordBatch] {
         let path = directory + "/bootstrap.checkpoint"
         return try fileSystem.storage.attributes(path) == nil ? [] : batches(in: path)
@@ -125,9 +125,9 @@ extension MetadataStore {
         return batches
     }
 
-    private static func controlTypes(_ batch: RecordBatch) -> [ControlType?]? {
+    private static func controlTypes(_ batch: RecordBatch) -> [RaftControlType?]? {
         guard batch.header.isControl else { return nil }
-        return try? batch.plainRecords().map { ControlType(key: $0.record.key) }
+        return try? batch.plainRecords().map { RaftControlType(key: $0.record.key) }
     }
 
     /// Writes and syncs a snapshot.
@@ -140,7 +140,7 @@ extension MetadataStore {
 
     // MARK: Snapshot transfer
 
-    /// Returns up to `maxBytes` bytes of a snapshot from `position` on, and its size.
+    /// Returns up to `maxBytes` bytes of a snapshot starting at `position`, and the snapshot's total size.
     func readChunk(of id: OffsetAndEpoch, at position: Int, maxBytes: Int) throws(StorageError) -> (
         bytes: ByteSlice, size: Int
     ) {
@@ -186,21 +186,21 @@ extension MetadataStore {
         }
     }
 
-    /// Removes old snapshots and the log below the oldest remaining one, as `retention` allows. A damaged snapshot does
-    /// not count, since a start skips it. It is removed with the log below the next one.
-    func clean(_ log: PartitionLog, retention: SnapshotRetention, now: Timestamp) throws(StorageError) {
-        var known: [SnapshotDescription] = []
+    /// Deletes old snapshots, and the log below the oldest remaining one, according to `retention`. A corrupt snapshot
+    /// is ignored, as it is at startup, and is deleted along with the log below the next snapshot.
+    func applyRetention(_ log: PartitionLog, retention: SnapshotRetention, now: Timestamp) throws(StorageError) {
+        var readable: [SnapshotDescription] = []
         for snapshot in try snapshots() {
             let path = directory + "/" + snapshot.name
             let size = try fileSystem.storage.attributes(path)?.size ?? 0
             do throws(StorageError) {
-                known.append(
+                readable.append(
                     SnapshotDescription(end: snapshot.end, byteCount: size, timestamp: try timestamp(of: path)))
             } catch .corrupt {
                 continue
             }
         }
-        let start = retention.start(known, segments: log.segmentSizes, start: log.startOffset, now: now)
+        let start = retention.start(readable, segments: log.segmentSizes, start: log.startOffset, now: now)
         guard start > log.startOffset else { return }
         log.advanceStart(to: start)
         for path in try log.removeBelowStart() { try fileSystem.storage.remove(path) }

@@ -1,5 +1,5 @@
-// The metadata log on disk: the directory `__cluster_metadata-0` with its segments, `quorum-state` and snapshots, and
-// the formatting of an empty one.
+// Formats, reads and writes the `__cluster_metadata-0` directory, which holds the metadata log's segments,
+// `quorum-state` and snapshots.
 //
 //     quorum-state                                        JSON: leader, epoch and vote, which must survive a restart
 //     00000000000000000000-0000000000.checkpoint          written by formatting: kraft.version, voters, feature levels
@@ -16,10 +16,10 @@ package import KafkaProtocol
 package import Log
 import Raft
 
-/// The files of the metadata log. The starting thread uses them first, then the controller's loop and the pool.
+/// The metadata log's files. Used by the startup thread first, and then by the controller's loop and the thread pool.
 package struct MetadataStore: Sendable {
     package static let partition = TopicPartition(TopicName.metadata, 0)
-    static let stateName = "quorum-state"
+    static let stateFileName = "quorum-state"
 
     let directory: String
     let fileSystem: any FileSystem
@@ -32,16 +32,16 @@ package struct MetadataStore: Sendable {
     // MARK: Quorum state
 
     func readState() throws(StorageError) -> QuorumState {
-        let path = directory + "/" + MetadataStore.stateName
+        let path = directory + "/" + MetadataStore.stateFileName
         guard let text = try CheckpointFile.content(path, fileSystem: fileSystem)?.string else { return QuorumState() }
         guard let epoch = JsonField.integer("leaderEpoch", in: text),
             let leader = JsonField.integer("leaderId", in: text)
         else { throw .malformed(path: path, reason: "has no leader or epoch") }
-        guard epoch >= 0, epoch < QuorumState.epochEnd.rawValue else {
+        guard epoch >= 0, epoch < QuorumState.firstInvalidEpoch.rawValue else {
             throw .malformed(
                 path: path,
                 reason:
-                    "leaderEpoch \(epoch) is no epoch that elections lead to (0 to \(QuorumState.epochEnd.rawValue - 1)):"
+                    "leaderEpoch \(epoch) is no epoch that elections lead to (0 to \(QuorumState.firstInvalidEpoch.rawValue - 1)):"
                     + " the file is damaged, or a damaged controller sent the epoch. Restore the file from a backup, or set leaderEpoch"
                     + " to the highest epoch that the controllers' logs name with \"leads the quorum\"")
         }
@@ -56,7 +56,7 @@ package struct MetadataStore: Sendable {
             "{\"leaderId\":\(state.leader),\"leaderEpoch\":\(state.epoch),\"votedId\":\(state.votedFor),"
             + "\"votedDirectoryId\":\"\(state.votedDirectory)\",\"data_version\":1}"
         try CheckpointFile.replace(
-            MetadataStore.stateName, in: directory, with: ByteSlice(Array(text.utf8)), fileSystem: fileSystem)
+            MetadataStore.stateFileName, in: directory, with: ByteSlice(Array(text.utf8)), fileSystem: fileSystem)
     }
 
     // MARK: Formatting
@@ -67,7 +67,7 @@ package struct MetadataStore: Sendable {
         return try fileSystem.storage.entries(directory).allSatisfy { SegmentFiles.parse($0.name) == nil }
     }
 
-    /// Writes the first checkpoint of a cluster. `voters` is nil if the configuration or the leader names them.
+    /// Writes the bootstrap checkpoint. `voters` is nil for a static quorum or a node that joins an existing one.
     package func format(
         voters: VotersRecord?, records: [VersionedRecord], at time: Timestamp
     ) throws(StorageError) {
@@ -83,7 +83,7 @@ package struct MetadataStore: Sendable {
     }
 }
 
-/// Reads values from the small JSON files that Kafka writes; they are flat, and their strings have no quotes.
+/// Extracts values from the small JSON files that Kafka writes. Assumes a flat object whose strings contain no quotes.
 enum JsonField {
     static func integer(_ name: String, in text: String) -> Int64? {
         guard let range = text.firstRange(of: "\"\(name)\":") else { return nil }

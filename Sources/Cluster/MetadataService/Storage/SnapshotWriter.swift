@@ -1,7 +1,7 @@
-// Writes snapshots of the metadata when they are due, and removes the log and the snapshots that they replace.
+// Writes metadata snapshots when they are due, and deletes the log segments and snapshots that they supersede.
 //
-// Owner: the controller's loop. The pool writes the files, one snapshot at a time. A failed snapshot is logged and has
-// no other effect, since the log is complete without it.
+// Owner: the controller's loop. Files are written on the thread pool, one snapshot at a time. A failed snapshot is only
+// logged, because the log is complete without it.
 
 import Basics
 import ClusterImage
@@ -12,10 +12,10 @@ import Log
 import Raft
 
 package final class SnapshotWriter {
-    private struct Committed: Sendable {
+    private struct CommittedState: Sendable {
         var image: ClusterImage
         var epoch: LeaderEpoch
-        /// Nil if the configuration names the voters.
+        /// Nil for a static quorum.
         var voters: VotersRecord?
         var timestamp: Timestamp
     }
@@ -27,11 +27,11 @@ package final class SnapshotWriter {
     private let retention: SnapshotRetention
     private let logger: Logger
     private var schedule: SnapshotSchedule
-    private var newest: Committed?
+    private var newest: CommittedState?
     private var timer: TimerToken?
     private var isWriting = false
     /// End offset of the newest snapshot.
-    private var lastEnd: Offset
+    private var lastSnapshotEnd: Offset
     private var isClosed = false
     /// Called after each snapshot with the new log start offset, and with the epoch of the last record below it.
     var onWritten: ((OffsetAndEpoch, _ start: Offset, _ startEpoch: LeaderEpoch) -> Void)?
@@ -42,7 +42,7 @@ package final class SnapshotWriter {
         self.loop = loop
         self.environment = environment
         store = loaded.store
-        lastEnd = loaded.quorum.log.snapshot?.end ?? .none
+        lastSnapshotEnd = loaded.quorum.log.snapshot?.end ?? .none
         log = loaded.log
         self.logger = logger
         let interval = node[BrokerKeys.metadataLogMaxSnapshotIntervalMs]
@@ -54,19 +54,19 @@ package final class SnapshotWriter {
         retention = SnapshotRetention(maxBytes: bytes < 0 ? nil : bytes, maxAge: age < 0 ? nil : .milliseconds(age))
     }
 
-    func appended(_ byteCount: Int) { schedule.appended(byteCount) }
+    func recordAppend(_ byteCount: Int) { schedule.recordAppend(byteCount) }
 
     /// Receives the newest committed image. `timestamp` is that of its last record.
-    func committed(_ image: ClusterImage, epoch: LeaderEpoch, voters: VotersRecord?, timestamp: Timestamp) {
+    func recordCommit(_ image: ClusterImage, epoch: LeaderEpoch, voters: VotersRecord?, timestamp: Timestamp) {
         // A snapshot from the leader may already have this metadata.
-        guard image.endOffset > lastEnd else { return }
-        newest = Committed(image: image, epoch: epoch, voters: voters, timestamp: timestamp)
-        schedule.committed()
+        guard image.endOffset > lastSnapshotEnd else { return }
+        newest = CommittedState(image: image, epoch: epoch, voters: voters, timestamp: timestamp)
+        schedule.recordCommit()
         writeIfDue()
     }
 
-    /// A snapshot from the leader has replaced the log.
-    func installed(_ id: OffsetAndEpoch) { lastEnd = max(lastEnd, id.end) }
+    /// Call when a snapshot fetched from the leader replaces the log.
+    func snapshotInstalled(_ id: OffsetAndEpoch) { lastSnapshotEnd = max(lastSnapshotEnd, id.end) }
 
     func close() {
         isClosed = true
@@ -75,8 +75,8 @@ package final class SnapshotWriter {
 
     private func writeIfDue() {
         guard !isWriting, !isClosed, let newest, !newest.image.isInTransaction else { return }
-        guard schedule.isDue(at: loop.now) else { return wait() }
-        schedule.began(at: loop.now)
+        guard schedule.isDue(at: loop.now) else { return scheduleNextSnapshot() }
+        schedule.snapshotStarted(at: loop.now)
         isWriting = true
         self.newest = nil
         let store = store
@@ -91,9 +91,8 @@ package final class SnapshotWriter {
                 try store.write(
                     MetadataSnapshot(
                         end: newest.image.endOffset, epoch: newest.epoch, voters: newest.voters,
-                        records: newest.image.records,
-                        timestamp: newest.timestamp), at: clock.wallClock)
-                try store.clean(log, retention: retention, now: clock.wallClock)
+                        records: newest.image.records, timestamp: newest.timestamp), at: clock.wallClock)
+                try store.applyRetention(log, retention: retention, now: clock.wallClock)
                 first = try store.snapshots().first { $0.end == log.startOffset }
                 failure = nil
             } catch {
@@ -101,12 +100,12 @@ package final class SnapshotWriter {
             }
             let id = OffsetAndEpoch(end: newest.image.endOffset, epoch: newest.epoch)
             let startEpoch = first?.epoch
-            writer.confinement.post { writer.value.written(id, startEpoch: startEpoch, failure: failure) }
+            writer.confinement.post { writer.value.writeFinished(id, startEpoch: startEpoch, failure: failure) }
         }
     }
 
     /// Sets a timer for the time at which the next snapshot is due.
-    private func wait() {
+    private func scheduleNextSnapshot() {
         guard timer == nil, let due = schedule.dueAt else { return }
         timer = loop.schedule(at: due) {
             self.timer = nil
@@ -114,14 +113,14 @@ package final class SnapshotWriter {
         }
     }
 
-    private func written(_ id: OffsetAndEpoch, startEpoch: LeaderEpoch?, failure: StorageError?) {
+    private func writeFinished(_ id: OffsetAndEpoch, startEpoch: LeaderEpoch?, failure: StorageError?) {
         isWriting = false
         if let failure {
             logger.error(
                 "metadata", message: "cannot write a metadata snapshot; the log grows until one succeeds",
                 fields: [("end", "\(id.end)"), ("reason", "\(failure)")])
         } else {
-            lastEnd = max(lastEnd, id.end)
+            lastSnapshotEnd = max(lastSnapshotEnd, id.end)
             logger.info("metadata", message: "wrote a metadata snapshot", fields: [("end", "\(id.end)")])
             onWritten?(id, startEpoch == nil ? .zero : log.startOffset, startEpoch ?? id.epoch)
         }

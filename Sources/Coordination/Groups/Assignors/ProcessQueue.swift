@@ -18,7 +18,7 @@ struct ProcessQueue {
 
     mutating func push(_ process: Int, load: Double) { entries.insert(Entry(process: process, load: load)) }
 
-    mutating func pop() -> Int? { entries.popMin()?.process }
+    mutating func pop() -> Int? { entries.minPop()?.process }
 
     /// Sorts `items` in the iteration order of a Java hash table with this initial capacity. Items in one bucket keep
     /// their order.

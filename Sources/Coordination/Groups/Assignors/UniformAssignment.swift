@@ -52,7 +52,7 @@ enum UniformAssignment {
         _ problem: AssignmentProblem, kept: [[Int]], subscribers: [[Int]], owners: inout PartitionOwners
     ) {
         var balance = PartitionBalance(
-            owners: owners.owners, formerOwners: kept, subscribers: subscribers, memberCount: problem.members.count)
+            owners: owners.owners, previousOwners: kept, subscribers: subscribers, memberCount: problem.members.count)
         balance.rebalance()
         for (topic, partitions) in balance.owners.enumerated() {
             for (partition, owner) in partitions.enumerated() where owners.owners[topic][partition] != owner {
@@ -201,5 +201,5 @@ struct MemberHeap {
 
     mutating func push(_ load: Int, member: Int) { entries.insert(Entry(load: load, member: member)) }
 
-    mutating func pop() -> (load: Int, member: Int)? { entries.popMin().map { ($0.load, $0.member) } }
+    mutating func pop() -> (load: Int, member: Int)? { entries.minPop().map { ($0.load, $0.member) } }
 }

@@ -13,8 +13,7 @@ extension ConsumerGroup {
         let needsId = version >= 1 || request.memberEpoch > 0 || request.memberEpoch == ConsumerGroupMember.leaving
         let texts: [(String?, String)] = [
             (needsId ? request.memberId : nil, "MemberId"), (request.groupId, "GroupId"),
-            (request.instanceId, "InstanceId"),
-            (request.rackId, "RackId"),
+            (request.instanceId, "InstanceId"), (request.rackId, "RackId"),
         ]
         if let error = GroupError.firstEmpty(texts) { return error }
         if let message = epochError(request) { return GroupError(.invalidRequest, message: message) }

@@ -13,8 +13,7 @@ import KafkaProtocol
 extension ConsumerGroup {
     mutating func leave(
         _ request: ConsumerGroupHeartbeatRequest, token: ReplyToken<ConsumerGroupHeartbeatResponse>,
-        context: GroupContext,
-        result: inout GroupResult
+        context: GroupContext, result: inout GroupResult
     ) throws(GroupError) -> ClassicMembers? {
         var memberId = request.memberId
         if let instance = request.instanceId {

@@ -112,8 +112,7 @@ extension ConsumerGroup {
             group.history.record(
                 .migrated, reason: "from the classic protocol to the consumer protocol", moment: context.moment)
             _ = group.heartbeat(request, client: client, token: token, context: context, result: &trial)
-            guard let response = trial.reply(to: token),
-                !response.errorCode.isError
+            guard let response = trial.reply(to: token), !response.errorCode.isError
             else {
                 result.replies += trial.replies
                 return nil

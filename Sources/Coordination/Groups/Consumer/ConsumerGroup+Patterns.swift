@@ -85,7 +85,7 @@ extension ConsumerGroup {
         guard var progress = matching else { return }
         var steps = ConsumerGroup.stepsPerTick
         while steps > 0, progress.openNext(context.settings, steps: &steps) {
-            progress.matchNames(context.image.accessRules, steps: &steps)
+            progress.matchNames(context.image.acls, steps: &steps)
         }
         guard progress.open == nil, progress.waiting.isEmpty else {
             matching = progress
@@ -126,7 +126,7 @@ extension PatternMatching {
 
     /// Matches the open expression with the next names until `steps` are used, and closes it after the last one. It
     /// gets at most as many topics as fit into a record.
-    fileprivate mutating func matchNames(_ rules: AccessRules, steps: inout Int) {
+    fileprivate mutating func matchNames(_ rules: AclIndex, steps: inout Int) {
         guard var scan = open.take() else { return }
         while scan.count < topics.count, scan.remainingBytes >= 0 {
             guard steps > 0 else {
@@ -137,7 +137,7 @@ extension PatternMatching {
             scan.count += 1
             steps -= scan.pattern.steps(for: name)
             guard scan.pattern.matches(name),
-                subject?.may(.describe, resource: Resource(.topic, name: name), by: rules) ?? true
+                subject?.isAuthorized(.describe, resource: Resource(.topic, name: name), by: rules) ?? true
             else { continue }
             scan.remainingBytes -= name.utf8.count + 2
             if scan.remainingBytes >= 0 { scan.topics.insert(name) }

@@ -49,7 +49,7 @@ extension StreamsGroup {
             return (configured?.problem, [])
         }
         func may(_ resource: Resource) -> Bool {
-            client.subject?.may(.create, resource: resource, by: context.image.accessRules) ?? true
+            client.subject?.isAuthorized(.create, resource: resource, by: context.image.acls) ?? true
         }
         let denied = may(.cluster) ? [] : missing.map(\.name).filter { !may(Resource(.topic, name: $0)) }
         var topics: [CreateTopicsRequest.CreatableTopic] = []

@@ -39,7 +39,7 @@ extension AmqpChannel {
         }
         try client.require(.configure, subject: .exchange(declaration.name), for: .exchangeDeclare)
         let created = try Exchange(declaration)
-        if created.isDelayed, let gap = engine.node.featureGaps[.delaysAndIds], gap.isCertain {
+        if created.isDelayed, let gap = engine.node.blockedFeatures[.delaysAndIds], gap.isConfirmed {
             throw AmqpError(
                 .preconditionFailed, explanation: "no delayed exchange can be declared until \(gap.enablingCondition)")
         }
@@ -204,7 +204,7 @@ extension AmqpChannel {
 
     /// Durable queues store their acknowledgements as share group state.
     private func requireShareGroups() throws(AmqpError) {
-        if let gap = engine.node.featureGaps[.shareGroups], gap.isCertain {
+        if let gap = engine.node.blockedFeatures[.shareGroups], gap.isConfirmed {
             throw AmqpError(
                 .preconditionFailed, explanation: "no durable queue can be declared until \(gap.enablingCondition)")
         }

@@ -51,7 +51,7 @@ final class QueueAppender {
     /// The size limit for a batch of more than one message.
     static let maxBatchBytes = 256 << 10
 
-    private typealias Item = (message: Message, then: (PublishOutcome) -> Void)
+    private typealias Item = (message: Message, completion: (PublishOutcome) -> Void)
 
     private struct InFlightBatch {
         let number: Int64
@@ -189,7 +189,7 @@ final class QueueAppender {
         isStalled = false
         lastProgress = engine.loop.now
         finishedCount += items.count
-        for item in items { item.then(outcome) }
+        for item in items { item.completion(outcome) }
     }
 
     private func failBatch(_ items: [Item], reason: String) {

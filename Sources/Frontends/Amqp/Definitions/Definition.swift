@@ -142,8 +142,7 @@ extension ExchangeDeclaration {
     var table: FieldTable {
         [
             "type": .text(type.bytes), "durable": .bool(isDurable), "auto_delete": .bool(isAutoDelete),
-            "internal": .bool(isInternal),
-            "arguments": .table(arguments),
+            "internal": .bool(isInternal), "arguments": .table(arguments),
         ]
     }
 }
@@ -152,16 +151,14 @@ extension QueueDeclaration {
     init(_ table: FieldTable) {
         self.init(
             host: table["vhost"]?.name ?? "/", name: table["name"]?.name ?? "", isPassive: false,
-            isDurable: table.has("durable"),
-            isExclusive: table["owner"] != nil, isAutoDelete: table.has("auto_delete"),
+            isDurable: table.has("durable"), isExclusive: table["owner"] != nil, isAutoDelete: table.has("auto_delete"),
             arguments: table["arguments"]?.table ?? [:])
     }
 
     var table: FieldTable {
         [
             "name": .text(name.bytes), "vhost": .text(host.bytes), "durable": .bool(isDurable),
-            "auto_delete": .bool(isAutoDelete),
-            "arguments": .table(arguments),
+            "auto_delete": .bool(isAutoDelete), "arguments": .table(arguments),
         ]
     }
 
@@ -223,7 +220,7 @@ struct DefinitionChange {
     }
     /// Deletes the topic. If `epoch` is given, the leader must not have changed since.
     mutating func removeTopic(_ id: Uuid, in epoch: LeaderEpoch? = nil) {
-        remove(StoredDefinitions.topicKey, value: "\(id)" + (epoch.map { " \($0.rawValue)" } ?? ""))
+        remove(StoredDefinitions.deleteTopicKey, value: "\(id)" + (epoch.map { " \($0.rawValue)" } ?? ""))
     }
 
     private mutating func add(_ operation: ConfigurationChange.Operation, key: String, value: String?) {

@@ -55,7 +55,7 @@ final class DefinitionTable {
         let previous = exchange(&image, with: view.image)
         // A node's first views are not consecutive, so their difference must be computed.
         let changed = previous.map {
-            view.changes.since == $0.endOffset ? view.changes : ImageChanges(from: $0, to: view.image)
+            view.changes.previousEndOffset == $0.endOffset ? view.changes : ImageChanges(from: $0, to: view.image)
         }
         var removed: [Entry] = []
         var added: [Entry] = []
@@ -73,7 +73,7 @@ final class DefinitionTable {
         if previous?.brokers != view.image.brokers {
             for queue in queues.values where !hasLiveHomeBroker(queue) { abandon(queue) }
         }
-        let topics = changed.map { view.changed.union($0.topics) } ?? Set(view.image.topics.keys)
+        let topics = changed.map { view.changedTopicIds.union($0.topics) } ?? Set(view.image.topics.keys)
         // A deleted topic frees its name first.
         for id in topics where view.image.topics[id] == nil { updateTopic(id, name: nil) }
         for id in topics { if let topic = view.image.topics[id] { updateTopic(id, name: topic.name) } }

@@ -19,16 +19,13 @@ struct Policy {
     private static let unsupportedKeys: [QueueSettings.Kind: Set<ShortString>] = [
         .classic: [
             "max-age", "stream-max-segment-size-bytes", "delivery-limit", "dead-letter-strategy",
-            "max-in-memory-length",
-            "max-in-memory-bytes", "target-group-size",
+            "max-in-memory-length", "max-in-memory-bytes", "target-group-size",
         ],
         .quorum: ["max-age", "stream-max-segment-size-bytes", "queue-mode", "queue-master-locator"],
         .stream: [
             "expires", "message-ttl", "dead-letter-exchange", "dead-letter-routing-key", "dead-letter-strategy",
-            "max-length",
-            "max-in-memory-length", "max-in-memory-bytes", "overflow", "queue-mode", "delivery-limit",
-            "queue-master-locator",
-            "target-group-size",
+            "max-length", "max-in-memory-length", "max-in-memory-bytes", "overflow", "queue-mode", "delivery-limit",
+            "queue-master-locator", "target-group-size",
         ],
     ]
 

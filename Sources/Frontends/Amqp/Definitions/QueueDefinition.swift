@@ -24,7 +24,7 @@ final class QueueDefinition {
     /// The effective settings, including policies.
     var settings: QueueSettings
     /// The names of the applied policy and operator policy.
-    var policies: (usual: ShortString?, ofOperator: ShortString?)
+    var policies: (user: ShortString?, operatorPolicy: ShortString?)
     /// The leader epoch in which this broker decided to delete the queue.
     var deletionEpoch: LeaderEpoch?
     /// Nil until this broker has counted something as its leader.

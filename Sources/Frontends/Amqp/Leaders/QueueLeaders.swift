@@ -305,7 +305,7 @@ final class QueueLeaders {
             epoch < log.epochs.latest ?? epoch,
             let end = log.epochs.endOffset(for: epoch, end: log.endOffset)?.end.rawValue
         else { return nil }
-        return attachment.claims.contains { $0.mark.id >= end } || attachment.unstored.contains { $0.id >= end }
+        return attachment.claims.contains { $0.ref.id >= end } || attachment.unstored.contains { $0.id >= end }
             ? end : nil
     }
 

@@ -53,8 +53,7 @@ final class QueueLog {
     func append(_ batch: ByteSlice, completion: @escaping (QueueAppendResult) -> Void) {
         let operation = AppendOperation(
             engine.context, for: InternalCaller(engine.context), count: 1, acks: -1, timeoutMs: 10_000,
-            allowsZstd: false,
-            checkTransaction: { _, _, _, finish in finish(.failure(MalformedPeerMessage())) },
+            allowsZstd: false, checkTransaction: { _, _, _, finish in finish(.failure(MalformedPeerMessage())) },
             finish: { [self] operation in
                 if case .stored(let base, _, _) = operation.parts[0].result { cacheIfNext(batch, at: base) }
                 completion(operation.parts[0].result.map(QueueLog.appendResult) ?? .retry)
@@ -145,7 +144,7 @@ final class QueueLog {
         switch result {
         case .success(let chunk): _ = cache(chunk)
         case .failure(LogReadError.offsetOutOfRange): delay = .milliseconds(10)
-        case .failure(LogReadError.storage(.inBucket)), .failure(StorageError.inBucket):
+        case .failure(LogReadError.storage(.notDownloaded)), .failure(StorageError.notDownloaded):
             delay = LoopContext.remoteRetryDelay
         case .failure(let error):
             delay = .seconds(5)
@@ -211,7 +210,7 @@ final class Chunk: Sendable {
     /// Reads starting at the batch that contains the first offset of `wanted`.
     init(_ log: PartitionLog, wanted: Range<Offset>, maxBytes: Int, wait: DiskAccess) throws {
         let batches = try log.batches(
-            from: wanted.lowerBound, limit: wanted.upperBound, maxRecords: 1000, maxBytes: maxBytes, wait: wait)
+            from: wanted.lowerBound, limit: wanted.upperBound, maxRecords: 1000, maxBytes: maxBytes, access: wait)
         log.unmapSegment(holding: wanted.lowerBound)
         guard let first = batches.first?.header, let last = batches.last?.header else {
             throw LogReadError.offsetOutOfRange
@@ -229,9 +228,9 @@ final class Chunk: Sendable {
             }
             let isCompressed = batch.header.compressionId != 0
             guard !isCompressed || wait == .mayBlock else { throw NeedsPool() }
-            var reader = try RecordReader(try batch.read(), expansionLimit: Chunk.maxExpanded)
+            var reader = try RecordReader(try batch.read(), maxDecompressedBytes: Chunk.maxExpanded)
             while let record = try reader.next() { records.append(isCompressed ? record.copied() : record) }
-            count += reader.expandedCount
+            count += reader.decompressedBytes
         }
         range = min(first.baseOffset, wanted.lowerBound).rawValue..<end.rawValue
         self.records = records
@@ -240,7 +239,7 @@ final class Chunk: Sendable {
 
     /// Decodes a batch that a broker built.
     init(_ batch: RecordBatch) throws {
-        var reader = try RecordReader(batch, expansionLimit: batch.bytes.count)
+        var reader = try RecordReader(batch, maxDecompressedBytes: batch.bytes.count)
         var records: [Record] = []
         while let record = try reader.next() { records.append(record) }
         range = batch.header.baseOffset.rawValue..<batch.header.nextOffset.rawValue

@@ -71,7 +71,7 @@ struct ReadyIndex {
     /// Removes ids from the top of each level until one is ready.
     mutating func removeStale(isReady: (Int64) -> Bool) {
         for index in heaps.indices {
-            while let top = heaps[index].ids.min, !isReady(top) { heaps[index].ids.popMin() }
+            while let top = heaps[index].ids.min, !isReady(top) { heaps[index].ids.minPop() }
         }
         heaps.removeAll { $0.ids.count == 0 }
     }
@@ -79,7 +79,7 @@ struct ReadyIndex {
 
 /// The records of a batch that a broker has built.
 func records(of batch: ByteSlice) -> [Record] {
-    guard let batch = RecordBatch(batch), var reader = try? RecordReader(batch, expansionLimit: batch.bytes.count)
+    guard let batch = RecordBatch(batch), var reader = try? RecordReader(batch, maxDecompressedBytes: batch.bytes.count)
     else {
         return []
     }

@@ -27,7 +27,7 @@ final class StreamLeader: QueueLeader {
     private let engine: AmqpEngine
     let attachedBrokers = AttachedBrokers()
     /// The consumers, each with its next offset.
-    private var readers: [(taker: LeaderConsumer, next: Int64)] = []
+    private var readers: [(consumer: LeaderConsumer, next: Int64)] = []
     private var isChangingTopic = false
 
     init(_ queue: QueueDefinition, log: QueueLog, engine: AmqpEngine) {
@@ -41,7 +41,7 @@ final class StreamLeader: QueueLeader {
 
     func receive(_ call: QueueCall, from broker: AttachedBroker) {
         func leaderConsumer(_ id: Int64) -> LeaderConsumer? {
-            readers.first { $0.taker.broker === broker && $0.taker.options.id == id }?.taker
+            readers.first { $0.consumer.broker === broker && $0.consumer.options.id == id }?.consumer
         }
         switch call {
         case .attach(let attachment):
@@ -57,7 +57,7 @@ final class StreamLeader: QueueLeader {
                 broker.send(.appended(number: number, result))
             }
         case .dispose: break
-        case .cancel(let id): readers.removeAll { $0.taker.broker === broker && $0.taker.options.id == id }
+        case .cancel(let id): readers.removeAll { $0.consumer.broker === broker && $0.consumer.options.id == id }
         case .setPrefetch(let id, let prefetch): leaderConsumer(id)?.options.prefetch = prefetch
         case .request(let number, .consume(let options)):
             resolveStartOffset(options.start, for: broker) { [self] start in
@@ -91,7 +91,8 @@ final class StreamLeader: QueueLeader {
         case .offset(let offset): completion(min(max(offset, log.start), end))
         case .last:
             engine.context.runOnPool {
-                (try? records.batches(from: Offset(end - 1), limit: limit, maxRecords: 1, maxBytes: 1, wait: .mayBlock))?
+                (try? records.batches(
+                    from: Offset(end - 1), limit: limit, maxRecords: 1, maxBytes: 1, access: .mayBlock))?
                     .first?.header
                     .baseOffset
             } completion: {
@@ -106,7 +107,7 @@ final class StreamLeader: QueueLeader {
         }
     }
 
-    func forget(_ node: NodeId) { readers.removeAll { $0.taker.broker.node == node } }
+    func forget(_ node: NodeId) { readers.removeAll { $0.consumer.broker.node == node } }
 
     func markReattached(_ node: NodeId, in epoch: LeaderEpoch) {}
 
@@ -154,7 +155,7 @@ final class StreamLeader: QueueLeader {
         log.watch(above: log.replica.highWatermark.rawValue)
         let end = log.end
         for index in readers.indices {
-            readers[index].next = serve(readers[index].taker, from: readers[index].next, upTo: end)
+            readers[index].next = serve(readers[index].consumer, from: readers[index].next, upTo: end)
         }
         log.trimCache()
     }

@@ -54,7 +54,7 @@ final class WorkQueue: QueueLeader {
     /// Calls to apply once the store is open. A nil call means that the broker was dropped.
     private var changes: [(node: NodeId, call: (QueueCall, AttachedBroker)?)] = []
     /// Calls that also wait for brokers to reattach, and run in order.
-    var requests: Deque<(call: QueueCall, guest: AttachedBroker)> = []
+    var requests: Deque<(call: QueueCall, broker: AttachedBroker)> = []
     /// The brokers that have not reattached yet.
     private var awaitedBrokers: Set<NodeId> = []
     private let epoch: LeaderEpoch?
@@ -201,7 +201,7 @@ final class WorkQueue: QueueLeader {
     }
 
     /// Replaces a broker's state with its new attachment, and requeues the messages that it no longer claims.
-    private func replace(_ node: NodeId, by new: (guest: AttachedBroker, attachment: Attachment)?) {
+    private func replace(_ node: NodeId, by new: (broker: AttachedBroker, attachment: Attachment)?) {
         var previous = unacked.filter { $0.value.node == node }
         let order = consumers
         consumers.removeAll { $0.broker.node == node }

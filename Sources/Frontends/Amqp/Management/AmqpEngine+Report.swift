@@ -17,8 +17,7 @@ extension AmqpEngine {
     /// The names of the measures in `message_stats` and `churn_rates`, with the events that they count.
     static let messageMeasures: KeyValuePairs<String, [AmqpSample.Event]> = [
         "publish": [.received], "confirm": [.confirmed], "deliver": [.delivered], "deliver_no_ack": [.deliveredAsDone],
-        "get": [.got],
-        "get_no_ack": [.gotAsDone], "get_empty": [.gotNothing],
+        "get": [.got], "get_no_ack": [.gotAsDone], "get_empty": [.gotNothing],
         "deliver_get": [.delivered, .deliveredAsDone, .got, .gotAsDone],
         "redeliver": [.redelivered], "ack": [.acknowledged], "drop_unroutable": [.dropped],
         "return_unroutable": [.returned],
@@ -136,8 +135,7 @@ extension AmqpEngine {
             "sockets_total": .long(files?.limit ?? 0),
             "uptime": .long(usage.map { Int(node.wallClock.milliseconds - $0.startedAt.milliseconds) } ?? 0),
             "processors": .long(node.environment.loops.count), "connections": .long(connections.count),
-            "channels": .long(channels.count),
-            "consumers": .long(channels.reduce(0) { $0 + $1.consumers.count }),
+            "channels": .long(channels.count), "consumers": .long(channels.reduce(0) { $0 + $1.consumers.count }),
             "message_stats": measures(AmqpEngine.messageMeasures),
             "churn_rates": measures(AmqpEngine.churnMeasures),
             "listeners": .list(

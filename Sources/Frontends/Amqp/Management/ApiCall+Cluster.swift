@@ -13,8 +13,7 @@ extension ApiCall {
 
     private static let unresponsiveNode: FieldTable = [
         "running": .bool(false), "uptime": .long(0), "processors": .long(0), "fd_total": .long(0),
-        "mem_limit": .long(0),
-        "disk_free_limit": .long(0), "mem_alarm": .bool(false), "disk_free_alarm": .bool(false),
+        "mem_limit": .long(0), "disk_free_limit": .long(0), "mem_alarm": .bool(false), "disk_free_alarm": .bool(false),
     ]
 
     var clusterName: FieldValue { .text(engine.node.identity.clusterId) }
@@ -63,8 +62,7 @@ extension ApiCall {
         // Placeholders for Erlang-specific fields that tools expect.
         let common: FieldTable = [
             "type": .text("disc"), "partitions": .array([]), "enabled_plugins": .array([]),
-            "rates_mode": .text("basic"),
-            "os_pid": .text("0"),
+            "rates_mode": .text("basic"), "os_pid": .text("0"),
             "run_queue": .long(0), "proc_used": .long(0), "proc_total": .long(0),
         ]
         queryBrokers(["node": .bool(true)]) { [self] reports in
@@ -144,8 +142,7 @@ extension ApiCall {
         let limits = stored(.operatorPolicy).map { policy -> FieldTable in
             [
                 "vhost": policy["vhost"] ?? .void, "component": .text("operator_policy"),
-                "name": policy["name"] ?? .void,
-                "value": .table(policy.without("vhost", "name")),
+                "name": policy["name"] ?? .void, "value": .table(policy.without("vhost", "name")),
             ]
         }
         var lists: [(ShortString, [FieldTable])] = [

@@ -191,8 +191,7 @@ extension ApiCall {
 extension Properties {
     private static let names: [ShortString] = [
         "content_type", "content_encoding", "headers", "delivery_mode", "priority", "correlation_id", "reply_to",
-        "expiration",
-        "message_id",
+        "expiration", "message_id",
         "timestamp", "type", "user_id", "app_id", "cluster_id",
     ]
     /// Byte widths of the numeric properties.

@@ -32,8 +32,8 @@ extension ApiCall {
             queue.declaration.table + [
                 "exclusive": .bool(queue.declaration.isExclusive), "type": .text(queue.declared.kind.rawValue),
                 "declared_by_amqp": .bool(queue.wasDeclared),
-                "state": .text(statistics == nil ? "down" : "running"), "policy": .optional(queue.policies.usual),
-                "operator_policy": .optional(queue.policies.ofOperator),
+                "state": .text(statistics == nil ? "down" : "running"), "policy": .optional(queue.policies.user),
+                "operator_policy": .optional(queue.policies.operatorPolicy),
                 "effective_policy_definition": .table(vhost.policyDefinition(of: queue)),
             ]
         if let location { object["node"] = AmqpEngine.name(of: location.node) }
@@ -89,8 +89,7 @@ extension ApiCall {
         }
         return QueueDeclaration(
             host: host, name: name, isPassive: false, isDurable: try object.flag("durable", else: true),
-            isExclusive: false,
-            isAutoDelete: try object.flag("auto_delete", else: false), arguments: arguments)
+            isExclusive: false, isAutoDelete: try object.flag("auto_delete", else: false), arguments: arguments)
     }
 
     func declareQueue() throws {

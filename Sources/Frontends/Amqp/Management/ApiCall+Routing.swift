@@ -155,8 +155,7 @@ extension VirtualHost {
             }
         return [
             "source": .text(binding.source), "vhost": .text(name), "destination": .text(destination),
-            "destination_type": .text(type),
-            "routing_key": .text(binding.key), "arguments": .table(binding.arguments),
+            "destination_type": .text(type), "routing_key": .text(binding.key), "arguments": .table(binding.arguments),
             "properties_key": .text(binding.propertiesKey),
         ]
     }

@@ -39,8 +39,7 @@ final class DefinitionsImport {
     /// In import order.
     private static let lists: [ShortString] = [
         "vhosts", "users", "permissions", "topic_permissions", "global_parameters", "parameters", "policies",
-        "exchanges", "queues",
-        "bindings",
+        "exchanges", "queues", "bindings",
     ]
     private static let maxRunning = 16
     private static let plannedPerIteration = 100

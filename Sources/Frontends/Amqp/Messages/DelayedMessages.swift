@@ -24,7 +24,7 @@ final class DelayedMessages {
     /// The number of queues that due messages are appended to concurrently.
     private static let maxConcurrentAppends = 16
 
-    private typealias Item = (message: Message, due: Timestamp, wait: ByteSlice, then: (PublishOutcome) -> Void)
+    private typealias Item = (message: Message, due: Timestamp, wait: ByteSlice, completion: (PublishOutcome) -> Void)
 
     private unowned let engine: AmqpEngine
     /// Messages accumulating for each exchange that has a batch in flight.
@@ -88,7 +88,7 @@ final class DelayedMessages {
                 to: &builder, at: item.due, adding: [RecordHeader(key: DelayedMessages.headerName, value: item.wait)])
         }
         let delayedBatch = DelayedBatch(
-            builder.finishPlain(), for: DelayTarget(exchange: id), metadataOffset: engine.table.endOffset,
+            builder.finishUncompressed(), for: DelayTarget(exchange: id), metadataOffset: engine.table.endOffset,
             sentAt: engine.node.wallClock)
         engine.delays.store(delayedBatch, within: QueueHandle.timeout) { [self, engine] in
             if !engine.isClosed { finish(items, of: id, isStored: $0) }
@@ -106,7 +106,7 @@ final class DelayedMessages {
                     "gave up delayed AMQP messages, since their log does not take them; publishers that ask for confirms get basic.nack",
                 atMostEvery: .seconds(10))
         }
-        for item in items + failed { item.then(isStored ? .stored : .failed) }
+        for item in items + failed { item.completion(isStored ? .stored : .failed) }
         send(id)
         engine.wake()
     }
@@ -116,7 +116,7 @@ final class DelayedMessages {
     /// One attempt to put due messages into their queues. Those of a deleted exchange are dropped.
     func route(_ batch: RecordBatch, of id: Uuid, knownAt: Offset, completion: @escaping (DelayReply) -> Void) {
         guard !engine.isClosed, engine.hasSession, engine.table.endOffset >= knownAt,
-            var reader = try? RecordReader(batch, expansionLimit: .max)
+            var reader = try? RecordReader(batch, maxDecompressedBytes: .max)
         else {
             return completion(.retry)
         }
@@ -174,7 +174,8 @@ final class DelayedMessages {
                 message.append(to: &builder, at: header.baseTimestamp, adding: Message.headers(for: queue))
             }
             engine.delays.release(
-                builder.finishPlain(), to: DelayTarget(queue.id, partition: 0), metadataOffset: .zero, completion: done)
+                builder.finishUncompressed(), to: DelayTarget(queue.id, partition: 0), metadataOffset: .zero,
+                completion: done)
         } completion: { [self, engine] (replies: [DelayReply]) in
             let areDone = replies.allSatisfy { $0 == .done }
             engine.loop.runNext {

@@ -64,7 +64,7 @@ struct ConsumerOptions {
 struct Attachment {
     var consumers: [ConsumerOptions] = []
     /// The unacked messages, each with its consumer ID, or 0 for basic.get.
-    var claims: [(mark: MessageRef, consumer: Int64)] = []
+    var claims: [(ref: MessageRef, consumer: Int64)] = []
     /// Dispositions that no leader has confirmed as stored.
     var unstored: [(id: Int64, Disposition)] = []
     /// The leader epoch whose log these offsets refer to. Needs `ClusterFeature.queueRecovery`.

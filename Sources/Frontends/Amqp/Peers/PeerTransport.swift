@@ -45,7 +45,7 @@ final class PeerTransport {
     private unowned let engine: AmqpEngine
     private var peers: [NodeId: Peer] = [:]
     /// Messages for this broker.
-    private var inbox: [(letter: PeerMessage, sender: NodeId)] = []
+    private var inbox: [(message: PeerMessage, sender: NodeId)] = []
 
     init(_ engine: AmqpEngine) { self.engine = engine }
 
@@ -74,7 +74,7 @@ final class PeerTransport {
         if id == engine.nodeId { inbox.append((message, id)) } else if canSend(id) { peer(id).outbox.append(message) }
     }
 
-    func takeMessages() -> [(letter: PeerMessage, sender: NodeId)] { exchange(&inbox, with: []) }
+    func takeMessages() -> [(message: PeerMessage, sender: NodeId)] { exchange(&inbox, with: []) }
 
     // MARK: Generations
 

@@ -91,8 +91,8 @@ final class VirtualHost {
     /// The queue's policy merged with its operator policy.
     func policyDefinition(of queue: QueueDefinition) -> FieldTable {
         Policy.merged(
-            queue.policies.usual.flatMap { policies[$0]?.definition } ?? [:],
-            limits: queue.policies.ofOperator.flatMap { operatorPolicies[$0]?.definition } ?? [:])
+            queue.policies.user.flatMap { policies[$0]?.definition } ?? [:],
+            limits: queue.policies.operatorPolicy.flatMap { operatorPolicies[$0]?.definition } ?? [:])
     }
 
     func applyPolicy(to queue: QueueDefinition) {
@@ -110,8 +110,7 @@ final class VirtualHost {
     /// Fills in a missing `x-queue-type` for eligible queues: the existing queue's type, or else the default.
     func withDefaultType(_ given: QueueDeclaration) -> QueueDeclaration {
         guard let defaultQueueType, given.arguments["x-queue-type"] == nil, given.isDurable, !given.isExclusive,
-            !given.isAutoDelete,
-            !given.name.isEmpty
+            !given.isAutoDelete, !given.name.isEmpty
         else { return given }
         var declaration = given
         declaration.arguments["x-queue-type"] =

@@ -153,8 +153,7 @@ package struct ClientMethod: Sendable {
             return .declareExchange(
                 ExchangeDeclaration(
                     name: name, type: type, isPassive: bits[0], isDurable: bits[1], isAutoDelete: bits[2],
-                    isInternal: bits[3],
-                    arguments: try reader.table()))
+                    isInternal: bits[3], arguments: try reader.table()))
         case (40, 20): return .deleteExchange(name, ifUnused: try bits(&reader, noWaitAt: 1)[0])
         case (40, 30), (40, 40), (50, 20), (50, 50):
             let source = try reader.name()

@@ -83,8 +83,7 @@ package enum FieldValue: Hashable, Sendable {
 
     private static let typeNames: [Unicode.Scalar: String] = [
         "b": "byte", "B": "unsignedbyte", "s": "short", "u": "unsignedshort", "I": "signedint", "i": "unsignedint",
-        "l": "long",
-        "f": "float", "d": "double", "D": "decimal", "T": "timestamp",
+        "l": "long", "f": "float", "d": "double", "D": "decimal", "T": "timestamp",
     ]
 
     /// The value as shown in error messages.

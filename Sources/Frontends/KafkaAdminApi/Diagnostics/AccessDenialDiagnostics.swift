@@ -9,13 +9,12 @@ import KafkaProtocol
 import MetadataService
 
 enum AccessDenialDiagnostics {
-    static func explain(_ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void) {
+    static func query(_ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void) {
         let rejections = (call.shard.node.access?.rejections ?? []).reversed()
         let entries = rejections.enumerated().map { number, rejection in
             let parts = [
                 "\(rejection.time.milliseconds)", "\(rejection.principal)", rejection.operation.name,
-                rejection.resource.type.name,
-                rejection.resource.name, rejection.host, "\(rejection.count)",
+                rejection.resource.type.name, rejection.resource.name, rejection.host, "\(rejection.count)",
             ]
             return (name: "rejection.\(number)", value: DiagnosticRpc.row(parts))
         }

@@ -10,12 +10,13 @@ import MetadataService
 import ReplicaManagement
 
 enum BalanceDiagnostics {
-    /// The resource has no name. Others are left to be refused.
-    static func explain(_ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void) {
+    /// Serves only the empty resource name. `DescribeConfigsHandler` rejects any other.
+    static func query(_ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void) {
         guard names.contains("") else { return completion([]) }
         let node = call.shard.node
-        // The active controller may be one of these nodes, and not know the request.
-        if let gap = node.featureGaps[.balance] {
+        // Some nodes lack the balancer feature. The active controller may be one of them and not understand the
+        // request.
+        if let gap = node.blockedFeatures[.balance] {
             var report = BalanceReport(call.shard.view.image.balanceSettings(node.configuration))
             report.reason = "not all nodes know the balance until \(gap.enablingCondition)"
             return completion([DiagnosticQueries.Result(report, name: "")])

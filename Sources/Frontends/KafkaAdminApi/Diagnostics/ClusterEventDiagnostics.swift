@@ -13,8 +13,8 @@ enum ClusterEventDiagnostics {
     private static let maxCount = 300
     private static let maxSubjects = 10
 
-    static func explain(_ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void) {
-        func answer(_ events: [ClusterEvent]) {
+    static func query(_ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void) {
+        func respond(_ events: [ClusterEvent]) {
             let entries = events.prefix(maxCount).enumerated().map { number, event in
                 let subjects = event.subjects.prefix(maxSubjects).joined(separator: ", ")
                 let parts = [
@@ -26,15 +26,15 @@ enum ClusterEventDiagnostics {
             completion(
                 names.map { DiagnosticRpc.events.result(name: $0, entries: entries) })
         }
-        guard let metadata = call.shard.node.metadata else { return answer([]) }
+        guard let metadata = call.shard.node.metadata else { return respond([]) }
         let image = call.shard.view.image
-        let reading = Confined(
+        let readEvents = Confined(
             { (reader: ClusterEventReader) in
-                call.runOnPool({ reader.newest(maxCount, image: image) }, completion: answer)
+                call.runOnPool({ reader.recentEvents(maxCount, image: image) }, completion: respond)
             }, to: call.loop)
         metadata.confinement.post {
             let reader = metadata.value.events
-            reading.confinement.post { reading.value(reader) }
+            readEvents.confinement.post { readEvents.value(reader) }
         }
     }
 }

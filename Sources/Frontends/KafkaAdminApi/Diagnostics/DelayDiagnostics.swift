@@ -20,27 +20,27 @@ import ReplicaManagement
 enum DelayDiagnostics {
     private static let type = DiagnosticRpc.delayed.rawValue
 
-    static func explain(
+    static func query(
         _ resources: [DiagnosticQueries.Resource], call: Call,
         completion: @escaping ([DiagnosticQueries.Result]) -> Void
     ) {
-        // Serve only the first resource, since a request may name many.
+        // Serve only the first resource, to bound the work per request.
         guard let name = resources.first?.resourceName else { return completion([]) }
-        let terms = (resources[0].configurationKeys ?? []).map {
+        let parameters = (resources[0].configurationKeys ?? []).map {
             $0.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
         }
-        let count = terms.first { $0[0] == "count" }?.last.flatMap { Int($0) } ?? 0
-        let chosen =
-            terms.first { $0.count == 2 && $0[0] != "count" }.map { filter(String($0[0]), value: String($0[1])) }
+        let count = parameters.first { $0[0] == "count" }?.last.flatMap { Int($0) } ?? 0
+        let recordFilter =
+            parameters.first { $0.count == 2 && $0[0] != "count" }.map { filter(String($0[0]), value: String($0[1])) }
             ?? .all
         let topic = call.shard.view.topic(name)
-        guard let chosen, name.isEmpty || topic != nil else {
+        guard let recordFilter, name.isEmpty || topic != nil else {
             var result = DiagnosticRpc.delayed.result(name: name, entries: [])
-            result.errorCode = chosen == nil ? .invalidRequest : .unknownTopicOrPartition
+            result.errorCode = recordFilter == nil ? .invalidRequest : .unknownTopicOrPartition
             return completion([result])
         }
         call.markWaiting()
-        call.shard.delays.list(topic?.id, filter: chosen, count: count) { report in
+        call.shard.delays.list(topic?.id, filter: recordFilter, count: count) { report in
             let counts = report.counts.map {
                 (name: "topic.\(call.shard.view.topic($0.key)?.name ?? "")", value: "\($0.value)")
             }
@@ -67,34 +67,34 @@ enum DelayDiagnostics {
         }
     }
 
-    /// Handles a request that is about delayed records; returns false for others.
+    /// Handles a request to cancel delayed records. Returns false for any other request.
     static func cancel(_ request: IncrementalAlterConfigsRequest, call: Call) -> Bool {
         guard call.context.origin.kind == .broker, let resource = request.resources.first, resource.resourceType == type
         else {
             return false
         }
-        func answer(_ code: ErrorCode, _ message: String? = nil) {
+        func respond(_ code: ErrorCode, _ message: String? = nil) {
             call.respond(IncrementalAlterConfigsResponse(resource, code: code, message: message))
         }
-        let chosen =
+        let recordFilter =
             resource.configs.count == 1 ? filter(resource.configs[0].name, value: resource.configs[0].value) : nil
         if !(call.access?.mayCancelDelayedRecords(of: resource.resourceName) ?? true) {
-            answer(.topicAuthorizationFailed)
-        } else if let chosen, request.resources.count == 1, !request.validateOnly {
+            respond(.topicAuthorizationFailed)
+        } else if let recordFilter, request.resources.count == 1, !request.validateOnly {
             guard let topic = call.shard.view.topic(resource.resourceName) else {
-                answer(.unknownTopicOrPartition)
+                respond(.unknownTopicOrPartition)
                 return true
             }
             call.markWaiting()
-            call.shard.delays.cancel(topic.id, filter: chosen) { report in
-                answer(
+            call.shard.delays.cancel(topic.id, filter: recordFilter) { report in
+                respond(
                     .none,
                     DiagnosticRpc.row([
                         "\(report.logCount)", "\(report.logTotal)", "\(report.cancelledCount)", report.problem ?? "",
                     ]))
             }
         } else {
-            answer(
+            respond(
                 .invalidRequest,
                 "Delayed records are cancelled by one entry: all, a key, or an id such as 2026-11-21/3/1042.")
         }

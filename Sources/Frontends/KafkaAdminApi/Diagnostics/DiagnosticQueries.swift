@@ -13,61 +13,61 @@ struct DiagnosticQueries {
     typealias Result = DescribeConfigsResponse.DescribeConfigsResult
     typealias Resource = DescribeConfigsRequest.DescribeConfigsResource
     /// Runs a diagnostic query on a nonempty list of distinct resources and calls back on the request's loop.
-    private typealias Explain = @Sendable ([Resource], Call, @escaping ([Result]) -> Void) -> Void
-    private typealias ExplainNames = @Sendable ([String], Call, @escaping ([Result]) -> Void) -> Void
+    private typealias Handler = @Sendable ([Resource], Call, @escaping ([Result]) -> Void) -> Void
+    private typealias NameHandler = @Sendable ([String], Call, @escaping ([Result]) -> Void) -> Void
 
-    private static let known: [(type: DiagnosticRpc, explain: Explain)] = [
-        (.metrics, byName(explainMetrics)),
-        (.groupHistory, byName(GroupDiagnosticQuery.explain)),
-        (.shareRecords, byName(ShareGroupDiagnosticQuery.explain)),
-        (.clientMetrics, byName(ClientMetricsExplanation.explain)),
-        (.connections, byName(ConnectionExplanation.explain)),
-        (.events, byName(ClusterEventDiagnostics.explain)),
-        (.rejections, byName(AccessDenialDiagnostics.explain)),
-        (.ports, byName(PortReport.explain)),
-        (.amqp, byName(AmqpManagement.explain)),
-        (.bucket, byName(BucketDiagnostics.explain)),
-        (.balance, byName(BalanceDiagnostics.explain)),
-        (.search, RecordSearchHandler.explain),
-        (.delayed, DelayDiagnostics.explain),
+    private static let handlers: [(type: DiagnosticRpc, explain: Handler)] = [
+        (.metrics, byName(queryMetrics)),
+        (.groupHistory, byName(GroupDiagnosticQuery.query)),
+        (.shareRecords, byName(ShareGroupDiagnosticQuery.query)),
+        (.clientMetrics, byName(ClientMetricsDiagnostics.query)),
+        (.connections, byName(ConnectionDiagnostics.query)),
+        (.events, byName(ClusterEventDiagnostics.query)),
+        (.rejections, byName(AccessDenialDiagnostics.query)),
+        (.ports, byName(PortReport.query)),
+        (.amqp, byName(AmqpManagement.query)),
+        (.bucket, byName(BucketDiagnostics.query)),
+        (.balance, byName(BalanceDiagnostics.query)),
+        (.search, RecordSearchHandler.query),
+        (.delayed, DelayDiagnostics.query),
     ]
 
-    private static func byName(_ explain: @escaping ExplainNames) -> Explain {
-        { resources, call, completion in explain(resources.map(\.resourceName), call, completion) }
+    private static func byName(_ query: @escaping NameHandler) -> Handler {
+        { resources, call, completion in query(resources.map(\.resourceName), call, completion) }
     }
 
-    private var found: [Int8: [String: Result]] = [:]
+    private var resultsByType: [Int8: [String: Result]] = [:]
 
-    subscript(type: Int8, name: String) -> Result? { found[type]?[name] }
+    subscript(type: Int8, name: String) -> Result? { resultsByType[type]?[name] }
 
     static func collect(
         _ request: DescribeConfigsRequest, call: Call, completion: @escaping (DiagnosticQueries) -> Void
     ) {
-        DiagnosticQueries().collect(request.resources, rest: known[...], call: call, completion: completion)
+        DiagnosticQueries().collect(request.resources, remaining: handlers[...], call: call, completion: completion)
     }
 
-    /// Collects one type after the other.
+    /// Runs the queries sequentially, one resource type at a time.
     private func collect(
-        _ resources: [Resource], rest: ArraySlice<(type: DiagnosticRpc, explain: Explain)>,
+        _ resources: [Resource], remaining: ArraySlice<(type: DiagnosticRpc, explain: Handler)>,
         call: Call, completion: @escaping (DiagnosticQueries) -> Void
     ) {
-        let next = rest.firstIndex { part in resources.contains { $0.resourceType == part.type.rawValue } }
+        let next = remaining.firstIndex { part in resources.contains { $0.resourceType == part.type.rawValue } }
         guard let next else { return completion(self) }
-        let type = rest[next].type.rawValue
-        rest[next].explain(resources.filter { $0.resourceType == type }, call) { results in
-            var explanations = self
-            for result in results { explanations.found[type, default: [:]][result.resourceName] = result }
-            explanations.collect(resources, rest: rest[(next + 1)...], call: call, completion: completion)
+        let type = remaining[next].type.rawValue
+        remaining[next].explain(resources.filter { $0.resourceType == type }, call) { results in
+            var diagnostics = self
+            for result in results { diagnostics.resultsByType[type, default: [:]][result.resourceName] = result }
+            diagnostics.collect(resources, remaining: remaining[(next + 1)...], call: call, completion: completion)
         }
     }
 
     // MARK: Metrics
 
-    private static let explainMetrics: ExplainNames = { names, call, completion in
-        let answering = Confined(completion, to: call.loop)
+    private static let queryMetrics: NameHandler = { names, call, completion in
+        let confinedCompletion = Confined(completion, to: call.loop)
         call.shard.server.collectMetrics { sample in
             let families = MetricTable.families(sample)
-            answering.confinement.post { answering.value(names.map { describe(families, name: $0) }) }
+            confinedCompletion.confinement.post { confinedCompletion.value(names.map { describe(families, name: $0) }) }
         }
     }
 
@@ -76,7 +76,7 @@ struct DiagnosticQueries {
             $0.resourceType = DiagnosticRpc.metrics.rawValue
             $0.resourceName = name
             $0.configs = metrics.flatMap { family in
-                // A person reads the sum and the count of a histogram.
+                // This output is for people, so keep only the sum and count of each histogram.
                 family.samples.filter { $0.suffix != "_bucket" }.map { sample in
                     DescribeConfigsResponse.DescribeConfigsResourceResult {
                         $0.name = family.name + sample.suffix + (sample.labels.isEmpty ? "" : "{\(sample.labels)}")

@@ -1,18 +1,13 @@
-// The recent history of a group as its coordinator knows it. It is sent as entries of a DescribeConfigs response, under
-// a resource type that only Martlet has (Docs/decisions/0006). The name of the resource is the group id. The entries
-// are:
+// Reports a group's state and recent history from its coordinator, as DescribeConfigs entries under a Martlet-specific
+// resource type (Docs/decisions/0006). The resource name is the group ID. Response entries, with tab-separated fields:
 //
-// `group.type`, `group.state`, `group.paused`, `group.idle` (no member has a partition)
-//
-// `group.problem`: why the application of a streams group does not run, and what helps, separated by a tab
-//
-// `event.<number of ten digits>`: time in milliseconds, kind, member and reason, separated by tabs
-//
-// `member.<id>`: milliseconds since its last heartbeat (-1 if unknown), its session timeout in milliseconds, and
-// whether the group waits for it (true or false), separated by tabs
-//
-// `progress.<partition>.<topic>`: milliseconds since the committed offset has changed, or since members read a topic
-// without one
+// - `group.type`, `group.state`, `group.paused`, and `group.idle` (no member is assigned a partition)
+// - `group.problem`: why a streams application is not running, and how to fix it
+// - `event.<ten-digit number>`: time in milliseconds, kind, member and reason
+// - `member.<id>`: milliseconds since the last heartbeat (-1 if unknown), session timeout in milliseconds, and whether
+//   the group is waiting for this member (true or false)
+// - `progress.<partition>.<topic>`: milliseconds since the committed offset last changed or, if there is none, since
+//   members started consuming the topic
 
 import Authorization
 import Basics
@@ -26,7 +21,7 @@ enum GroupDiagnosticQuery {
 
     private static let type = DiagnosticRpc.groupHistory.rawValue
 
-    static func explain(_ groups: [String], call: Call, completion: @escaping ([Result]) -> Void) {
+    static func query(_ groups: [String], call: Call, completion: @escaping ([Result]) -> Void) {
         GroupResponseCollector<Result>.collect(groups.sorted(), call: call) {
             Result(
                 type, name: $0, code: $1, message: "The response would be too large: name fewer groups in one request.")
@@ -65,11 +60,11 @@ enum GroupDiagnosticQuery {
             )
         }
         entries += explanation.members.map { member in
-            let silence = member.heartbeatAge?.wholeMilliseconds ?? -1
+            let heartbeatAgeMs = member.heartbeatAge?.wholeMilliseconds ?? -1
             return (
                 "member.\(member.id)",
                 DiagnosticRpc.row([
-                    "\(silence)", "\(member.sessionTimeout.wholeMilliseconds)", "\(member.isAwaited)",
+                    "\(heartbeatAgeMs)", "\(member.sessionTimeout.wholeMilliseconds)", "\(member.isAwaited)",
                 ])
             )
         }

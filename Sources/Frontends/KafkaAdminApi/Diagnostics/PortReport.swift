@@ -14,7 +14,7 @@ package import ReplicaManagement
 
 package struct PortReport: Sendable {
     package struct Problem: Sendable {
-        /// A stable name for programs.
+        /// A stable, machine-readable identifier.
         package var kind: String
         package var text: String
         package var remedy: String
@@ -82,7 +82,7 @@ package struct PortReport: Sendable {
         return clients + (node.hasAuthorizer ? ", limited by ACLs" : ", with all permissions")
     }
 
-    @Sendable static func explain(
+    @Sendable static func query(
         _ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void
     ) {
         let entries = call.shard.server.listeners.openPorts.map { port -> (name: String, value: String) in

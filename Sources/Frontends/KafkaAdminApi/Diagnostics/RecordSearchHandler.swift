@@ -1,11 +1,12 @@
-// Searches the records of a topic for a text, so that a client need fetch only the batches with a match. The keys of
-// the request are `key=`, `text=` and `header=` with what the record must have, and `block=PARTITION:START:END` for
-// each partition to search. The entries are:
+// Broker-side text search over a topic's records, so a client only has to fetch the batches that match.
 //
-// `partition.<number>`: the offset up to which the broker has searched, the time of the first record in milliseconds
-// since 1970, and the batches with a match as `start:end:bytes`, separated by commas
+// The DescribeConfigs request keys `key=`, `text=` and `header=` give the search terms, and one
+// `block=PARTITION:START:END` per partition gives the offset range. Each `partition.<number>` response entry holds the
+// offset at which the search stopped, the first record's timestamp in epoch milliseconds, and a comma-separated list of
+// matching batches as `start:end:bytes`.
 //
-// A thread with a low priority searches for a short time (`TextSearch.time`). The client then asks for the rest.
+// The search runs on a low-priority thread for a limited time (`TextSearch.timeLimit`). The client sends further
+// requests to continue.
 
 import Authorization
 import Basics
@@ -22,11 +23,11 @@ import ReplicaManagement
 
 enum RecordSearchHandler {
     private static let type = DiagnosticRpc.search.rawValue
-    /// A search that has waited for other searches this long is rejected. The client then fetches the records and
-    /// searches itself.
+    /// A search that has been queued for this long is rejected. The client then fetches the records and searches them
+    /// itself.
     private static let maxWait: Duration = .seconds(5)
 
-    static func explain(
+    static func query(
         _ resources: [DiagnosticQueries.Resource], call: Call,
         completion: @escaping ([DiagnosticQueries.Result]) -> Void
     ) {
@@ -36,14 +37,14 @@ enum RecordSearchHandler {
         }
         let name = resource.resourceName
         let clock = call.shard.node.environment.clock
-        let answering = Confined(completion, to: call.loop)
+        let confinedCompletion = Confined(completion, to: call.loop)
         let requestedAt = clock.now
         call.shard.node.environment.background.run {
             let found = clock.now - requestedAt > maxWait ? nil : try? search.run(clock)
             let result =
                 found.map { DiagnosticRpc.search.result(name: name, entries: $0) }
                 ?? rejection(name, code: .throttlingQuotaExceeded)
-            answering.confinement.post { answering.value([result]) }
+            confinedCompletion.confinement.post { confinedCompletion.value([result]) }
         }
     }
 
@@ -52,29 +53,30 @@ enum RecordSearchHandler {
     }
 }
 
-/// Looks for batches with a match in some partitions.
+/// Finds the batches that contain a matching record in a set of partitions.
 private struct TextSearch: Sendable {
-    private static let time: Duration = .milliseconds(200)
-    /// Bytes with a match after which the search pauses, since somebody has to read them.
-    private static let maxFoundBytes = 4 << 20
+    private static let timeLimit: Duration = .milliseconds(200)
+    /// The search stops after this many matching bytes, since the client has to fetch them.
+    private static let maxMatchedBytes = 4 << 20
     private static let readSize = 1 << 20
-    private static let maxExpansion = 1 << 28
+    private static let maxDecompressedBytes = 1 << 28
     private static let maxRanges = 50
 
-    private struct Block: Sendable {
-        var number: Int32
+    private struct SearchRange: Sendable {
+        var partition: Int32
         var replica: Partition
         var start: Offset
         var end: Offset
     }
 
     private let filter: RecordFilter
-    private var blocks: [Block] = []
+    private var searchRanges: [SearchRange] = []
 
-    /// Nil if this node does not lead a partition, or if one is named twice: each costs a read at least.
+    /// Returns nil if this node does not lead one of the partitions, or if a partition is repeated (each costs at least
+    /// one read).
     init?(_ resource: DiagnosticQueries.Resource, shard: Shard) {
         var terms: [Substring: String] = [:]
-        var numbersSeen: Set<Int32> = []
+        var seenPartitions: Set<Int32> = []
         let topic = shard.view.topic(resource.resourceName)
         for key in resource.configurationKeys ?? [] {
             guard let equals = key.firstIndex(of: "=") else { return nil }
@@ -84,43 +86,44 @@ private struct TextSearch: Sendable {
                 continue
             }
             let numbers = value.split(separator: ":").compactMap { Int64($0) }
-            guard numbers.count == 3, let number = Int32(exactly: numbers[0]),
-                let replica = try? shard.context.replica(number, of: topic),
-                replica.leader != nil, numbersSeen.insert(number).inserted
+            guard numbers.count == 3, let partition = Int32(exactly: numbers[0]),
+                let replica = try? shard.context.replica(partition, of: topic),
+                replica.leader != nil, seenPartitions.insert(partition).inserted
             else { return nil }
-            blocks.append(Block(number: number, replica: replica, start: Offset(numbers[1]), end: Offset(numbers[2])))
+            searchRanges.append(
+                SearchRange(partition: partition, replica: replica, start: Offset(numbers[1]), end: Offset(numbers[2])))
         }
         filter = RecordFilter(key: terms["key"] ?? "", text: terms["text"] ?? "", header: terms["header"] ?? "")
     }
 
     func run(_ clock: any Clock) throws(StorageError) -> [(name: String, value: String)] {
-        let end = clock.now + TextSearch.time
+        let end = clock.now + TextSearch.timeLimit
         var found: [(name: String, value: String)] = []
-        for block in blocks {
-            // Scan at least one chunk of each block, even past the deadline.
-            if let value = try find(in: block, isOver: { clock.now >= end }) {
-                found.append(("partition.\(block.number)", value))
+        for searchRange in searchRanges {
+            // Scan at least one chunk of each range, even past the deadline.
+            if let value = try find(in: searchRange, isPastDeadline: { clock.now >= end }) {
+                found.append(("partition.\(searchRange.partition)", value))
             }
         }
         return found
     }
 
-    /// Nil if there are no records in the block. Throws if its beginning cannot be read; the client then learns why by
-    /// a fetch.
-    private func find(in block: Block, isOver: () -> Bool) throws(StorageError) -> String? {
-        let log = block.replica.log
-        let limit = min(block.end, block.replica.highWatermark)
-        var next = max(block.start, log.startOffset)
+    /// Returns nil if the range has no records. Throws if its start is unreadable; the client then gets the actual
+    /// error from a fetch.
+    private func find(in searchRange: SearchRange, isPastDeadline: () -> Bool) throws(StorageError) -> String? {
+        let log = searchRange.replica.log
+        let limit = min(searchRange.end, searchRange.replica.highWatermark)
+        var next = max(searchRange.start, log.startOffset)
         var firstTime: Timestamp?
-        var foundBytes = 0
+        var matchedBytes = 0
         var ranges: [(start: Offset, end: Offset, bytes: Int)] = []
         repeat {
             guard next < limit else { break }
             let batches: [RecordBatch]
             do throws(StorageError) {
-                batches = try log.batches(from: next, maxCount: TextSearch.readSize)
+                batches = try log.batches(from: next, maxBytes: TextSearch.readSize)
             } catch {
-                guard next > block.start else { throw error }
+                guard next > searchRange.start else { throw error }
                 break
             }
             guard !batches.isEmpty else { break }
@@ -128,16 +131,16 @@ private struct TextSearch: Sendable {
                 firstTime = firstTime ?? batch.header.baseTimestamp
                 next = batch.header.nextOffset
                 guard hasMatch(batch) else { continue }
-                foundBytes += batch.bytes.count
+                matchedBytes += batch.bytes.count
                 if let last = ranges.last, last.end == batch.header.baseOffset {
                     ranges[ranges.count - 1] = (last.start, next, last.bytes + batch.bytes.count)
                 } else {
                     ranges.append((batch.header.baseOffset, next, batch.bytes.count))
                 }
-                if foundBytes >= TextSearch.maxFoundBytes || ranges.count >= TextSearch.maxRanges { break }
+                if matchedBytes >= TextSearch.maxMatchedBytes || ranges.count >= TextSearch.maxRanges { break }
             }
-        } while !isOver() && foundBytes < TextSearch.maxFoundBytes && ranges.count < TextSearch.maxRanges
-        guard next > block.start else { return nil }
+        } while !isPastDeadline() && matchedBytes < TextSearch.maxMatchedBytes && ranges.count < TextSearch.maxRanges
+        guard next > searchRange.start else { return nil }
         let list = ranges.map { "\($0.start):\($0.end):\($0.bytes)" }.joined(separator: ",")
         return "\(next)\t\(firstTime.map { "\($0.milliseconds)" } ?? "")\t\(list)"
     }
@@ -146,7 +149,7 @@ private struct TextSearch: Sendable {
     private func hasMatch(_ batch: RecordBatch) -> Bool {
         guard !batch.header.isControl else { return false }
         do {
-            var reader = try RecordReader(batch, expansionLimit: TextSearch.maxExpansion)
+            var reader = try RecordReader(batch, maxDecompressedBytes: TextSearch.maxDecompressedBytes)
             while let record = try reader.next() { if filter.matches(record) { return true } }
             return false
         } catch {

@@ -1,12 +1,12 @@
-// What the records of share groups wait for, as entries of a DescribeConfigs response.
-// `ShareGroups/LocalShareGroup+Diagnostics` has their form.
+// Reports why a share group's records are still pending, as DescribeConfigs entries. The diagnostics extension of
+// `LocalShareGroup` defines the entry format.
 
 import KafkaApi
 import ShareGroups
 import KafkaProtocol
 
 enum ShareGroupDiagnosticQuery {
-    static func explain(_ groups: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void) {
+    static func query(_ groups: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void) {
         var results: [DiagnosticQueries.Result] = []
         for group in groups.sorted() {
             call.shard.shares.explain(group) { entries in

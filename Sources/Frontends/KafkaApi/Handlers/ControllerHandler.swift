@@ -26,7 +26,7 @@ package enum ControllerHandler {
         if call.context.origin.isForControllers {
             let node = call.shard.node
             let broker = NodeId(request.brokerId)
-            _ = call.onConnectionClose("heartbeats") { node.heartbeatConnectionEnded(broker) }
+            _ = call.onConnectionClose("heartbeats") { node.heartbeatConnectionClosed(broker) }
         }
         handle(request, call: call)
     }
@@ -78,8 +78,7 @@ extension RequestingClient {
         let origin = call.context.origin
         self.init(
             clientId: context.clientId, correlationId: context.correlationId, version: version,
-            host: origin.remoteAddress.host,
-            principal: origin.principal, listener: origin.listener)
+            host: origin.remoteAddress.host, principal: origin.principal, listener: origin.listener)
     }
 
     /// The client of `call`, for a controller request that the call waits for. Parks the call, and cancels the request

@@ -45,7 +45,7 @@ enum MetadataHandler {
         let view = call.shard.view
         return MetadataResponse {
             $0.clusterId = view.image.clusterId
-            $0.controllerId = view.contact(for: call.shard.node.nodeId).rawValue
+            $0.controllerId = view.advertisedController(for: call.shard.node.nodeId).rawValue
             for broker in view.liveBrokers {
                 guard let endpoint = broker.endpoint(call.context.listener) else { continue }
                 $0.brokers.append(

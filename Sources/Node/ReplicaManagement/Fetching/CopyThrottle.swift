@@ -1,25 +1,25 @@
-// The throttle of the replicas that the balance copies to this broker (`martlet.balance.bytes.per.second`).
+// Throttles replication for replicas that the balancer is moving to this broker (`martlet.balance.bytes.per.second`).
 //
-// It is apart from the quotas of KIP-73, which belong to the operator, and it ends with the reassignment, so that
-// nobody has to remove it. Copies come in small pieces, and each piece delays the next one.
+// This throttle is independent of the operator's replication quotas (KIP-73). It stops applying when the reassignment
+// completes, so it never has to be removed. Data is fetched in small chunks, and each chunk delays the next.
 
 import Basics
 import Synchronization
 
-/// The throttle of a node. Any thread may call.
+/// The node-wide throttle for balancer traffic. Thread-safe.
 package final class CopyThrottle: Sendable {
     private let state = Mutex((next: Instant(nanoseconds: .min), bytes: 0))
 
-    /// No piece is fetched before this time.
-    var nextChunk: Instant { state.withLock { $0.next } }
+    /// The earliest time at which the next chunk may be fetched.
+    var nextChunkTime: Instant { state.withLock { $0.next } }
 
-    /// Since the start of the node.
+    /// Total bytes copied since the node started.
     package var copiedBytes: Int { state.withLock { $0.bytes } }
 
-    /// A piece is what the rate allows in a tenth of a second.
+    /// Returns the chunk size: the bytes that `rate` allows in 100 ms.
     static func chunkBytes(rate: Int) -> Int32 { Int32(clamping: rate / 10) }
 
-    /// `speedup` is that of `CopyProgress`.
+    /// Records a fetched chunk and delays the next one. `speedup` is the rate multiplier from `CopyProgress`.
     func record(_ bytes: Int, rate: Int, speedup: Int, at now: Instant) {
         guard bytes > 0 else { return }
         state.withLock { state in

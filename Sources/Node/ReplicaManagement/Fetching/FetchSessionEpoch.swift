@@ -1,4 +1,4 @@
-// The epochs of incremental fetch sessions (KIP-227), for the followers and for the leaders that serve them.
+// Epoch values for incremental fetch sessions (KIP-227), used by both followers and leaders.
 
 /// Epochs of the requests in a session.
 package enum FetchSessionEpoch {

@@ -1,17 +1,18 @@
-// The node's settings for fetches from leaders. A fetch can follow each record, so that they are read from the
-// configuration once.
+// Replica fetcher settings. They are read from the configuration once, because a follower may send a fetch for every
+// record.
 
 import Basics
 import Configuration
 
 struct FetcherSettings {
-    /// Delay of the next fetch after an error.
+    /// Delay before the next fetch after an error.
     let backoff: Duration
     let timeout: Duration
-    /// A live leader begins to respond soon after the maximum wait of a fetch; a large response takes longer to arrive.
+    /// Detects a dead leader sooner than `timeout`. A live leader starts responding shortly after the fetch's maximum
+    /// wait, even though a large response can take much longer to arrive in full.
     let idleTimeout: Duration
-    /// At least 1: the leader responds to 0 at once, and the fetcher would never rest.
-    let waitMaxMilliseconds: Int32
+    /// At least 1. With 0 the leader would respond immediately and the fetcher would spin.
+    let maxWaitMilliseconds: Int32
     let minBytes: Int32
     let maxResponseBytes: Int
     let maxPartitionBytes: Int32
@@ -21,7 +22,7 @@ struct FetcherSettings {
         backoff = milliseconds(BrokerKeys.replicaFetchBackoffMs)
         timeout = milliseconds(BrokerKeys.replicaSocketTimeoutMs)
         idleTimeout = milliseconds(BrokerKeys.replicaFetchWaitMaxMs) + .seconds(10)
-        waitMaxMilliseconds = Int32(clamping: max(1, node[BrokerKeys.replicaFetchWaitMaxMs]))
+        maxWaitMilliseconds = Int32(clamping: max(1, node[BrokerKeys.replicaFetchWaitMaxMs]))
         minBytes = Int32(clamping: max(1, node[BrokerKeys.replicaFetchMinBytes]))
         maxResponseBytes = node[BrokerKeys.replicaFetchResponseMaxBytes]
         maxPartitionBytes = Int32(clamping: node[BrokerKeys.replicaFetchMaxBytes])

@@ -1,5 +1,6 @@
-// Handles the leader's response for one partition. The follower appends the batches unchanged, truncates a log that
-// differs from the leader's, and restarts a log whose next records the leader has deleted.
+// Handles each partition of the leader's fetch response. The follower appends the batches unchanged, truncates its log
+// if it has diverged from the leader's, and restarts the log at a later offset if the leader no longer has the next
+// records.
 
 import Balance
 import Basics
@@ -17,22 +18,22 @@ import Records
 extension ReplicaFetcher {
     /// Handles the response for one partition. `requested` is the position that was fetched.
     func handlePartition(_ data: FetchResponse.PartitionData, of id: TopicIdPartition, requested: FollowerPosition) {
-        guard let entry = current(id, epoch: requested.leaderEpoch) else { return }
+        guard let entry = followedPartition(id, epoch: requested.leaderEpoch) else { return }
         switch data.errorCode {
         case .none where data.divergingEpoch.epoch >= 0:
             truncate(
                 id, entry: entry, to: (LeaderEpoch(data.divergingEpoch.epoch), Offset(data.divergingEpoch.endOffset)))
         case .none: append(data, of: id, entry: entry, requested: requested)
-        case .offsetOutOfRange: restartFromLeader(id, entry: entry)
-        case .offsetMovedToTieredStorage: restartBehindBucket(id, entry: entry)
+        case .offsetOutOfRange: handleOffsetOutOfRange(id, entry: entry)
+        case .offsetMovedToTieredStorage: handleOffsetMovedToTieredStorage(id, entry: entry)
         case .topicAuthorizationFailed:
             service.node.logger.warning(
                 "replica", message: "the leader refuses this node: \(missingPermissionAdvice)",
                 fields: [("partition", "\(entry.replica.id)"), ("leader", "\(leader)")], atMostEvery: .seconds(30))
             backOff(id, epoch: requested.leaderEpoch)
-        // The leader has not heard of its role yet.
+        // The new leader has not yet applied the metadata that makes it leader.
         case .unknownLeaderEpoch, .notLeaderOrFollower, .unknownTopicId, .unknownTopicOrPartition:
-            backOff(id, epoch: requested.leaderEpoch, endsSoon: true)
+            backOff(id, epoch: requested.leaderEpoch, isShortLived: true)
         default: backOff(id, epoch: requested.leaderEpoch)
         }
     }
@@ -42,19 +43,19 @@ extension ReplicaFetcher {
         requested: FollowerPosition
     ) {
         guard let batches = batches(data.records) else {
-            log(entry, text: "the leader sent a damaged batch", fields: [("offset", "\(requested.offset)")])
+            logError(entry, message: "the leader sent a damaged batch", fields: [("offset", "\(requested.offset)")])
             return backOff(id, epoch: entry.epoch)
         }
         followed[id]?.leaderHighWatermark = Offset(data.highWatermark)
         if entry.replica.log.needsBucketCheck {
-            entry.replica.log.markSeen()
-            service.node.environment.pool.run { [log = entry.replica.log] in log.removeUnseenMark() }
+            entry.replica.log.markBucketChecked()
+            service.node.environment.pool.run { [log = entry.replica.log] in log.removeBucketCheckMarker() }
         }
-        if var progress = copies?[id, default: CopyProgress()] {
+        if var progress = balancerProgress?[id, default: CopyProgress()] {
             progress.record(end: requested.offset, leaderEnd: Offset(data.highWatermark), at: loop.now)
-            copies?[id] = progress
+            balancerProgress?[id] = progress
             let bytes = batches.reduce(0) { $0 + $1.header.byteCount }
-            service.quotas.balance.record(bytes, rate: copyRate, speedup: progress.speedup, at: loop.now)
+            service.quotas.balancer.record(bytes, rate: balancerBytesPerSecond, speedup: progress.speedup, at: loop.now)
         }
         if entry.isThrottled {
             service.quotas.follower.record(batches.reduce(0) { $0 + $1.header.byteCount }, at: loop.now)
@@ -66,13 +67,13 @@ extension ReplicaFetcher {
         let start = entry.replica.log.startOffset
         beginAppend()
         entry.replica.replicate(received, on: loop) { result in
-            fetcher.value.appended(received, of: id, entry: entry, result: result)
-            if entry.replica.log.startOffset > start { fetcher.value.hasUnrecordedStarts = true }
+            fetcher.value.handleAppendResult(received, of: id, entry: entry, result: result)
+            if entry.replica.log.startOffset > start { fetcher.value.needsStartOffsetCheckpoint = true }
             fetcher.value.finishAppend()
         }
     }
 
-    private func appended(
+    private func handleAppendResult(
         _ received: ReplicatedBatches, of id: TopicIdPartition, entry: FollowedPartition, result: FollowerResult
     ) {
         switch result {
@@ -83,12 +84,12 @@ extension ReplicaFetcher {
             }
             let sent =
                 received.batches.first.map { "\($0.header.baseOffset) of epoch \($0.header.leaderEpoch)" } ?? "nothing"
-            log(
-                entry, text: "the leader sent a batch that does not continue the log",
+            logError(
+                entry, message: "the leader sent a batch that does not continue the log",
                 fields: [("end", "\(entry.replica.log.endOffset)"), ("epoch", "\(entry.epoch)"), ("batch", sent)])
             backOff(id, epoch: entry.epoch)
         case .failed(let error), .retrying(let error):
-            log(entry, text: "cannot append", fields: [("reason", "\(error)")])
+            logError(entry, message: "cannot append", fields: [("reason", "\(error)")])
             backOff(id, epoch: entry.epoch)
         }
     }
@@ -102,24 +103,24 @@ extension ReplicaFetcher {
         return first.baseOffset
     }
 
-    /// Restarts the log at the base offset of the batch, then appends it. The leader returns this batch for every fetch
-    /// from the present end.
+    /// Restarts the log at the batch's base offset and appends the batch. Otherwise the follower would be stuck,
+    /// because the leader returns this same batch for every fetch from the current log end offset.
     private func restartLog(
         _ id: TopicIdPartition, entry: FollowedPartition, received: ReplicatedBatches, at base: Offset
     ) {
-        followed[id]?.isLogChanging = true
+        followed[id]?.isTruncating = true
         let completion = logChangeCompletion(for: id, entry: entry) { _, _ in }
         let loop = loop
         entry.replica.truncateFully(
             startingAt: base, in: entry.epoch, pool: service.node.environment.pool, on: loop,
-            checkpoint: checkpoint(entry)
+            checkpoint: checkpointWriter(entry)
         ) { result in
             guard case .done = result else { return completion(result) }
             entry.replica.replicate(received, on: loop, completion: completion)
         }
     }
 
-    /// Returns the complete batches; nil if one is damaged. An incomplete batch at the end is fetched again.
+    /// Returns the complete batches, or nil if any is corrupt. A trailing partial batch is dropped and fetched again.
     private func batches(_ records: RecordsField) -> [RecordBatch]? {
         var batches: [RecordBatch] = []
         for batch in RecordBatchSequence(records.slice ?? .empty) {
@@ -129,9 +130,10 @@ extension ReplicaFetcher {
         return batches
     }
 
-    fileprivate func log(_ entry: FollowedPartition, text: String, fields: [(String, String)]) {
+    fileprivate func logError(_ entry: FollowedPartition, message: String, fields: [(String, String)]) {
         service.node.logger.error(
-            "replica", message: text, fields: [("partition", "\(entry.replica.id)"), ("leader", "\(leader)")] + fields)
+            "replica", message: message,
+            fields: [("partition", "\(entry.replica.id)"), ("leader", "\(leader)")] + fields)
     }
 
     // MARK: Truncation
@@ -149,9 +151,10 @@ extension ReplicaFetcher {
     ) {
         let before = entry.replica.log.endOffset
         let committed = entry.replica.highWatermark
-        followed[id]?.isLogChanging = true
+        followed[id]?.isTruncating = true
         entry.replica.truncate(
-            to: target, in: entry.epoch, pool: service.node.environment.pool, on: loop, checkpoint: checkpoint(entry),
+            to: target, in: entry.epoch, pool: service.node.environment.pool, on: loop,
+            checkpoint: checkpointWriter(entry),
             completion: logChangeCompletion(for: id, entry: entry) { fetcher, end in
                 let fields = [
                     ("partition", "\(entry.replica.id)"), ("leader", "\(fetcher.leader)"), ("from", "\(before)"),
@@ -172,13 +175,14 @@ extension ReplicaFetcher {
             })
     }
 
-    private func checkpoint(_ entry: FollowedPartition) -> @Sendable () throws(StorageError) -> Void {
+    /// Returns a closure that writes the checkpoints for this partition's log directory.
+    private func checkpointWriter(_ entry: FollowedPartition) -> @Sendable () throws(StorageError) -> Void {
         let replicas = service.local
         let id = entry.replica.id
         return { () throws(StorageError) in try replicas.writeCheckpoints(ofLog: id) }
     }
 
-    /// Returns the completion of a truncation or restart of the log. It lets the partition fetch again.
+    /// Returns the completion handler for a log truncation or restart. The handler resumes fetching the partition.
     private func logChangeCompletion(
         for id: TopicIdPartition, entry: FollowedPartition, done: @escaping (ReplicaFetcher, Offset) -> Void
     ) -> @Sendable (FollowerResult) -> Void {
@@ -186,24 +190,25 @@ extension ReplicaFetcher {
         let done = Confined(done, to: loop)
         return { result in
             let fetcher = fetcher.value
-            guard fetcher.current(id, epoch: entry.epoch) != nil else {
-                // The replica has another role by now, but its log is unusable.
+            guard fetcher.followedPartition(id, epoch: entry.epoch) != nil else {
+                // The replica's role has changed in the meantime, but a failed truncation still leaves its log
+                // unusable.
                 if case .failed(let error) = result, entry.replica.log.needsTruncationRetry {
                     fetcher.service.quarantine(entry.replica, reason: error)
                 }
                 return
             }
             if case .retrying(let error) = result {
-                return fetcher.log(
-                    entry, text: "cannot truncate the log yet; trying again", fields: [("reason", "\(error)")])
+                return fetcher.logError(
+                    entry, message: "cannot truncate the log yet; trying again", fields: [("reason", "\(error)")])
             }
-            fetcher.followed[id]?.isLogChanging = false
-            fetcher.hasUnrecordedStarts = true
+            fetcher.followed[id]?.isTruncating = false
+            fetcher.needsStartOffsetCheckpoint = true
             switch result {
             case .done(let end): done.value(fetcher, end)
             case .outdated, .misplaced: break
             case .failed(let error), .retrying(let error):
-                fetcher.log(entry, text: "cannot truncate the log", fields: [("reason", "\(error)")])
+                fetcher.logError(entry, message: "cannot truncate the log", fields: [("reason", "\(error)")])
                 fetcher.backOff(id, epoch: entry.epoch)
                 if entry.replica.log.needsTruncationRetry { fetcher.service.quarantine(entry.replica, reason: error) }
             }
@@ -211,22 +216,22 @@ extension ReplicaFetcher {
         }
     }
 
-    // MARK: Restart of the log
+    // MARK: Restarting the log
 
     /// Handles OFFSET_OUT_OF_RANGE: the leader has deleted the next records or, after an unclean election, never had
     /// them.
-    private func restartFromLeader(_ id: TopicIdPartition, entry: FollowedPartition) {
-        followed[id]?.isLogChanging = true
+    private func handleOffsetOutOfRange(_ id: TopicIdPartition, entry: FollowedPartition) {
+        followed[id]?.isTruncating = true
         requestOffset(id, entry: entry, edge: .end) { end, _ in
             if end < entry.replica.log.endOffset { return self.truncate(id, entry: entry) { _ in end } }
             self.requestOffset(id, entry: entry, edge: .start) { start, _ in
                 guard start > entry.replica.log.endOffset else {
-                    self.followed[id]?.isLogChanging = false
+                    self.followed[id]?.isTruncating = false
                     return self.backOff(id, epoch: entry.epoch)
                 }
                 entry.replica.truncateFully(
                     startingAt: start, in: entry.epoch, pool: self.service.node.environment.pool, on: self.loop,
-                    checkpoint: self.checkpoint(entry),
+                    checkpoint: self.checkpointWriter(entry),
                     completion: self.logChangeCompletion(for: id, entry: entry) { fetcher, end in
                         fetcher.service.node.logger.info(
                             "replica", message: "restarted the log at the leader's log start offset",
@@ -238,19 +243,19 @@ extension ReplicaFetcher {
         }
     }
 
-    /// Handles OFFSET_MOVED_TO_TIERED_STORAGE. The leader has all that the log needs to begin behind the bucket's
-    /// records, so this works while the bucket is away.
-    private func restartBehindBucket(_ id: TopicIdPartition, entry: FollowedPartition) {
-        followed[id]?.isLogChanging = true
+    /// Handles OFFSET_MOVED_TO_TIERED_STORAGE by restarting the local log after the tiered records. The leader supplies
+    /// all the state needed for that, so this works even while the bucket is unreachable.
+    private func handleOffsetMovedToTieredStorage(_ id: TopicIdPartition, entry: FollowedPartition) {
+        followed[id]?.isTruncating = true
         let skipsUploaded = service.setting(BrokerKeys.followerFetchLastTieredOffsetEnable)
         requestOffset(id, entry: entry, edge: skipsUploaded ? .lastBeginning : .firstBeginning) { _, bytes in
-            guard let beginning = try? LogBeginning(decoding: bytes), beginning.offset > entry.replica.log.endOffset
+            guard let beginning = try? InitialLogState(decoding: bytes), beginning.offset > entry.replica.log.endOffset
             else {
-                return self.giveUpRequest(id, entry: entry)
+                return self.handleOffsetRequestFailure(id, entry: entry)
             }
-            entry.replica.restart(
+            entry.replica.reset(
                 at: beginning, in: entry.epoch, pool: self.service.node.environment.pool, on: self.loop,
-                checkpoint: self.checkpoint(entry),
+                checkpoint: self.checkpointWriter(entry),
                 completion: self.logChangeCompletion(for: id, entry: entry) { fetcher, end in
                     fetcher.service.node.logger.info(
                         "replica", message: "restarted the log behind the records in the bucket",
@@ -261,13 +266,14 @@ extension ReplicaFetcher {
         }
     }
 
-    private func giveUpRequest(_ id: TopicIdPartition, entry: FollowedPartition) {
-        followed[id]?.isLogChanging = false
+    private func handleOffsetRequestFailure(_ id: TopicIdPartition, entry: FollowedPartition) {
+        followed[id]?.isTruncating = false
         backOff(id, epoch: entry.epoch)
         startRound()
     }
 
-    /// Requests an offset from the leader. After an error the partition waits for `replica.fetch.backoff.ms`.
+    /// Sends a ListOffsets request to the leader. On error, the partition backs off for `replica.fetch.backoff.ms` and
+    /// `completion` is not called.
     private func requestOffset(
         _ id: TopicIdPartition, entry: FollowedPartition, edge: LogEdge,
         completion: @escaping (Offset, _ beginning: ByteSlice) -> Void
@@ -288,10 +294,10 @@ extension ReplicaFetcher {
             ]
         }
         channel?.send(request, timeout: settings.timeout) { [weak self] result in
-            guard let self, self.current(id, epoch: entry.epoch) != nil else { return }
+            guard let self, self.followedPartition(id, epoch: entry.epoch) != nil else { return }
             let data = (try? result.get())?.topics.first?.partitions.first
             guard let data, !data.errorCode.isError, data.offset >= 0 else {
-                return self.giveUpRequest(id, entry: entry)
+                return self.handleOffsetRequestFailure(id, entry: entry)
             }
             completion(Offset(data.offset), data.beginning)
         }

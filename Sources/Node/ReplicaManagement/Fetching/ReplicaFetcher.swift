@@ -1,9 +1,11 @@
-// Fetches from one leader for the replicas on this node that follow it: fetches, appends, syncs as the topic asks, and
-// fetches again. A fetch tells the leader that the replica has all records below its offset, so it leaves only when
-// that is true.
+// Replicates partitions from one leader broker to the followers on this node. Each round fetches, appends, and syncs if
+// the topic's flush policy requires it. The leader treats a fetch offset as an acknowledgement of all earlier records,
+// so the next fetch is sent only after the round has completed.
 //
-// After an error, and during a truncation, a partition waits while the others continue. A fetch session (KIP-227) names
-// the partitions once, and later only changes. `ReplicaFetcher+Responses` handles the responses. Owner: its loop.
+// A partition that hits an error or is being truncated is skipped while the others continue. An incremental fetch
+// session (KIP-227) lists all partitions once and afterward only those that changed.
+//
+// Owner: the fetcher's event loop.
 
 import Balance
 import Basics
@@ -23,14 +25,15 @@ final class ReplicaFetcher {
         let epoch: LeaderEpoch
         /// The partition is not fetched before this time.
         var retryAt: Instant?
-        /// The quota for followers counts its bytes, and delays it while it is not in sync.
+        /// Whether the follower replication quota applies. The quota always counts this partition's bytes, but delays
+        /// it only while it is out of sync.
         var isThrottled = false
         /// High watermark in the leader's last response. A replica with all records below it is in sync.
         var leaderHighWatermark: Offset?
         /// The log is being truncated or restarted.
-        var isLogChanging = false
-        /// Log start offset in the checkpoint, which is the one that the leader learns.
-        var recordedStart: Offset
+        var isTruncating = false
+        /// The checkpointed log start offset. Only this durable value is reported to the leader.
+        var checkpointedStartOffset: Offset
     }
 
     let leader: NodeId
@@ -38,29 +41,30 @@ final class ReplicaFetcher {
     let service: ReplicaService
     let settings: FetcherSettings
     var followed: [TopicIdPartition: FollowedPartition] = [:]
-    /// Nil unless this fetcher is for the copies of the balance.
-    var copies: [TopicIdPartition: CopyProgress]?
+    /// Per-partition copy progress. Nil unless this fetcher is dedicated to replicas that the balancer is moving.
+    var balancerProgress: [TopicIdPartition: CopyProgress]?
     private(set) var channel: Channel?
     private var backoff = Backoff()
     private var timer: TimerToken?
     private var isRoundInProgress = false
     private var isClosed = false
-    /// Whether a fetch is in flight; that is only so while `isRoundInProgress`.
+    /// Whether a fetch is in flight. Implies `isRoundInProgress`.
     private var isAwaitingResponse = false
-    /// The leader has been asked to end the fetch in flight.
+    /// Whether `interruptParkedFetch` has already interrupted the in-flight fetch.
     private var isInterrupting = false
-    /// The session with the leader, and the position of each partition that the leader knows.
-    /// `(sessionId == 0) == (sessionEpoch == FetchSessionEpoch.initial)`.
+    /// The fetch session: its ID, its epoch, and the position last sent for each partition.
+    ///
+    /// Invariant: `(sessionId == 0) == (sessionEpoch == FetchSessionEpoch.initial)`.
     private var sessionId: Int32 = 0
     private var sessionEpoch: Int32 = 0
     private var sentPositions: [TopicIdPartition: FollowerPosition] = [:]
-    /// Appends of the last response that are not done yet. `appending >= 0`, and it is 0 when a fetch leaves.
-    private var appending = 0
-    /// A log start offset has changed, and the checkpoint does not have it yet.
-    var hasUnrecordedStarts = false
+    /// The number of unfinished appends from the last response. Never negative, and 0 whenever a fetch is sent.
+    private var pendingAppendCount = 0
+    /// Whether a log start offset has changed since the last checkpoint.
+    var needsStartOffsetCheckpoint = false
 
-    init(from leader: NodeId, loop: any EventLoop, service: ReplicaService, isForBalance: Bool) {
-        copies = isForBalance ? [:] : nil
+    init(from leader: NodeId, loop: any EventLoop, service: ReplicaService, isForBalancer: Bool) {
+        balancerProgress = isForBalancer ? [:] : nil
         self.leader = leader
         self.loop = loop
         self.service = service
@@ -73,14 +77,14 @@ final class ReplicaFetcher {
         defer { followed[id]?.isThrottled = isThrottled }
         guard followed[id]?.epoch != epoch || followed[id]?.replica !== replica else { return }
         followed[id] = FollowedPartition(
-            replica: replica, epoch: epoch, isThrottled: isThrottled, recordedStart: replica.log.startOffset)
+            replica: replica, epoch: epoch, isThrottled: isThrottled, checkpointedStartOffset: replica.log.startOffset)
         interruptParkedFetch()
         startRound()
     }
 
     func remove(_ id: TopicIdPartition) {
         followed[id] = nil
-        copies?[id] = nil
+        balancerProgress?[id] = nil
     }
 
     func close() {
@@ -91,23 +95,23 @@ final class ReplicaFetcher {
         channel?.close()
     }
 
-    /// Returns the followed partition if it still has the epoch `epoch`.
-    func current(_ id: TopicIdPartition, epoch: LeaderEpoch) -> FollowedPartition? {
+    /// Returns the partition if it is still being followed in leader epoch `epoch`.
+    func followedPartition(_ id: TopicIdPartition, epoch: LeaderEpoch) -> FollowedPartition? {
         guard let entry = followed[id], entry.epoch == epoch else { return nil }
         return entry
     }
 
-    /// Delays the next fetch of a partition by `replica.fetch.backoff.ms`, or by less if the cause of the delay ends
-    /// soon.
-    func backOff(_ id: TopicIdPartition, epoch: LeaderEpoch, endsSoon: Bool = false) {
-        guard current(id, epoch: epoch) != nil else { return }
+    /// Delays the partition's next fetch by `replica.fetch.backoff.ms`, or by at most `newLeaderDelay` if the error is
+    /// expected to clear quickly.
+    func backOff(_ id: TopicIdPartition, epoch: LeaderEpoch, isShortLived: Bool = false) {
+        guard followedPartition(id, epoch: epoch) != nil else { return }
         followed[id]?.retryAt =
-            loop.now + (endsSoon ? min(ReplicaFetcher.newLeaderDelay, settings.backoff) : settings.backoff)
+            loop.now + (isShortLived ? min(ReplicaFetcher.newLeaderDelay, settings.backoff) : settings.backoff)
     }
 
-    /// Ends the fetch in flight. The leader may have parked it, and a partition that is new here would wait for the
-    /// next one, and its producers with it. A Martlet leader responds as soon as another request arrives behind the
-    /// fetch; the session stays open.
+    /// Makes the leader complete the in-flight fetch early. Otherwise a newly added partition, and its producers, would
+    /// have to wait for the long poll to expire. A Martlet leader responds to a parked fetch as soon as another request
+    /// arrives on the same connection. The fetch session stays open.
     private func interruptParkedFetch() {
         guard isAwaitingResponse, service.image.brokers[leader]?.supports(.queueRecovery) ?? false,
             !exchange(&isInterrupting, with: true)
@@ -124,49 +128,49 @@ final class ReplicaFetcher {
         timer = nil
         var positions: [(id: TopicIdPartition, position: FollowerPosition)] = []
         var nextRetry = Instant.distantFuture
-        for (id, entry) in followed.sorted(by: { $0.key < $1.key }) where !entry.isLogChanging {
+        for (id, entry) in followed.sorted(by: { $0.key < $1.key }) where !entry.isTruncating {
             if let retryAt = entry.retryAt, retryAt > loop.now {
                 nextRetry = min(nextRetry, retryAt)
             } else if var position = entry.replica.position(in: entry.epoch) {
-                position.startOffset = min(position.startOffset, entry.recordedStart)
+                position.startOffset = min(position.startOffset, entry.checkpointedStartOffset)
                 if isThrottled(entry, position: position) {
                     nextRetry = min(nextRetry, loop.now + settings.backoff)
-                } else if copies != nil, let next = nextChunk(entry, position: position) {
+                } else if balancerProgress != nil, let next = balancerThrottleEnd(entry, position: position) {
                     nextRetry = min(nextRetry, next)
                 } else {
                     positions.append((id, position))
                 }
             } else {
-                // The replica does not follow yet, or syncs its log. Both end soon.
+                // The replica is still becoming a follower or is syncing its log. Neither takes long.
                 nextRetry = min(nextRetry, loop.now + ReplicaFetcher.roleCheckDelay)
             }
         }
         guard !positions.isEmpty else { return wait(until: nextRetry) }
         isRoundInProgress = true
-        guard let channel = connected() else { return retryRound() }
+        guard let channel = connectIfNeeded() else { return retryRound() }
         fetch(positions, on: channel, until: nextRetry)
     }
 
     private static let roleCheckDelay: Duration = .milliseconds(10)
-    /// Time for a new leader to hear of its role.
+    /// Time allowed for a new leader to learn of its election.
     private static let newLeaderDelay: Duration = .milliseconds(50)
 
-    /// Whether a throttled replica that is not in sync waits for the quota (KIP-73).
+    /// Whether the replica must wait because it is throttled, out of sync, and the quota is exceeded (KIP-73).
     private func isThrottled(_ entry: FollowedPartition, position: FollowerPosition) -> Bool {
         guard entry.isThrottled, entry.leaderHighWatermark.map({ position.offset < $0 }) ?? true else { return false }
         return service.quotas.follower.isExceeded(service, at: loop.now)
     }
 
-    /// The time until which a copy of the balance waits; nil if it does not. One that has caught up never waits, since
-    /// producers may soon wait for it.
-    private func nextChunk(_ entry: FollowedPartition, position: FollowerPosition) -> Instant? {
-        let next = service.quotas.balance.nextChunk
+    /// Returns the time until which the balancer throttle delays this replica, or nil if it may fetch now. A replica
+    /// that has caught up is never delayed, because producers will wait for it once it joins the ISR.
+    private func balancerThrottleEnd(_ entry: FollowedPartition, position: FollowerPosition) -> Instant? {
+        let next = service.quotas.balancer.nextChunkTime
         guard next > loop.now, entry.leaderHighWatermark.map({ position.offset < $0 }) ?? true else { return nil }
         return next
     }
 
-    /// The bytes a second for the copies of the balance.
-    var copyRate: Int { service.image.balanceSettings(service.node.configuration).bytesPerSecond }
+    /// The rate limit for balancer moves, in bytes per second.
+    var balancerBytesPerSecond: Int { service.image.balanceSettings(service.node.configuration).bytesPerSecond }
 
     private func wait(until instant: Instant) {
         guard instant < .distantFuture else { return }
@@ -176,8 +180,8 @@ final class ReplicaFetcher {
         }
     }
 
-    /// Returns a channel to the leader; nil if its endpoint is not known.
-    private func connected() -> Channel? {
+    /// Returns the connection to the leader, opening one if needed. Returns nil if the leader's endpoint is unknown.
+    private func connectIfNeeded() -> Channel? {
         if let channel, channel.state != .closed { return channel }
         guard let endpoint = service.interBrokerEndpoint(of: leader) else { return nil }
         var connection = ChannelSettings()
@@ -187,20 +191,20 @@ final class ReplicaFetcher {
             SocketAddress(host: endpoint.host, port: endpoint.port), on: loop,
             network: service.node.network(of: service.node.configuration.interBrokerListener), settings: connection)
         self.channel = channel
-        endSession()
+        resetSession()
         channel.open()
         return channel
     }
 
-    private func endSession() {
+    private func resetSession() {
         sessionId = 0
         sessionEpoch = FetchSessionEpoch.initial
         sentPositions = [:]
     }
 
-    /// Begins the next round after a delay, since this one has failed.
+    /// Resets the fetch session after a failed round and starts the next round after a backoff.
     private func retryRound() {
-        endSession()
+        resetSession()
         var random = RandomSourceGenerator(service.node.environment.random)
         timer = loop.schedule(at: loop.now + backoff.next(&random)) { [weak self] in
             self?.timer = nil
@@ -216,17 +220,20 @@ final class ReplicaFetcher {
 
     // MARK: Request
 
-    /// Fetches the partitions `wanted`. Others are due at `end`, so the leader must not wait for records until later.
+    /// Fetches the given partitions. Skipped partitions become fetchable at `end`, so the maximum wait is capped there.
     private func fetch(
-        _ wanted: [(id: TopicIdPartition, position: FollowerPosition)], on channel: Channel, until end: Instant
+        _ fetchable: [(id: TopicIdPartition, position: FollowerPosition)], on channel: Channel, until end: Instant
     ) {
         assert(
-            !isAwaitingResponse && appending == 0, "a fetch leaves only when the records of the last one are appended")
+            !isAwaitingResponse && pendingAppendCount == 0,
+            "a fetch leaves only when the records of the last one are appended")
         assert(
             (sessionId == 0) == (sessionEpoch == FetchSessionEpoch.initial), "only a fetch without a session opens one")
-        let positions = Dictionary(uniqueKeysWithValues: wanted.map { ($0.id, $0.position) })
-        var request = request(wanted, positions: positions)
-        if copies != nil { request.maxBytes = min(request.maxBytes, CopyThrottle.chunkBytes(rate: copyRate)) }
+        let positions = Dictionary(uniqueKeysWithValues: fetchable.map { ($0.id, $0.position) })
+        var request = makeRequest(fetchable, positions: positions)
+        if balancerProgress != nil {
+            request.maxBytes = min(request.maxBytes, CopyThrottle.chunkBytes(rate: balancerBytesPerSecond))
+        }
         if end < .distantFuture {
             request.maxWaitMs = min(request.maxWaitMs, Int32(clamping: (end - loop.now).wholeMilliseconds + 1))
         }
@@ -243,20 +250,21 @@ final class ReplicaFetcher {
         }
     }
 
-    private func request(
-        _ wanted: [(id: TopicIdPartition, position: FollowerPosition)], positions: [TopicIdPartition: FollowerPosition]
+    private func makeRequest(
+        _ fetchable: [(id: TopicIdPartition, position: FollowerPosition)],
+        positions: [TopicIdPartition: FollowerPosition]
     ) -> FetchRequest {
         FetchRequest {
             $0.clusterId = service.node.identity.clusterId
             $0.replicaId = service.node.nodeId.rawValue
             $0.replicaState.replicaId = service.node.nodeId.rawValue
             $0.replicaState.replicaEpoch = service.node.brokerEpoch
-            $0.maxWaitMs = settings.waitMaxMilliseconds
+            $0.maxWaitMs = settings.maxWaitMilliseconds
             $0.minBytes = settings.minBytes
             $0.maxBytes = Int32(clamping: settings.maxResponseBytes)
             $0.sessionId = sessionId
             $0.sessionEpoch = sessionEpoch
-            for (id, position) in wanted where sentPositions[id] != position { add(id, position: position, to: &$0) }
+            for (id, position) in fetchable where sentPositions[id] != position { add(id, position: position, to: &$0) }
             for id in sentPositions.keys.sorted() where positions[id] == nil {
                 $0.forgottenTopicsData.append(
                     FetchRequest.ForgottenTopic {
@@ -293,12 +301,11 @@ final class ReplicaFetcher {
 
     private func handleResponse(_ response: FetchResponse, positions: [TopicIdPartition: FollowerPosition]) {
         guard !response.errorCode.isError else {
-            // The leader does not know the session, or rejects the whole request. A new session names all partitions
-            // again.
-            let isSession =
+            // The leader has lost the session or rejected the whole request. Start a new session with a full fetch.
+            let isSessionError =
                 response.errorCode == .fetchSessionIdNotFound || response.errorCode == .invalidFetchSessionEpoch
-            guard isSession, sessionId != 0 else { return retryRound() }
-            endSession()
+            guard isSessionError, sessionId != 0 else { return retryRound() }
+            resetSession()
             return finishRound()
         }
         backoff.reset()
@@ -309,7 +316,7 @@ final class ReplicaFetcher {
             sessionEpoch = sessionId == 0 ? FetchSessionEpoch.initial : 1
             if sessionId == 0 { sentPositions = [:] }
         }
-        appending = 1
+        pendingAppendCount = 1
         for topic in response.responses {
             for data in topic.partitions {
                 let id = TopicIdPartition(topic.topicId, partition: data.partitionIndex)
@@ -320,33 +327,33 @@ final class ReplicaFetcher {
         finishAppend()
     }
 
-    /// Counts an append of this round. Call it before the append begins, which may end at once.
-    func beginAppend() { appending += 1 }
+    /// Registers an append in this round. Call it before starting the append, which may complete synchronously.
+    func beginAppend() { pendingAppendCount += 1 }
 
-    /// Counts the end of an append. After the last one the next round begins.
+    /// Marks an append as complete. The last one starts the next round.
     func finishAppend() {
-        assert(appending > 0, "an append ends once")
-        appending -= 1
-        guard appending == 0, !isClosed else { return }
-        // The next fetch tells the leader at once which records this node has.
-        guard hasUnrecordedStarts else { return loop.runNext { self.finishRound() } }
-        // A fetch also tells the leader the log start offsets, which completes DeleteRecords requests. So the
-        // checkpoint must have them first.
-        let starts = followed.mapValues { $0.replica.log.startOffset }
+        assert(pendingAppendCount > 0, "an append ends once")
+        pendingAppendCount -= 1
+        guard pendingAppendCount == 0, !isClosed else { return }
+        // Fetch again immediately, since the fetch acknowledges the appended records to the leader.
+        guard needsStartOffsetCheckpoint else { return loop.runNext { self.finishRound() } }
+        // Checkpoint first: a fetch also reports the log start offsets, which lets the leader complete DeleteRecords
+        // requests.
+        let startOffsets = followed.mapValues { $0.replica.log.startOffset }
         let fetcher = Confined(self, to: loop)
         let replicas = service.local
         let loop = loop
         service.node.environment.pool.run {
             let isWritten = replicas.tryWritingCheckpoints()
-            loop.post { fetcher.value.recordStart(isWritten ? starts : nil) }
+            loop.post { fetcher.value.handleCheckpointResult(isWritten ? startOffsets : nil) }
         }
     }
 
-    /// Records the log start offsets that are in the checkpoint; nil if the write failed, which the next round tries
-    /// again.
-    private func recordStart(_ starts: [TopicIdPartition: Offset]?) {
-        hasUnrecordedStarts = starts == nil
-        for (id, start) in starts ?? [:] { followed[id]?.recordedStart = start }
+    /// Stores the checkpointed log start offsets and finishes the round. `startOffsets` is nil if the checkpoint write
+    /// failed, in which case the next round retries it.
+    private func handleCheckpointResult(_ startOffsets: [TopicIdPartition: Offset]?) {
+        needsStartOffsetCheckpoint = startOffsets == nil
+        for (id, start) in startOffsets ?? [:] { followed[id]?.checkpointedStartOffset = start }
         finishRound()
     }
 }

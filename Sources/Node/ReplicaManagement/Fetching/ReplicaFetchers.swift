@@ -1,9 +1,11 @@
-// The fetchers of one loop. They follow the view of the cluster: each replica that has a leader on another broker gets
-// a fetcher.
+// Manages the replica fetchers of one event loop. On each metadata update, every local replica whose leader is another
+// broker is assigned to a fetcher.
 //
-// Replicas with the same leader share its fetchers (`num.replica.fetchers`), and each fetcher belongs to one loop.
-// Copies of the balance have fetchers of their own, so that no record that a producer waits for is sent behind them.
-// Owner: the loop.
+// Replicas with the same leader share `num.replica.fetchers` fetchers, each of which belongs to one loop. Replicas that
+// the balancer is moving use separate fetchers, so that bulk copying never delays records that a producer is waiting
+// on.
+//
+// Owner: the event loop.
 
 import Basics
 import ClusterImage
@@ -18,13 +20,13 @@ package final class ReplicaFetchers {
     private struct Key: Hashable {
         var leader: NodeId
         var number: Int
-        var isForBalance: Bool
+        var isForBalancer: Bool
 
-        /// Sorts fetchers in the same order in every process.
-        var rank: (NodeId, Int, Int) { (leader, number, isForBalance ? 1 : 0) }
+        /// Gives fetchers a deterministic order, independent of the process's hash seed.
+        var sortKey: (NodeId, Int, Int) { (leader, number, isForBalancer ? 1 : 0) }
     }
 
-    /// A replica that follows, with its fetcher.
+    /// A follower replica and the fetcher it is assigned to.
     private struct FollowedReplica {
         var key: Key
         var replica: Partition
@@ -34,7 +36,7 @@ package final class ReplicaFetchers {
 
     private let loop: any EventLoop
     private let service: ReplicaService
-    private let perLeader: Int
+    private let fetchersPerLeader: Int
     private var fetchers: [Key: ReplicaFetcher] = [:]
     /// The fetcher of each followed replica, by topic.
     private var assigned: [Uuid: [Int32: Key]] = [:]
@@ -42,40 +44,42 @@ package final class ReplicaFetchers {
     package init(loop: any EventLoop, service: ReplicaService) {
         self.loop = loop
         self.service = service
-        perLeader = max(1, service.node.configuration[BrokerKeys.numReplicaFetchers])
+        fetchersPerLeader = max(1, service.node.configuration[BrokerKeys.numReplicaFetchers])
     }
 
     /// Applies the changes of a newer view.
     package func updateView(_ view: ClusterView) {
-        for id in view.changed.sorted() {
-            let wanted = view.byId[id].map { followed($0, image: view.image) } ?? [:]
+        for id in view.changedTopicIds.sorted() {
+            let desired = view.byId[id].map { followedReplicas($0, image: view.image) } ?? [:]
             let previous = assigned[id] ?? [:]
-            guard !wanted.isEmpty || !previous.isEmpty else { continue }
-            for (index, key) in previous.sorted(by: { $0.key < $1.key }) where wanted[index]?.key != key {
+            guard !desired.isEmpty || !previous.isEmpty else { continue }
+            for (index, key) in previous.sorted(by: { $0.key < $1.key }) where desired[index]?.key != key {
                 fetchers[key]?.remove(TopicIdPartition(id, partition: index))
-                if key.isForBalance, fetchers[key]?.followed.isEmpty ?? false {
+                if key.isForBalancer, fetchers[key]?.followed.isEmpty ?? false {
                     fetchers.removeValue(forKey: key)?.close()
                 }
             }
-            for (index, entry) in wanted.sorted(by: { $0.key < $1.key }) {
+            for (index, entry) in desired.sorted(by: { $0.key < $1.key }) {
                 fetcher(entry.key).follow(
                     TopicIdPartition(id, partition: index), replica: entry.replica, epoch: entry.epoch,
                     isThrottled: entry.isThrottled)
             }
-            assigned[id] = wanted.isEmpty ? nil : wanted.mapValues(\.key)
+            assigned[id] = desired.isEmpty ? nil : desired.mapValues(\.key)
         }
     }
 
-    private func followed(_ topic: TopicView, image: ClusterImage) -> [Int32: FollowedReplica] {
+    /// Returns the topic's follower replicas whose fetchers belong to this loop, by partition index.
+    private func followedReplicas(_ topic: TopicView, image: ClusterImage) -> [Int32: FollowedReplica] {
         var found: [Int32: FollowedReplica] = [:]
         for (index, replica) in topic.replicas {
             guard let partition = topic.image.partitions[index], partition.leader != .none,
                 partition.leader != service.node.nodeId
             else { continue }
-            let isCopy =
+            let isBalancerMove =
                 !partition.adding.isEmpty
                 && image.balanceTarget(of: TopicIdPartition(topic.id, partition: index)) == service.node.nodeId
-            let key = Key(leader: partition.leader, number: Int(index) % perLeader, isForBalance: isCopy)
+            let key = Key(
+                leader: partition.leader, number: Int(index) % fetchersPerLeader, isForBalancer: isBalancerMove)
             guard (Int(key.leader.rawValue) + key.number) % service.node.environment.loops.count == loop.index else {
                 continue
             }
@@ -87,15 +91,15 @@ package final class ReplicaFetchers {
     }
 
     private func fetcher(_ key: Key) -> ReplicaFetcher {
-        if let known = fetchers[key] { return known }
+        if let existing = fetchers[key] { return existing }
         precondition(key.leader != .none && key.leader != service.node.nodeId, "a replica fetches from another broker")
-        let fetcher = ReplicaFetcher(from: key.leader, loop: loop, service: service, isForBalance: key.isForBalance)
+        let fetcher = ReplicaFetcher(from: key.leader, loop: loop, service: service, isForBalancer: key.isForBalancer)
         fetchers[key] = fetcher
         return fetcher
     }
 
     package func close() {
-        let inOrder = fetchers.sorted { $0.key.rank < $1.key.rank }
+        let inOrder = fetchers.sorted { $0.key.sortKey < $1.key.sortKey }
         for entry in inOrder { entry.value.close() }
         fetchers = [:]
         assigned = [:]

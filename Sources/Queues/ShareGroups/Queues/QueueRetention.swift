@@ -52,7 +52,7 @@ final class QueueRetention {
         if !queue.rejectsOnOverflow, let maximum = queue.maxRecords { dropOldest(keeping: Int64(maximum)) }
         if queue.maxBytes != nil { measure() }
         if queue.isQueue { recordCompletion() }
-        progress.passed = Offset(partition.window.backlogStart)
+        progress.backlogStart = Offset(partition.window.backlogStart)
         report()
         scheduleTimer()
     }
@@ -121,7 +121,7 @@ final class QueueRetention {
 
     /// Finds the backlog's position in the log, and the records that exceed the byte limit.
     private struct Measurement: Sendable {
-        typealias Found = (place: LogPlace, firstKept: Offset)
+        typealias Found = (place: LogBytePosition, firstKept: Offset)
 
         let log: PartitionLog
         let waiting: Range<Offset>
@@ -129,12 +129,12 @@ final class QueueRetention {
         let maxBytes: Int?
 
         func run(_ wait: DiskAccess) throws(LogReadError) -> Found {
-            let place = try log.place(of: waiting.lowerBound, wait: wait)
+            let place = try log.bytePosition(of: waiting.lowerBound, access: wait)
             guard let maxBytes, log.byteCount(from: place) > maxBytes else { return (place, waiting.lowerBound) }
-            let end = try log.place(of: waiting.upperBound, wait: wait)
+            let end = try log.bytePosition(of: waiting.upperBound, access: wait)
             let excess = log.byteCount(from: place) - log.byteCount(from: end) - maxBytes
             return (
-                place, try log.offset(excess, bytesAfter: waiting.lowerBound, limit: waiting.upperBound, wait: wait)
+                place, try log.offset(excess, bytesAfter: waiting.lowerBound, limit: waiting.upperBound, access: wait)
             )
         }
     }
@@ -160,7 +160,7 @@ final class QueueRetention {
     }
 
     private func apply(_ found: Measurement.Found, of waiting: Range<Offset>) {
-        progress.place = found.place
+        progress.bytePosition = found.place
         if found.firstKept > waiting.lowerBound { partition.window.dropOldest(until: found.firstKept.rawValue) }
     }
 
@@ -168,7 +168,7 @@ final class QueueRetention {
 
     private func recordCompletion() {
         let start = Offset(partition.window.startOffset)
-        guard start > completionMarks.last?.offset ?? progress.deletable, start > log.startOffset else { return }
+        guard start > completionMarks.last?.offset ?? progress.deletableEnd, start > log.startOffset else { return }
         if let last = completionMarks.last, last.time > now {
             completionMarks[completionMarks.count - 1].offset = start
             return
@@ -180,8 +180,9 @@ final class QueueRetention {
     /// Whether an unnoticed offset reset could make the partition wrongly delete or reject records. With members, a
     /// reset is noticed when they join.
     private var isReliedOn: Bool {
-        let refuses = queue.rejectsOnOverflow && queue.hasLimit && progress.passed < partition.replica.highWatermark
-        return progress.deletable > log.startOffset || (refuses && partition.group.sessions.isEmpty)
+        let refuses =
+            queue.rejectsOnOverflow && queue.hasLimit && progress.backlogStart < partition.replica.highWatermark
+        return progress.deletableEnd > log.startOffset || (refuses && partition.group.sessions.isEmpty)
     }
 
     private func scheduleTimer() {
@@ -203,7 +204,7 @@ final class QueueRetention {
                 return partition.group.remove(partition)
             }
             while let mark = completionMarks.first, mark.time + queue.processedRetention <= requestTime {
-                progress.deletable = completionMarks.removeFirst().offset
+                progress.deletableEnd = completionMarks.removeFirst().offset
             }
             partition.update()
             partition.group.removeIfUnused(partition)
@@ -212,10 +213,10 @@ final class QueueRetention {
 
     /// Nothing is deleted while the coordinator does not respond.
     private func checkLater() {
-        if progress.deletable > .zero {
-            completionMarks.insert((progress.deletable, now + (.zero - queue.processedRetention)), at: 0)
+        if progress.deletableEnd > .zero {
+            completionMarks.insert((progress.deletableEnd, now + (.zero - queue.processedRetention)), at: 0)
         }
-        progress.deletable = .zero
+        progress.deletableEnd = .zero
         retryTime = now + QueueRetention.checkInterval
         partition.update()
     }

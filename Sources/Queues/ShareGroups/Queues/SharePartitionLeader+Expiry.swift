@@ -31,7 +31,7 @@ extension SharePartitionLeader {
         // If everything read so far has expired, read a larger chunk.
         let wanted =
             window.counts.fresh == 0 && window.expiriesEnd <= window.endOffset && hasReadTraits
-            ? TraitReader.maxCount : count
+            ? TraitReader.maxRecords : count
         readTraits(from: next, count: min(wanted, max(window.capacity, Int(window.endOffset - next))))
     }
 
@@ -45,10 +45,10 @@ extension SharePartitionLeader {
         guard !isReadingTraits, traitsError == nil, next < limit.rawValue else { return }
         isReadingTraits = true
         let reader = TraitReader(
-            log: replica.log, range: Offset(next)..<limit, maxCount: min(count, TraitReader.maxCount),
-            isCommittedOnly: group.settings.isCommittedOnly, ttl: ttl)
+            log: replica.log, range: Offset(next)..<limit, maxRecords: min(count, TraitReader.maxRecords),
+            isReadCommitted: group.settings.isCommittedOnly, ttl: ttl)
         runOnPool(reader.read) { [self] found in
-            if case .failure(.log(.storage(.inBucket))) = found {
+            if case .failure(.log(.storage(.notDownloaded))) = found {
                 _ = loop.schedule(at: loop.now + LoopContext.remoteRetryDelay) { [self] in
                     isReadingTraits = false
                     update()
@@ -71,7 +71,7 @@ extension SharePartitionLeader {
         }
     }
 
-    private func add(_ found: TraitReader.Found, from first: Int64) {
+    private func add(_ found: TraitReader.TraitReadResult, from first: Int64) {
         guard found.last >= first else { return handle(.log(.offsetOutOfRange)) }
         if let next = window.nextTraits, first <= next { window.add(found.records, through: found.last) }
         guard first <= window.expiriesEnd else { return }

@@ -87,8 +87,7 @@ final class SharePartitionPreloader {
     /// Returns the replica if this node leads it and the share partition needs loading.
     private func replica(_ key: SharePartitionKey) -> Partition? {
         guard !isClosed, groups.isEnabled, let topic = context.view.topic(key.topicId),
-            let replica = topic.replicas[key.partition],
-            replica.leaderEpoch != nil,
+            let replica = topic.replicas[key.partition], replica.leaderEpoch != nil,
             groups.groups[key.groupId]?.partitions[TopicIdPartition(key.topicId, partition: key.partition)] == nil
         else { return nil }
         let isNamed = topic.configuration.queue.groups(ofTopic: topic.name).contains(key.groupId)

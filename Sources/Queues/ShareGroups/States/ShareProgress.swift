@@ -73,7 +73,7 @@ extension LocalShareGroups {
             guard let replica = topic?.replicas[id.partition], replica.leader != nil else { continue }
             own[id] = PeerOffset(.none, offset: replica.highWatermark)
         }
-        context.peers.find(.end, of: partitions.filter { own[$0] == nil }, timeout: .seconds(10)) {
+        context.peers.listOffsets(.end, of: partitions.filter { own[$0] == nil }, timeout: .seconds(10)) {
             completion(own.merging($0) { $1 })
         }
     }

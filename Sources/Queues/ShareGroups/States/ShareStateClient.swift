@@ -80,8 +80,7 @@ package final class ShareStateClient {
     /// caller's state is outdated.
     func write(
         _ key: SharePartitionKey, change: ShareWrite, stateEpoch: Int32, leaderEpoch: Int32, checkpoint: ByteSlice,
-        truncatingAt end: Int64? = nil,
-        completion: @escaping (ErrorCode) -> Void
+        truncatingAt end: Int64? = nil, completion: @escaping (ErrorCode) -> Void
     ) {
         let operation = WriteShareGroupStateRequest.PartitionData {
             $0.stateEpoch = stateEpoch
@@ -232,7 +231,8 @@ private final class ShareStateSender<Request: ShareStateRequest> {
     private func send(_ calls: [Pending], to destination: Destination) {
         let request = Request(calls.map { ($0.key, $0.operation) })
         context.peers.send(
-            destination.broker, request: request, lane: .shares, timeout: .seconds(10), here: client.coordinators.handle
+            destination.broker, request: request, lane: .shares, timeout: .seconds(10),
+            localHandler: client.coordinators.handle
         ) {
             [weak self] in
             self?.handle($0.map(request.results) ?? [:], to: calls)
@@ -283,7 +283,7 @@ extension Result where Failure == ShareStateError {
 extension ShareStateRequest {
     /// Builds a request for distinct partitions. Only Martlet brokers with queue support accept several groups in one
     /// request.
-    fileprivate init(_ operations: [(key: SharePartitionKey, question: Topic.Partition)]) {
+    fileprivate init(_ operations: [(key: SharePartitionKey, operation: Topic.Partition)]) {
         self.init()
         let sorted = operations.count == 1 ? operations : operations.sorted { $0.key < $1.key }
         let hasOneGroup = sorted[0].key.groupId == sorted[sorted.count - 1].key.groupId
@@ -299,7 +299,7 @@ extension ShareStateRequest {
                 topic.topicId = key.topicId
                 topics.append(topic)
             }
-            topics[topics.count - 1].partitions.append(sorted[index].question)
+            topics[topics.count - 1].partitions.append(sorted[index].operation)
         }
         self.topics = topics
     }

@@ -49,8 +49,7 @@ extension ShareStateCoordinator {
     /// Returns the state. A new leader epoch is committed before the response, which fences the previous leader.
     package mutating func read(
         _ key: SharePartitionKey, leaderEpoch: Int32, keepsCheckpoint: Bool = false, topicExists: Bool,
-        token: ShareStateToken,
-        moment: Moment
+        token: ShareStateToken, moment: Moment
     ) -> ShareStateResult {
         var result = ShareStateResult()
         guard

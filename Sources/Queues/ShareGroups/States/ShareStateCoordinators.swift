@@ -125,7 +125,7 @@ extension CoordinatorKind<ShareStateCoordinator> {
             updateView: { core, view, moment in
                 core.settings = current(view)
                 defer { core.imageEnd = view.endOffset }
-                guard core.imageEnd != view.changes.since || !view.changes.deleted.isEmpty else {
+                guard core.imageEnd != view.changes.previousEndOffset || !view.changes.deletedTopics.isEmpty else {
                     return ShareStateResult()
                 }
                 return core.removeTopics(moment) { view.topic($0) == nil }

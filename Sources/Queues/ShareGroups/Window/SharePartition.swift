@@ -106,7 +106,7 @@ package struct SharePartition: Sendable {
     // MARK: Limits
 
     /// How many new records may be delivered: a soft limit that the last batch may exceed, and a hard limit.
-    var space: (room: Int, limit: Int) {
+    var space: (capacity: Int, limit: Int) {
         let unfinished = counts.unfinished
         // Records in retry backoff may be exempt from the in-flight limit.
         let occupied = settings.retry.freesWindow ? unfinished - min(counts.delayed, settings.maxDelayed) : unfinished
@@ -114,7 +114,7 @@ package struct SharePartition: Sendable {
         return (min(limit, max(0, settings.maxInFlight - occupied)), limit)
     }
 
-    package var capacity: Int { space.room }
+    package var capacity: Int { space.capacity }
 
     /// The time until the next retry, if records in backoff fill the whole window.
     package func delayUntilCapacity(at now: Instant) -> Duration? {

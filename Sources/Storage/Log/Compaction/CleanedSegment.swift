@@ -1,5 +1,5 @@
-// The segment that compaction writes, in files with the suffix `.cleaned`. The batches keep their offsets. `finish`
-// syncs the files; then `SegmentSwap` replaces the old segments by it.
+// Writes the output segment of log compaction to files with the suffix `.cleaned`. Batches keep their offsets. After
+// `finish` has synced the files, `SegmentSwap` swaps them in for the old segments.
 
 import Basics
 import Bytes
@@ -8,8 +8,8 @@ import Records
 
 /// The writer of one compacted segment.
 struct CleanedSegment {
-    /// Batches are written together, about this many bytes at a time.
-    private static let maxGathered = 1 << 20
+    /// Batches are buffered and written once about this many bytes have accumulated.
+    private static let maxBufferedBytes = 1 << 20
 
     let base: Offset
     private let directory: String
@@ -19,14 +19,14 @@ struct CleanedSegment {
     private var tail: LogTail
     private var offsets = OffsetIndex()
     private var times = TimeIndex()
-    private var gathered: [ByteSlice] = []
-    private var gatheredCount = 0
-    private var writtenCount = 0
+    private var bufferedBatches: [ByteSlice] = []
+    private var bufferedBytes = 0
+    private var writtenBytes = 0
     /// Whether the segment differs from its source.
     var isChanged = false
-    /// The batches are larger than a segment may be, since compression may make them larger than before. The segment is
-    /// discarded.
-    private(set) var isOverfull = false
+    /// The output exceeds the maximum segment file size and must be discarded. This can happen because recompression
+    /// may make batches larger.
+    private(set) var isOversized = false
 
     init(
         at base: Offset, in directory: String, fileSystem: any FileSystem, configuration: LogConfiguration
@@ -41,36 +41,36 @@ struct CleanedSegment {
     }
 
     mutating func append(_ batch: RecordBatch) throws(StorageError) {
-        guard !isOverfull else { return }
+        guard !isOversized else { return }
         guard tail.isContinued(by: batch.header) else {
             throw .corrupt(
                 path: file.path, position: tail.segmentSize, reason: "offset \(batch.header.baseOffset) is out of order"
             )
         }
         guard tail.segmentSize + batch.bytes.count <= configuration.maxFileBytes else {
-            isOverfull = true
+            isOversized = true
             return
         }
-        // `CompactionGroups` has decided which batches belong to this segment.
-        let admission = tail.advance(batch.header, configuration: configuration, mayRoll: false)
-        if let entry = admission.offsetEntry { offsets.append(entry) }
-        if let entry = admission.timeEntry { times.append(entry) }
-        gathered.append(batch.bytes)
-        gatheredCount += batch.bytes.count
-        if gatheredCount >= CleanedSegment.maxGathered { try write() }
+        // Never roll: `CompactionGroups` has already decided which batches belong to this segment.
+        let placement = tail.advance(batch.header, configuration: configuration, mayRoll: false)
+        if let entry = placement.offsetEntry { offsets.append(entry) }
+        if let entry = placement.timeEntry { times.append(entry) }
+        bufferedBatches.append(batch.bytes)
+        bufferedBytes += batch.bytes.count
+        if bufferedBytes >= CleanedSegment.maxBufferedBytes { try flush() }
     }
 
-    private mutating func write() throws(StorageError) {
-        guard !gathered.isEmpty else { return }
-        try file.storage.write(gathered, at: writtenCount)
-        writtenCount += gatheredCount
-        gathered = []
-        gatheredCount = 0
+    private mutating func flush() throws(StorageError) {
+        guard !bufferedBatches.isEmpty else { return }
+        try file.storage.write(bufferedBatches, at: writtenBytes)
+        writtenBytes += bufferedBytes
+        bufferedBatches = []
+        bufferedBytes = 0
     }
 
     /// Writes the remaining batches and the indexes, and syncs everything. Returns the size of the segment.
     mutating func finish(_ aborted: [AbortedTransaction]) throws(StorageError) -> Int {
-        try write()
+        try flush()
         if let entry = tail.nextTimeEntry() { times.append(entry) }
         var contents = [(SegmentFileKind.offsetIndex, offsets.encoded()), (.timeIndex, times.encoded())]
         if !aborted.isEmpty { contents.append((.transactionIndex, TransactionIndex.encode(aborted))) }
@@ -82,7 +82,7 @@ struct CleanedSegment {
             try file.storage.sync()
         }
         try fileSystem.storage.syncDirectory(directory)
-        return writtenCount
+        return writtenBytes
     }
 
     /// Removes the files.

@@ -1,15 +1,15 @@
-// Which part of which log is compacted next, and how its segments are grouped. Plain values; the rules are those of
-// Kafka:
+// Selects the log and offset range to compact next, and groups its segments. Performs no I/O. The rules match Kafka's
+// log cleaner:
 //
 //     log:   | compacted      | dirty, cleanable              | not cleanable: too new, unstable, active    |
 //            start            first dirty                      end of the cleanable range
 //
-// The log with the greatest share of dirty bytes is compacted first, if the share is above `min.cleanable.dirty.ratio`,
-// or if its oldest dirty record is older than `max.compaction.lag.ms`.
+// The log with the highest dirty ratio is compacted first. A log is eligible if its ratio exceeds
+// `min.cleanable.dirty.ratio` or its oldest dirty record is older than `max.compaction.lag.ms`.
 
 package import Basics
 
-/// The properties of a segment by which compaction decides.
+/// The segment metadata used to plan a compaction.
 package struct CompactionSegmentInfo: Hashable, Sendable {
     package var segment: SegmentInfo
     /// Timestamp of the first batch; nil unless `max.compaction.lag.ms` is set.
@@ -22,7 +22,7 @@ package struct CompactionSegmentInfo: Hashable, Sendable {
 
 /// The part of a log that may be compacted now.
 package struct CleanableRange: Hashable, Sendable {
-    /// Everything below was compacted before.
+    /// The first offset that has not been compacted yet.
     package var firstDirty: Offset
     /// The base offset of the first segment that must not be compacted.
     package var end: Offset
@@ -36,7 +36,7 @@ package struct CleanableRange: Hashable, Sendable {
         self.end = end
     }
 
-    /// The share of bytes that are not compacted.
+    /// The fraction of bytes that have not been compacted yet.
     package var dirtyRatio: Double {
         let total = cleanBytes + dirtyBytes
         return total == 0 ? 0 : Double(dirtyBytes) / Double(total)
@@ -49,31 +49,31 @@ package struct CleanableRange: Hashable, Sendable {
         stable: Offset, now: Timestamp
     ) {
         let logEnd = segments.last?.segment.end ?? startOffset
-        let known = cleaned ?? startOffset
-        // A checkpoint above the log end offset is from before a truncation: it does not count.
-        firstDirty = known > logEnd ? startOffset : max(known, startOffset)
-        let youngest = now.milliseconds - configuration.compactionLagMilliseconds
-        let overdue = now.milliseconds.subtractingReportingOverflow(configuration.compactionLagMaxMilliseconds)
+        let checkpointed = cleaned ?? startOffset
+        // Ignore a checkpoint above the log end offset, because it predates a truncation.
+        firstDirty = checkpointed > logEnd ? startOffset : max(checkpointed, startOffset)
+        let minLagCutoff = now.milliseconds - configuration.compactionLagMilliseconds
+        let maxLagCutoff = now.milliseconds.subtractingReportingOverflow(configuration.compactionLagMaxMilliseconds)
         end = segments.first?.segment.base ?? startOffset
         for metadata in segments {
             let segment = metadata.segment
             guard !segment.isActive, segment.end <= stable else { break }
             let isDirty = segment.end > firstDirty
             if isDirty, configuration.compactionLagMilliseconds > 0,
-                segment.largestTimestamp.milliseconds > youngest
+                segment.largestTimestamp.milliseconds > minLagCutoff
             {
                 break
             }
             end = segment.end
             if isDirty { dirtyBytes += segment.size } else { cleanBytes += segment.size }
-            if isDirty, !overdue.overflow, let first = metadata.firstTimestamp, first.milliseconds > 0 {
-                isOverdue = isOverdue || first.milliseconds < overdue.partialValue
+            if isDirty, !maxLagCutoff.overflow, let first = metadata.firstTimestamp, first.milliseconds > 0 {
+                isOverdue = isOverdue || first.milliseconds < maxLagCutoff.partialValue
             }
         }
     }
 
-    /// Whether the range is to be compacted.
-    package func isDue(_ configuration: LogConfiguration) -> Bool {
+    /// Whether the range is eligible for compaction.
+    package func needsCompaction(_ configuration: LogConfiguration) -> Bool {
         end > firstDirty && dirtyBytes > 0 && (isOverdue || dirtyRatio > configuration.cleanableRatio)
     }
 
@@ -83,29 +83,29 @@ package struct CleanableRange: Hashable, Sendable {
     }
 }
 
-/// Which segments are merged into one.
+/// Decides which segments compaction merges into one.
 package enum CompactionGroups {
-    /// Groups adjacent segments that fit into one segment even if compaction removes nothing: .log file, indexes and
-    /// relative offsets. A segment that is too large is a group of its own.
+    /// Groups adjacent segments whose combined .log size, index sizes and relative offsets fit into one segment even if
+    /// compaction removes nothing. An oversized segment forms its own group.
     package static func of(_ segments: [CompactionSegmentInfo], configuration: LogConfiguration) -> [Range<Int>] {
         var groups: [Range<Int>] = []
         var start = 0
         var sum = (bytes: 0, offsets: 0, times: 0)
         for (index, metadata) in segments.enumerated() {
-            let grown = (
+            let combined = (
                 bytes: sum.bytes + metadata.segment.size, offsets: sum.offsets + metadata.offsetIndexBytes,
                 times: sum.times + metadata.timeIndexBytes
             )
             let fits =
-                grown.bytes <= configuration.segmentBytes && grown.offsets <= configuration.segmentIndexBytes
-                && grown.times <= configuration.segmentIndexBytes
+                combined.bytes <= configuration.segmentBytes && combined.offsets <= configuration.segmentIndexBytes
+                && combined.times <= configuration.segmentIndexBytes
                 && metadata.segment.end - segments[start].segment.base - 1 <= Int64(Int32.max)
             if index > start, !fits {
                 groups.append(start..<index)
                 start = index
                 sum = (metadata.segment.size, metadata.offsetIndexBytes, metadata.timeIndexBytes)
             } else {
-                sum = grown
+                sum = combined
             }
         }
         if start < segments.count { groups.append(start..<segments.count) }

@@ -1,17 +1,13 @@
-// Which batches and records compaction keeps. Plain functions; the rules are those of Kafka:
+// Decides which batches and records survive compaction. Performs no I/O. The rules match Kafka's log cleaner:
 //
-//   - Of each key the record with the greatest offset is kept. This holds for the part of the log whose keys are in the
-//     table; later
-//     records are kept. Records without a key are removed.
-//   - A tombstone (a record without a value) is kept until the delete horizon of its batch. The first compaction that
-//     reads it sets the
-//     horizon to now plus `delete.retention.ms` (KIP-534).
-//   - Records of aborted transactions are removed. A transaction marker is kept as long as a batch of its transaction;
-//     then it gets a
-//     delete horizon, too.
-//   - The last batch of each known producer is kept, possibly without records, for its epoch and sequence number. So is
-//     the last batch of
-//     the compacted range, for its offset.
+// - For each key, the record with the highest offset is kept, and records without a key are removed. This applies to
+//   the part of the log that the offset map covers; later records are all kept.
+// - A tombstone (a record with a null value) is kept until its batch's delete horizon. The first compaction that sees
+//   it sets the horizon to the current time plus `delete.retention.ms` (KIP-534).
+// - Records of aborted transactions are removed. A transaction marker is kept while any batch of its transaction
+//   remains, and then gets a delete horizon too.
+// - Each known producer's last batch is kept, even if empty, to preserve its epoch and sequence number. The last batch
+//   of the compacted range is kept to preserve its offset.
 
 package import Basics
 package import Bytes
@@ -21,8 +17,8 @@ package import Records
 package enum BatchRetention: Hashable, Sendable {
     /// All records are removed. The header is kept if `keepsHeader`.
     case delete(keepsHeader: Bool)
-    /// Each record is decided for itself. If none is kept, the header is if `keepsHeader`. `needsHorizon` is set for a
-    /// transaction marker that is removed later.
+    /// Records are filtered individually. If none survives, the header is kept only if `keepsHeader`. `needsHorizon` is
+    /// set for a transaction marker that needs a delete horizon so that a later compaction removes it.
     case filter(keepsHeader: Bool, needsHorizon: Bool)
 }
 
@@ -60,7 +56,7 @@ package struct CompactionRules: Sendable {
         return Timestamp(milliseconds: overflow ? .max : sum)
     }
 
-    /// Decides for a batch. `isDiscardable` is the result of `AbortedBatchFilter.discards`.
+    /// Decides how much of a batch is retained. `isDiscardable` is the result of `AbortedBatchFilter.discards`.
     package func retention(of batch: BatchHeader, isDiscardable: Bool) -> BatchRetention {
         let keepsHeader = isLastOfProducer(batch) || batch.nextOffset == end
         guard batch.isControl else {
@@ -81,9 +77,9 @@ package struct CompactionRules: Sendable {
         batch.hasDeleteHorizon && batch.baseTimestamp <= now
     }
 
-    /// Whether a record of `batch` is kept. `keys` has the keys of all records up to `lastMapped`.
+    /// Whether a record of `batch` is kept. The offset map `keys` covers all records up to `lastMapped`.
     package func retains(
-        offset: Offset, key: ByteSlice?, hasValue: Bool, in batch: BatchHeader, keys: borrowing KeyOffsets,
+        offset: Offset, key: ByteSlice?, hasValue: Bool, in batch: BatchHeader, keys: borrowing OffsetMap,
         lastMapped: Offset
     ) -> Bool {
         if batch.isControl || offset > lastMapped { return true }

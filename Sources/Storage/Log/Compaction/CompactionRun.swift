@@ -1,10 +1,10 @@
-// One compaction of one log, in steps of a few megabytes. Between two steps it can be throttled or aborted.
+// Compacts one log in steps of a few megabytes, so that the caller can throttle or abort between steps.
 //
-//     map:    reads the keys of the dirty part into a table, until the end or until the table is full
-//     clean:  copies the segments up to there, group by group, without the records that compaction removes
-//     swap:   replaces the segments of each finished group by the copy (`SegmentSwap`)
+// - Map: build the offset map (key to latest offset) from the dirty range, until the range ends or the map is full.
+// - Clean: copy the segments up to that point, group by group, omitting obsolete records.
+// - Swap: replace each finished group of segments with its copy (`SegmentSwap`).
 //
-// Any thread of the pool may run a step, one at a time.
+// Steps run one at a time, on any pool thread.
 
 package import Basics
 import Bytes
@@ -14,22 +14,22 @@ import Synchronization
 
 /// A running compaction.
 package final class CompactionRun: Sendable {
-    /// About the number of bytes that one step reads.
+    /// The approximate number of bytes that one step processes.
     package static let stepBytes = 4 << 20
-    /// The greatest decompressed size of one batch: far more than a producer may send.
-    static let maxExpansion = 1 << 30
+    /// The maximum decompressed size of one batch; far more than a producer may send.
+    static let maxDecompressedBytes = 1 << 30
 
     /// The result of a step.
     package struct Step: Sendable {
         /// Bytes that were read and written.
         package var bytes = 0
-        /// Files that were replaced. Only reads that have them open use them.
+        /// Paths of the replaced files. Only reads that already have them open still use them.
         package var removed: [String] = []
         /// The offset below which the log is compacted. Only the last step sets it.
         package var cleaned: Offset?
     }
 
-    /// The bytes of all steps.
+    /// Byte counts summed over all steps.
     package struct Totals: Hashable, Sendable {
         package var bytesRead = 0
         package var bytesBefore = 0
@@ -37,7 +37,7 @@ package final class CompactionRun: Sendable {
     }
 
     package let log: PartitionLog
-    /// How often the log had been moved to another log directory when the run began.
+    /// The number of times the log had moved between log directories when the run began. Detects a move during the run.
     let moveCount: Int
     private let state: Mutex<State>
 
@@ -46,14 +46,14 @@ package final class CompactionRun: Sendable {
         let segments: [Segment]
         let metadata: [CompactionSegmentInfo]
         let firstDirty: Offset
-        var keys: KeyOffsets
+        var keys: OffsetMap
         var rules: CompactionRules
-        /// The filters of the two phases. Each reads every batch once.
+        /// The map and clean phases each need their own filter, because a filter must see every batch exactly once.
         var mappingFilter: AbortedBatchFilter
         var cleaningFilter: AbortedBatchFilter
         /// `cleaningFilter` at the start of the current group.
-        var groupFilter: AbortedBatchFilter
-        /// The table has the keys of all records up to this offset.
+        var filterAtGroupStart: AbortedBatchFilter
+        /// The offset map covers all records up to and including this offset.
         var lastMapped: Offset
         var phase: Phase
         var groups: [Range<Int>] = []
@@ -67,8 +67,8 @@ package final class CompactionRun: Sendable {
         case aborted
     }
 
-    /// The size of the table of keys, its greatest load, and the secret seed of the hash.
-    package struct Table: Sendable {
+    /// The offset map's size in bytes, maximum load factor and secret hash seed.
+    package struct OffsetMapOptions: Sendable {
         package var bytes: Int
         package var loadFactor: Double
         package var seed: (UInt64, UInt64)
@@ -80,18 +80,21 @@ package final class CompactionRun: Sendable {
         }
     }
 
-    /// Begins a compaction of `range`. Its end must not be above the recovery point in the checkpoint: compaction
-    /// leaves gaps, and recovery takes a gap above the recovery point for lost records.
-    package init(_ log: PartitionLog, range: CleanableRange, table: Table, now: Timestamp) throws(StorageError) {
+    /// Begins compacting `range`. The range must not extend beyond the checkpointed recovery point: compaction leaves
+    /// offset gaps, and recovery treats a gap above the recovery point as lost records.
+    package init(_ log: PartitionLog, range: CleanableRange, offsetMap: OffsetMapOptions, now: Timestamp)
+        throws(StorageError)
+    {
         self.log = log
         moveCount = log.compaction.moveCount
         let view = log.view
         let configuration = log.configuration
         let count = view.segments.indices.dropLast().prefix { view.segments[$0 + 1].base <= range.end }.count
         let metadata = try log.compactionInfo(view, withIndexes: true)
-        let keys = KeyOffsets(
-            bytes: table.bytes, loadFactor: table.loadFactor, maxKeys: Int(max(0, range.end - range.firstDirty)),
-            seed: table.seed)
+        let keys = OffsetMap(
+            bytes: offsetMap.bytes, loadFactor: offsetMap.loadFactor,
+            maxKeys: Int(max(0, range.end - range.firstDirty)),
+            seed: offsetMap.seed)
         let first = view.segments[..<count].lastIndex { $0.base <= range.firstDirty } ?? 0
         let filter = AbortedBatchFilter(try log.abortedTransactions(in: view.segments[0].base..<range.end))
         state = Mutex(
@@ -101,7 +104,7 @@ package final class CompactionRun: Sendable {
                 rules: CompactionRules(
                     now: now, deleteRetentionMilliseconds: configuration.deleteRetentionMilliseconds,
                     end: range.end, lastBatches: log.lastBatches()),
-                mappingFilter: filter, cleaningFilter: filter, groupFilter: filter,
+                mappingFilter: filter, cleaningFilter: filter, filterAtGroupStart: filter,
                 lastMapped: range.firstDirty + -1, phase: .mapping(segment: first, nil)))
     }
 
@@ -114,9 +117,10 @@ package final class CompactionRun: Sendable {
             while step.bytes < CompactionRun.stepBytes, step.cleaned == nil {
                 switch state.phase {
                 case .mapping(let index, let scanner):
-                    try state.map(index, open: scanner, step: &step, log: log)
+                    try state.buildOffsetMap(index, currentScanner: scanner, step: &step, log: log)
                 case .cleaning(let group, let index, let scanner, let cleaned):
-                    try state.clean(group, index: index, open: scanner, written: cleaned, step: &step, log: log)
+                    try state.clean(
+                        group, index: index, currentScanner: scanner, currentOutput: cleaned, step: &step, log: log)
                 case .done:
                     step.cleaned = state.lastMapped + 1
                 case .aborted:
@@ -161,7 +165,8 @@ extension CompactionRun.State {
         throw .corrupt(path: segments[index].path(.log), position: scanner.position, reason: cause.description)
     }
 
-    private func reading<Result>(
+    /// Runs `body` and reports a record decoding error as corruption at `position` of the segment at `index`.
+    private func reportingCorruption<Result>(
         _ index: Int, position: Int, body: () throws(RecordError) -> Result
     ) throws(StorageError) -> Result {
         do {
@@ -173,13 +178,15 @@ extension CompactionRun.State {
 
     // MARK: Mapping
 
-    mutating func map(
-        _ index: Int, open: SegmentScanner?, step: inout CompactionRun.Step, log: PartitionLog
+    mutating func buildOffsetMap(
+        _ index: Int, currentScanner: SegmentScanner?, step: inout CompactionRun.Step, log: PartitionLog
     ) throws(StorageError) {
         guard index < segments.count else { return beginCleaning() }
         var scanner =
-            if let open { open } else { try scanner(index, from: try segments[index].scanStart(for: firstDirty)) }
-        // Drops the copy in the phase, so that the scanner is changed in place.
+            if let currentScanner { currentScanner } else {
+                try scanner(index, from: try segments[index].scanStart(for: firstDirty))
+            }
+        // Drop the scanner copy held by `phase`, so that the scanner is mutated in place.
         phase = .mapping(segment: index, nil)
         while step.bytes < CompactionRun.stepBytes {
             guard let batch = try next(&scanner, index: index) else {
@@ -200,7 +207,7 @@ extension CompactionRun.State {
         phase = .mapping(segment: index, scanner)
     }
 
-    /// Adds the keys of `batch` to the table. Returns false if it is full.
+    /// Adds the keys of `batch` to the offset map. Returns false if the map is full.
     private mutating func addKeys(
         of batch: RecordBatch, index: Int, position: Int
     ) throws(StorageError) -> Bool {
@@ -208,11 +215,11 @@ extension CompactionRun.State {
         guard batch.header.lastOffset >= firstDirty else { return true }
         var hasCapacity = true
         if !batch.header.isControl, !isAborted {
-            var reader = try reading(index, position: position) { () throws(RecordError) in
-                try RecordReader(batch, expansionLimit: .max)
+            var reader = try reportingCorruption(index, position: position) { () throws(RecordError) in
+                try RecordReader(batch, maxDecompressedBytes: .max)
             }
             while hasCapacity,
-                let record = try reading(
+                let record = try reportingCorruption(
                     index, position: position, body: { () throws(RecordError) in try reader.next() })
             {
                 guard let key = record.key, record.offset >= firstDirty else { continue }
@@ -232,7 +239,7 @@ extension CompactionRun.State {
     // MARK: Cleaning
 
     mutating func clean(
-        _ group: Int, index: Int, open: SegmentScanner?, written: CleanedSegment?,
+        _ group: Int, index: Int, currentScanner: SegmentScanner?, currentOutput: CleanedSegment?,
         step: inout CompactionRun.Step, log: PartitionLog
     ) throws(StorageError) {
         guard group < groups.count else {
@@ -240,17 +247,17 @@ extension CompactionRun.State {
             return
         }
         var cleaned: CleanedSegment
-        if let written {
-            cleaned = written
+        if let currentOutput {
+            cleaned = currentOutput
         } else {
-            groupFilter = cleaningFilter
+            filterAtGroupStart = cleaningFilter
             cleaned = try log.withMaintenanceLock { () throws(StorageError) in
                 try CleanedSegment(
                     at: segments[index].base, in: log.directory, fileSystem: log.fileSystem,
                     configuration: configuration)
             }
         }
-        var scanner = if let open { open } else { try scanner(index, from: 0) }
+        var scanner = if let currentScanner { currentScanner } else { try scanner(index, from: 0) }
         phase = .cleaning(group: group, segment: index, scanner, cleaned)
         while step.bytes < CompactionRun.stepBytes {
             guard let batch = try next(&scanner, index: index) else {
@@ -265,7 +272,8 @@ extension CompactionRun.State {
             step.bytes += batch.bytes.count
             let position = scanner.position - batch.bytes.count
             guard
-                let kept = try reading(index, position: position, body: { () throws(RecordError) in try filter(batch) })
+                let kept = try reportingCorruption(
+                    index, position: position, body: { () throws(RecordError) in try filter(batch) })
             else {
                 cleaned.isChanged = true
                 continue
@@ -273,21 +281,21 @@ extension CompactionRun.State {
             cleaned.isChanged = cleaned.isChanged || kept.isChanged
             step.bytes += kept.batch.bytes.count
             try cleaned.append(kept.batch)
-            if cleaned.isOverfull, groups[group].count > 1 { return try split(group, cleaned: cleaned, log: log) }
+            if cleaned.isOversized, groups[group].count > 1 { return try split(group, cleaned: cleaned, log: log) }
         }
         phase = .cleaning(group: group, segment: index, scanner, cleaned)
     }
 
-    /// Splits a group, since its segments do not fit into one after compaction: each becomes a group of its own.
+    /// Retries a group as single-segment groups, because its compacted output does not fit into one segment.
     private mutating func split(_ group: Int, cleaned: CleanedSegment, log: PartitionLog) throws(StorageError) {
         try log.withMaintenanceLock { cleaned.discard() }
         let segments = groups[group]
         groups.replaceSubrange(group...group, with: segments.map { $0..<$0 + 1 })
-        cleaningFilter = groupFilter
+        cleaningFilter = filterAtGroupStart
         phase = .cleaning(group: group, segment: segments.lowerBound, nil, nil)
     }
 
-    /// Returns `batch` with the records that are kept; nil if nothing is.
+    /// Returns `batch` with only its retained records, or nil if the whole batch is dropped.
     private mutating func filter(
         _ batch: RecordBatch
     ) throws(RecordError) -> (batch: RecordBatch, isChanged: Bool)? {
@@ -304,11 +312,11 @@ extension CompactionRun.State {
                     offset: offset, key: key, hasValue: hasValue, in: header, keys: keys, lastMapped: lastMapped)
             }
             guard !selection.isEmpty else { break }
-            let isMissing = (selection.hasTombstone && !header.isControl && !header.hasDeleteHorizon) || needsHorizon
-            guard isMissing || !selection.isWhole else { return (batch, false) }
+            let setsHorizon = (selection.hasTombstone && !header.isControl && !header.hasDeleteHorizon) || needsHorizon
+            guard setsHorizon || !selection.keepsAll else { return (batch, false) }
             let bytes = try batch.encoded(
-                keeping: selection, deleteHorizon: isMissing ? rules.newHorizon : nil,
-                expansionLimit: CompactionRun.maxExpansion)
+                keeping: selection, deleteHorizon: setsHorizon ? rules.newHorizon : nil,
+                maxDecompressedBytes: CompactionRun.maxDecompressedBytes)
             return RecordBatch(bytes).map { ($0, true) }
         }
         guard keepsHeader else { return nil }
@@ -316,15 +324,15 @@ extension CompactionRun.State {
         return RecordBatch(batch.emptied()).map { ($0, true) }
     }
 
-    /// Replaces the segments of a finished group by the copy. Discards the copy if it is unchanged or too large.
+    /// Replaces a finished group's segments with the cleaned copy. Discards the copy if it is unchanged or too large.
     private mutating func finish(
         _ group: Int, cleaned: inout CleanedSegment, step: inout CompactionRun.Step, log: PartitionLog
     ) throws(StorageError) {
         let old = Array(segments[groups[group]])
         let before = old.reduce(0) { $0 + $1.sealedSize }
         totals.bytesBefore += before
-        let aborted = cleaningFilter.removeEnded()
-        guard !cleaned.isOverfull, cleaned.isChanged || old.count > 1 else {
+        let aborted = cleaningFilter.takeCompleted()
+        guard !cleaned.isOversized, cleaned.isChanged || old.count > 1 else {
             totals.bytesAfter += before
             return try log.withMaintenanceLock { cleaned.discard() }
         }

@@ -1,17 +1,17 @@
-// Replacement of segments by the compacted one. The file names show which steps were done. The partition directory is
-// synced after each step:
+// Crash-safe replacement of segments with their compacted copy. File name suffixes record the progress, and the
+// partition directory is synced after each step:
 //
-//     step | names on disk                           | what the next start does
-//     -----+-----------------------------------------+------------------------------------------------------------
-//     1    | new: .cleaned           old: unchanged  | removes the new files: they may be incomplete
-//     2    | new: .cleaned and .swap old: unchanged  | removes the new files: some are not renamed
-//     3    | new: .swap              old: unchanged  | removes the old segments below the end of the new, renames the new
-//     4    | new: .swap              old: .deleted   | as in step 3, with the old segments that are left
-//     5    | new: .swap and final    old: .deleted   | renames the other new files, rebuilds missing indexes
-//     6    | new: final              old: .deleted   | removes the old files
+//     step | new files          | old files | recovery at startup
+//     -----+--------------------+-----------+-----------------------------------------------------------
+//     1    | .cleaned           | unchanged | remove the new files, which may be incomplete
+//     2    | .cleaned and .swap | unchanged | remove the new files, which are only partly renamed
+//     3    | .swap              | unchanged | remove the old segments that the new one covers; rename it
+//     4    | .swap              | .deleted  | as in step 3, for the remaining old segments
+//     5    | .swap and final    | .deleted  | rename the remaining new files; rebuild missing indexes
+//     6    | final              | .deleted  | remove the old files
 //
-// The rules are those of Kafka, so that either can open the other's log directories. A .swap file whose base offset is
-// not below that of a .cleaned file belongs to step 2. In steps 2 and 5 the .log file is renamed first.
+// The protocol matches Kafka's, so either broker can open the other's log directories. A .swap file belongs to step 2
+// if its base offset is at or above that of a .cleaned file. In steps 2 and 5, the .log file is renamed first.
 
 import Basics
 import Bytes
@@ -31,14 +31,14 @@ enum SegmentSwap {
         try fileSystem.storage.syncDirectory(directory)
     }
 
-    private struct Found {
+    private struct SwapListing {
         var cleaned: [(name: String, base: Offset)] = []
         var swaps: [(name: String, base: Offset, kind: SegmentFileKind)] = []
         var others: [(name: String, base: Offset)] = []
     }
 
-    private static func find(_ directory: String, fileSystem: any FileSystem) throws(StorageError) -> Found {
-        var found = Found()
+    private static func listFiles(_ directory: String, fileSystem: any FileSystem) throws(StorageError) -> SwapListing {
+        var found = SwapListing()
         for entry in try fileSystem.storage.entries(directory) {
             if let file = SegmentFiles.parse(entry.name, suffix: SegmentFiles.cleanedSuffix) {
                 found.cleaned.append((entry.name, file.base))
@@ -51,8 +51,8 @@ enum SegmentSwap {
         return found
     }
 
-    /// How interrupted replacements are finished.
-    private struct Plan {
+    /// The file operations that complete or undo interrupted swaps.
+    private struct SwapRecoveryPlan {
         /// New files that may be incomplete, and are removed.
         var unfinished: [String]
         /// Files of old segments, which are removed.
@@ -62,8 +62,9 @@ enum SegmentSwap {
     }
 
     /// Returns nil if there is nothing to finish. Throws if a new segment is damaged.
-    private static func plan(_ directory: String, fileSystem: any FileSystem) throws(StorageError) -> Plan? {
-        let found = try find(directory, fileSystem: fileSystem)
+    private static func plan(_ directory: String, fileSystem: any FileSystem) throws(StorageError) -> SwapRecoveryPlan?
+    {
+        let found = try listFiles(directory, fileSystem: fileSystem)
         guard !found.cleaned.isEmpty || !found.swaps.isEmpty else { return nil }
         let unfinished = found.cleaned.map(\.base).min()
         let isValid = { (base: Offset) in unfinished.map { base < $0 } ?? true }
@@ -75,10 +76,10 @@ enum SegmentSwap {
             guard let last = try lastBatch(of: directory + "/" + swap.name, base: swap.base, fileSystem: fileSystem)
             else { continue }
             let range = swap.base..<last.batch.header.nextOffset
-            try require(last, replacing: range, of: logs, directory: directory, fileSystem: fileSystem)
+            try verifyLastBatch(last, replacing: range, of: logs, directory: directory, fileSystem: fileSystem)
             replaced.append(range)
         }
-        return Plan(
+        return SwapRecoveryPlan(
             unfinished: invalid,
             replaced: found.others.filter { file in replaced.contains { $0.contains(file.base) } }.map(\.name),
             bases: Set(swaps.map(\.base)).sorted())
@@ -89,12 +90,12 @@ enum SegmentSwap {
         _ = try plan(directory, fileSystem: fileSystem)
     }
 
-    /// Whether `name` may be a file of an interrupted replacement. Without one `recover` has nothing to do.
+    /// Whether `name` may belong to an interrupted swap. If no file does, `recover` can be skipped.
     static func mayBeUnfinished(_ name: String) -> Bool {
         name.hasSuffix(SegmentFiles.cleanedSuffix) || name.hasSuffix(SegmentFiles.swapSuffix)
     }
 
-    /// Finishes or undoes interrupted replacements. To be called before the log is loaded.
+    /// Completes or undoes interrupted swaps. Must be called before the log is loaded.
     static func recover(_ directory: String, fileSystem: any FileSystem) throws(StorageError) {
         guard let plan = try plan(directory, fileSystem: fileSystem) else { return }
         try remove(plan.unfinished, directory: directory, fileSystem: fileSystem)
@@ -112,7 +113,7 @@ enum SegmentSwap {
         try fileSystem.storage.syncDirectory(directory)
     }
 
-    private struct Last {
+    private struct LocatedBatch {
         var batch: RecordBatch
         var path: String
         var position: Int
@@ -121,11 +122,11 @@ enum SegmentSwap {
     /// Returns the last batch of a .log file. Throws if any batch is damaged.
     private static func lastBatch(
         of path: String, base: Offset, fileSystem: any FileSystem
-    ) throws(StorageError) -> Last? {
+    ) throws(StorageError) -> LocatedBatch? {
         var scanner = try scanner(of: path, base: base, fileSystem: fileSystem)
-        var last: Last?
+        var last: LocatedBatch?
         while let batch = try scanner.next() {
-            last = Last(batch: batch, path: path, position: scanner.position - batch.bytes.count)
+            last = LocatedBatch(batch: batch, path: path, position: scanner.position - batch.bytes.count)
         }
         guard let cause = scanner.cause else { return last }
         throw .corrupt(path: path, position: scanner.position, reason: cause.description)
@@ -138,26 +139,27 @@ enum SegmentSwap {
         return SegmentScanner(file, offset: base, fileSize: try file.storage.size())
     }
 
-    /// The offset of the last batch decides which old segments are removed, and no checksum covers it. So this throws,
-    /// before anything is removed, unless the last of those segments has the batch, too. `logs` has the base offsets of
-    /// all segments.
-    private static func require(
-        _ last: Last, replacing range: Range<Offset>, of logs: [Offset], directory: String, fileSystem: any FileSystem
+    /// Throws unless the last segment to be replaced also contains the new segment's last batch. That batch's offset
+    /// determines which old segments are removed, and no checksum covers it, so it must be verified before any removal.
+    /// `logs` lists the base offsets of all segments.
+    private static func verifyLastBatch(
+        _ last: LocatedBatch, replacing range: Range<Offset>, of logs: [Offset], directory: String,
+        fileSystem: any FileSystem
     ) throws(StorageError) {
         guard let old = logs.last(where: { range.contains($0) }), old > range.lowerBound else { return }
         var scanner = try scanner(
             of: directory + "/" + SegmentFiles.name(old, kind: .log), base: old, fileSystem: fileSystem)
         while let batch = try scanner.next() {
             guard batch.header.lastOffset >= last.batch.header.lastOffset else { continue }
-            if (try? isRemaining(last.batch, of: batch)) ?? false { return }
-            throw misplaced(last)
+            if (try? isCompactedForm(last.batch, of: batch)) ?? false { return }
+            throw unmatchedBatchError(last)
         }
         // An interrupted removal may have removed some of the old segments. The last segment of a log is never
         // replaced.
-        guard scanner.cause == nil, old != logs.last else { throw misplaced(last) }
+        guard scanner.cause == nil, old != logs.last else { throw unmatchedBatchError(last) }
     }
 
-    private static func misplaced(_ last: Last) -> StorageError {
+    private static func unmatchedBatchError(_ last: LocatedBatch) -> StorageError {
         .corrupt(
             path: last.path, position: last.position,
             reason:
@@ -165,17 +167,18 @@ enum SegmentSwap {
         )
     }
 
-    /// Whether `batch` can be `old` after compaction, which keeps the offsets, the producer and the content of records.
-    private static func isRemaining(_ batch: RecordBatch, of old: RecordBatch) throws(RecordError) -> Bool {
+    /// Whether `batch` could be the result of compacting `old`. Compaction preserves offsets, producer fields and
+    /// record contents.
+    private static func isCompactedForm(_ batch: RecordBatch, of old: RecordBatch) throws(RecordError) -> Bool {
         let new = batch.header
         let previous = old.header
         guard new.baseOffset == previous.baseOffset, new.lastOffsetDelta == previous.lastOffsetDelta,
             new.producerId == previous.producerId, new.producerEpoch == previous.producerEpoch,
             new.baseSequence == previous.baseSequence, new.isControl == previous.isControl
         else { return false }
-        var kept = try RecordReader(batch, expansionLimit: .max)
+        var kept = try RecordReader(batch, maxDecompressedBytes: .max)
         guard let record = try kept.next() else { return true }
-        var all = try RecordReader(old, expansionLimit: .max)
+        var all = try RecordReader(old, maxDecompressedBytes: .max)
         while let other = try all.next() {
             guard other.offset == record.offset else { continue }
             return other.timestamp == record.timestamp && other.key == record.key && other.value == record.value

@@ -1,6 +1,6 @@
-// SipHash-2-4 with 128 bits of result: J.-P. Aumasson, D. J. Bernstein, "SipHash: a fast short-input PRF" (2012), and
-// the authors' reference code for the longer result. Without the secret key a client cannot find two record keys with
-// the same hash. Among 2^32 random keys two have the same with a probability below 2^-64.
+// SipHash-2-4 with a 128-bit output, following J.-P. Aumasson and D. J. Bernstein, "SipHash: a fast short-input PRF"
+// (2012), and the authors' reference code for the longer output. Without the secret key, a client cannot construct
+// colliding record keys. The probability of a collision among 2^32 random keys is below 2^-64.
 
 package import Bytes
 
@@ -50,15 +50,15 @@ package struct SipHash: Sendable {
         var state = State(
             v0: key.0 ^ 0x736f_6d65_7073_6575, v1: key.1 ^ 0x646f_7261_6e64_6f6d ^ 0xee,
             v2: key.0 ^ 0x6c79_6765_6e65_7261, v3: key.1 ^ 0x7465_6462_7974_6573)
-        let whole = bytes.count & ~7
+        let alignedEnd = bytes.count & ~7
         var position = 0
-        while position < whole {
+        while position < alignedEnd {
             state.absorb(bytes.load(UInt64.self, at: position).byteSwapped)
             position += 8
         }
         var last = UInt64(truncatingIfNeeded: bytes.count) << 56
-        for index in whole..<bytes.count {
-            last |= UInt64(bytes.load(UInt8.self, at: index)) << (8 * UInt64(index - whole))
+        for index in alignedEnd..<bytes.count {
+            last |= UInt64(bytes.load(UInt8.self, at: index)) << (8 * UInt64(index - alignedEnd))
         }
         state.absorb(last)
         state.v2 ^= 0xee

@@ -1,10 +1,11 @@
-// Checkpoints: small text files that are replaced as a whole.
+// Reads and atomically replaces checkpoint files.
 //
-// Order: write a temporary file, sync it, rename it over the old one, sync the directory. So after a crash the file has
-// either the old content or the new one. All checkpoints have Kafka's format (`OffsetCheckpoint` has those of offsets):
+// A replacement writes a temporary file, syncs it, renames it over the old file and syncs the directory, so a crash
+// leaves either the old or the new content. Checkpoints use Kafka's text format (see `OffsetCheckpoint` for
+// per-partition offsets):
 //
-//     0                        version of the format
-//     2                        count of the lines that follow
+//     0                        format version
+//     2                        number of entries
 //     orders 0 1234            one entry per line, fields separated by a space
 //     orders 1 77
 
@@ -15,7 +16,7 @@ package enum CheckpointFile {
     /// The suffix of the temporary file.
     package static let temporarySuffix = ".tmp"
 
-    /// Replaces the file `name` in `directory` by `content`, durably.
+    /// Atomically and durably replaces the file `name` in `directory` with `content`.
     package static func replace(
         _ name: String, in directory: String, with content: ByteSlice, fileSystem: any FileSystem
     ) throws(StorageError) {
@@ -35,7 +36,7 @@ package enum CheckpointFile {
         return try fileSystem.storage.open(path, mode: .read).storage.read(at: 0, count: attributes.size)
     }
 
-    /// Replaces a checkpoint by `lines`.
+    /// Replaces a checkpoint's entries with `lines`.
     package static func write(
         _ lines: [String], to name: String, in directory: String, fileSystem: any FileSystem
     ) throws(StorageError) {
@@ -43,13 +44,13 @@ package enum CheckpointFile {
         try replace(name, in: directory, with: ByteSlice(Array(text.utf8)), fileSystem: fileSystem)
     }
 
-    /// Reads the entries of a checkpoint, split into fields; nil if there is no such file. Throws if the file is
-    /// incomplete or of another version: an empty file is not an empty list.
+    /// Reads a checkpoint's entries, split into fields. Returns nil if the file does not exist. Throws if the file is
+    /// incomplete or has an unknown version; a zero-length file is an error, not an empty list.
     package static func read(
         _ path: String, fieldCount: Int, fileSystem: any FileSystem
     ) throws(StorageError) -> [[Substring]]? {
         guard let content = try content(path, fileSystem: fileSystem) else { return nil }
-        // A split of bytes is many times faster than one of characters.
+        // Splitting UTF-8 bytes is many times faster than splitting characters.
         let lines = content.string.utf8.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
         guard lines.count >= 2, Substring(lines[0]) == "0" else {
             throw .malformed(path: path, reason: "the file is not a checkpoint of version 0")

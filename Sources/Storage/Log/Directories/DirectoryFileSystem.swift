@@ -1,6 +1,6 @@
-// The file system of one log directory. The first failed sync of any file takes the directory offline, and every later
-// operation in it fails: Linux may drop the data of a failed sync, and a later sync would succeed without them. The log
-// uses no other way to its files, so no failed sync is overlooked.
+// A file system wrapper that takes a log directory offline on the first failed sync of any of its files, and then fails
+// every later operation. Retrying is unsafe, because Linux may drop the dirty pages of a failed sync and report success
+// for the next one. All log file access goes through this wrapper, so no failed sync is missed.
 
 import Bytes
 package import Environment
@@ -139,8 +139,8 @@ private final class DirectoryFile: File {
         try guarded("mmap") { () throws(FileError) in try inner.window(count: count) }
     }
 
-    /// On an almost full disk every log gets only the space that it needs.
-    func allocate(_ range: Range<Int>) -> Bool { !health.lacksSpace && inner.allocate(range) }
+    /// Preallocation is skipped on a nearly full disk, so that each log takes only the space it needs.
+    func allocate(_ range: Range<Int>) -> Bool { !health.isLowOnSpace && inner.allocate(range) }
 
     func willNeed(_ range: Range<Int>) { inner.willNeed(range) }
     func isCached(_ range: Range<Int>) -> Bool? { inner.isCached(range) }

@@ -1,37 +1,38 @@
-// The health of one log directory: whether it is online, and how much space is free.
+// Tracks whether a log directory is online and how much disk space is free.
 //
-// Invariant: a log directory that is offline stays so until the process ends. The free space is measured at intervals.
-// In between each accepted request is subtracted, so that fast producers cannot use up the reserve before the next
-// measurement.
+// Free space is measured periodically. Between measurements, the size of each accepted request is subtracted, so that
+// fast producers cannot exhaust the reserve unnoticed.
+//
+// Invariant: an offline log directory stays offline until the process exits.
 
 import Basics
 import Environment
 package import Synchronization
 
-/// The health of a log directory. Any thread may call.
+/// The health of a log directory. Thread-safe.
 package final class DirectoryHealth: Sendable {
     package let path: String
     private let offline = Atomic(false)
     private let state = Mutex(State())
-    /// Free bytes: the last measurement without what was accepted since.
+    /// Estimated free bytes: the last measurement minus the bytes reserved since.
     package let freeBytes = Atomic(Int.max)
     /// The size of the disk; 0 before the first measurement.
     package let diskBytes = Atomic(0)
-    // Atomics, since every append reads them on every event loop.
+    // The limits are atomics because every append, on any event loop, reads them.
     private let reserve = Atomic(SpaceLimits.none.reserve)
     private let throttle = Atomic(SpaceLimits.none.throttle)
-    private let lastCheck = Mutex(Check())
-    /// Produce requests that were rejected because the disk is full, and responses with a throttle time because it is
-    /// almost full.
+    private let lastMeasurement = Mutex(SpaceMeasurement())
+    /// The number of produce requests rejected because the disk is full.
     package let rejectedCount = Atomic(0)
+    /// The number of produce responses throttled because the disk is nearly full.
     package let throttledCount = Atomic(0)
 
     /// The last measurement.
-    private struct Check {
-        var verdict = SpaceLimits.Verdict.open
-        var refusedCount = 0
-        /// The free space at the last measurement after a rejection.
-        var refusedFree = 0
+    private struct SpaceMeasurement {
+        var spaceStatus = SpaceLimits.SpaceStatus.open
+        var rejections = 0
+        /// The free bytes at the most recent measurement that followed a rejection.
+        var freeBytesAtRejection = 0
     }
 
     private struct State {
@@ -48,7 +49,7 @@ package final class DirectoryHealth: Sendable {
     /// The error that took the log directory offline; nil if it is online.
     package var failure: StorageError? { isOffline ? state.withLock { $0.failure } : nil }
 
-    /// Takes the log directory offline. Only the first error counts.
+    /// Takes the log directory offline. Only the first error is recorded.
     package func fail(_ error: StorageError) {
         let onFailure = state.withLock { state -> (@Sendable (StorageError) -> Void)? in
             guard state.failure == nil else { return nil }
@@ -59,8 +60,8 @@ package final class DirectoryHealth: Sendable {
         onFailure?(error)
     }
 
-    /// Calls `action` once, on any thread, when the log directory goes offline, or now if it is. `action` must not
-    /// block.
+    /// Calls `action` once, on any thread, when the log directory goes offline, or immediately if it is already
+    /// offline. `action` must not block.
     package func onFailure(_ action: @escaping @Sendable (StorageError) -> Void) {
         let failure = state.withLock { state in
             state.onFailure = action
@@ -71,29 +72,31 @@ package final class DirectoryHealth: Sendable {
 
     // MARK: Space
 
-    /// Records a measurement of the free space, and the limits. Returns what they mean for producers, before and now. A
-    /// rejection since the last measurement counts as `refused`, even if a smaller request would fit, until there is
-    /// more space than at that time.
+    /// Records a free space measurement and the current limits, and returns the previous and new status. If a request
+    /// was rejected since the last measurement, the status stays `refused` until free space has grown, even if a
+    /// smaller request would fit.
     @discardableResult
-    package func measured(
+    package func recordMeasurement(
         free: Int, limits: SpaceLimits
-    ) -> (before: SpaceLimits.Verdict, now: SpaceLimits.Verdict) {
+    ) -> (before: SpaceLimits.SpaceStatus, now: SpaceLimits.SpaceStatus) {
         reserve.store(limits.reserve, ordering: .relaxed)
         throttle.store(limits.throttle, ordering: .relaxed)
         freeBytes.store(free, ordering: .relaxed)
         diskBytes.store(limits.total, ordering: .relaxed)
-        let refusedCount = rejectedCount.load(ordering: .relaxed)
-        return lastCheck.withLock { last in
-            let before = last.verdict
-            last.verdict = limits.verdict(free: free)
-            if refusedCount > last.refusedCount {
-                last.verdict = .refused
-                last.refusedCount = refusedCount
-                last.refusedFree = free
-            } else if before == .refused, last.verdict != .open, free < last.refusedFree + limits.step {
-                last.verdict = .refused
+        let rejections = rejectedCount.load(ordering: .relaxed)
+        return lastMeasurement.withLock { last in
+            let before = last.spaceStatus
+            last.spaceStatus = limits.status(free: free)
+            if rejections > last.rejections {
+                last.spaceStatus = .refused
+                last.rejections = rejections
+                last.freeBytesAtRejection = free
+            } else if before == .refused, last.spaceStatus != .open,
+                free < last.freeBytesAtRejection + limits.hysteresisBytes
+            {
+                last.spaceStatus = .refused
             }
-            return (before, last.verdict)
+            return (before, last.spaceStatus)
         }
     }
 
@@ -102,19 +105,19 @@ package final class DirectoryHealth: Sendable {
             total: 0, reserve: reserve.load(ordering: .relaxed), throttle: throttle.load(ordering: .relaxed))
     }
 
-    /// What the free space means for producers.
-    package var verdict: SpaceLimits.Verdict { limits.verdict(free: freeBytes.load(ordering: .relaxed)) }
+    /// Whether producers are accepted, throttled or rejected at the estimated free space.
+    package var spaceStatus: SpaceLimits.SpaceStatus { limits.status(free: freeBytes.load(ordering: .relaxed)) }
 
     /// Whether produce requests are rejected, now or at the last measurement.
-    package var isRejecting: Bool { verdict == .refused || lastCheck.withLock { $0.verdict == .refused } }
+    package var isRejecting: Bool { spaceStatus == .refused || lastMeasurement.withLock { $0.spaceStatus == .refused } }
 
-    /// Whether producers are throttled or rejected, now or at the last measurement, so that files should be deleted
+    /// Whether producers are throttled or rejected, now or at the last measurement. If so, files should be deleted
     /// early.
-    package var lacksSpace: Bool { verdict != .open || lastCheck.withLock { $0.verdict } != .open }
+    package var isLowOnSpace: Bool { spaceStatus != .open || lastMeasurement.withLock { $0.spaceStatus } != .open }
 
-    /// Returns the throttle time for a produce response, and counts it if it is not zero.
+    /// Returns the throttle time for a produce response, and increments `throttledCount` if it is nonzero.
     package func throttleProducer() -> Duration {
-        let delay = verdict.delay
+        let delay = spaceStatus.delay
         if delay > .zero { throttledCount.add(1, ordering: .relaxed) }
         return delay
     }
@@ -122,7 +125,9 @@ package final class DirectoryHealth: Sendable {
     /// Subtracts `count` bytes from the free space. Returns false, and counts a rejection, if too little would be left
     /// for `priority`.
     package func reserveSpace(_ count: Int, priority: SpacePriority = .producer) -> Bool {
-        guard freeBytes.load(ordering: .relaxed) - count >= priority.floor(ofReserve: reserve.load(ordering: .relaxed))
+        guard
+            freeBytes.load(ordering: .relaxed) - count
+                >= priority.minFreeBytes(ofReserve: reserve.load(ordering: .relaxed))
         else {
             rejectedCount.add(1, ordering: .relaxed)
             return false
@@ -131,6 +136,6 @@ package final class DirectoryHealth: Sendable {
         return true
     }
 
-    /// Adds `count` reserved bytes that were not written to the free space.
-    package func returnSpace(_ count: Int) { freeBytes.add(count, ordering: .relaxed) }
+    /// Releases `count` bytes that were reserved but not written.
+    package func releaseSpace(_ count: Int) { freeBytes.add(count, ordering: .relaxed) }
 }

@@ -1,11 +1,11 @@
-// Creation and renaming of partition directories in a log directory:
+// Creates, renames and lists the partition directories in a log directory:
 //
-//     <topic>-<partition>                          a partition
-//     <topic>-<partition>.<32 digits>-future       a future replica: the growing copy of a folder move (KIP-113)
-//     <topic>-<partition>.<32 digits>-delete       a deleted partition, removed after `file.delete.delay.ms`
-//     <topic>-<partition>.<32 digits>-stray        a stray: the cluster has no such partition; an operator may delete it
+//     <topic>-<partition>                      a live partition
+//     <topic>-<partition>.<32 digits>-future   the target of a move between log directories (KIP-113)
+//     <topic>-<partition>.<32 digits>-delete   a deleted partition, removed after `file.delete.delay.ms`
+//     <topic>-<partition>.<32 digits>-stray    a partition unknown to the cluster; an operator may delete it
 //
-// Each function syncs the log directory before it returns.
+// Functions that create or rename a directory sync the log directory before returning.
 
 package import Basics
 import Bytes
@@ -15,11 +15,10 @@ extension LogDirectory {
     private static let deletedSuffix = "-delete"
     private static let straySuffix = "-stray"
     private static let futureSuffix = "-future"
-    private static let completeName = "copy-complete"
-    /// The longest file name on Linux, in bytes.
-    private static let maxName = 255
-    /// The longest name of a topic.
-    private static let maxTopic = 249
+    private static let completeMarkerName = "copy-complete"
+    /// The maximum file name length on Linux, in bytes.
+    private static let maxFileNameBytes = 255
+    private static let maxTopicNameLength = 249
 
     /// Creates a partition directory with `partition.metadata`, and syncs both.
     func create(_ directory: String, topicId: Uuid, fileSystem: any FileSystem) throws(StorageError) {
@@ -28,8 +27,9 @@ extension LogDirectory {
         try write(topicId, to: directory, fileSystem: fileSystem)
     }
 
-    /// Gives a directory without `partition.metadata` that file: its creation has failed, or an old Kafka has made it.
-    package func adopt(_ partition: TopicPartition, topicId: Uuid) throws(StorageError) {
+    /// Writes a missing `partition.metadata`. The file is absent if partition creation failed midway or an old Kafka
+    /// version created the directory.
+    package func writePartitionMetadata(_ partition: TopicPartition, topicId: Uuid) throws(StorageError) {
         try write(topicId, to: directory(of: partition), fileSystem: fileSystem)
     }
 
@@ -41,12 +41,12 @@ extension LogDirectory {
 
     private static let metadataName = "partition.metadata"
 
-    /// Returns the topic id in `partition.metadata` of a partition; nil if there is no such file.
+    /// Returns the topic ID from the partition's `partition.metadata`, or nil if the file does not exist.
     package func topicId(of partition: TopicPartition) throws(StorageError) -> Uuid? {
         try topicId(in: directory(of: partition))
     }
 
-    /// Returns the topic id in `partition.metadata` in `directory`; nil if there is no such file.
+    /// Returns the topic ID from `partition.metadata` in `directory`, or nil if the file does not exist.
     package func topicId(in directory: String) throws(StorageError) -> Uuid? {
         try LogDirectory.topicId(in: directory, fileSystem: fileSystem)
     }
@@ -63,17 +63,19 @@ extension LogDirectory {
 
     // MARK: Removal
 
-    /// Gives the directory of a deleted partition the suffix `-delete`. Returns its new path.
-    package func retire(_ partition: TopicPartition, id: Uuid) throws(StorageError) -> String {
-        try retire(directory(of: partition), of: partition, id: id)
+    /// Renames a deleted partition's directory to end in `-delete`. Returns the new path.
+    package func renameForDeletion(_ partition: TopicPartition, id: Uuid) throws(StorageError) -> String {
+        try renameForDeletion(directory(of: partition), of: partition, id: id)
     }
 
-    /// Gives `directory`, which may be that of a future replica, the suffix `-delete`. Returns its new path.
-    package func retire(_ directory: String, of partition: TopicPartition, id: Uuid) throws(StorageError) -> String {
+    /// Renames `directory`, which may belong to a future replica, to end in `-delete`. Returns the new path.
+    package func renameForDeletion(_ directory: String, of partition: TopicPartition, id: Uuid) throws(StorageError)
+        -> String
+    {
         try rename(directory, of: partition, id: id, suffix: LogDirectory.deletedSuffix)
     }
 
-    /// Gives the directory of a partition that the cluster does not have the suffix `-stray`. Returns its new path.
+    /// Renames the directory of a partition unknown to the cluster to end in `-stray`. Returns the new path.
     package func renameStray(_ directory: String, of partition: TopicPartition, id: Uuid) throws(StorageError) -> String
     {
         try rename(directory, of: partition, id: id, suffix: LogDirectory.straySuffix)
@@ -83,7 +85,7 @@ extension LogDirectory {
         _ directory: String, of partition: TopicPartition, id: Uuid, suffix: String
     ) throws(StorageError) -> String {
         let tail = "-\(partition.partition).\(LogDirectory.hexadecimal(id))\(suffix)"
-        let target = path + "/" + partition.topic.prefix(LogDirectory.maxTopic - tail.utf8.count) + tail
+        let target = path + "/" + partition.topic.prefix(LogDirectory.maxTopicNameLength - tail.utf8.count) + tail
         try rename(directory, to: target)
         return target
     }
@@ -106,7 +108,7 @@ extension LogDirectory {
     /// Returns a directory name for a future replica of `partition`; nil if it would be too long.
     package static func futureName(of partition: TopicPartition, id: Uuid) -> String? {
         let name = "\(partition).\(hexadecimal(id))\(futureSuffix)"
-        return name.utf8.count <= maxName ? name : nil
+        return name.utf8.count <= maxFileNameBytes ? name : nil
     }
 
     /// Creates the directory of a future replica, and syncs it.
@@ -114,33 +116,33 @@ extension LogDirectory {
         try create(directory, topicId: topicId, fileSystem: fileSystem)
     }
 
-    /// Marks a copy as complete: if a start finds no log of the partition, the copy becomes it.
+    /// Marks a future replica as complete. If startup finds no current log for the partition, it promotes this copy.
     package func markComplete(_ copy: String) throws(StorageError) {
-        try CheckpointFile.replace(LogDirectory.completeName, in: copy, with: .empty, fileSystem: fileSystem)
+        try CheckpointFile.replace(LogDirectory.completeMarkerName, in: copy, with: .empty, fileSystem: fileSystem)
     }
 
     package func isComplete(_ copy: String) throws(StorageError) -> Bool {
-        try fileSystem.storage.attributes(copy + "/" + LogDirectory.completeName) != nil
+        try fileSystem.storage.attributes(copy + "/" + LogDirectory.completeMarkerName) != nil
     }
 
-    /// Removes the mark of `markComplete`, if there is one.
-    package func unmark(_ copy: String) throws(StorageError) {
+    /// Removes the marker file written by `markComplete`, if present.
+    package func clearCompleteMarker(_ copy: String) throws(StorageError) {
         guard try isComplete(copy) else { return }
-        try fileSystem.storage.remove(copy + "/" + LogDirectory.completeName)
+        try fileSystem.storage.remove(copy + "/" + LogDirectory.completeMarkerName)
     }
 
     // MARK: Listing
 
-    /// The directories in a log directory, by their kind.
+    /// The subdirectories of a log directory, grouped by kind.
     package struct Listing: Sendable {
         /// Sorted.
         package var partitions: [TopicPartition] = []
         /// The paths of deleted partitions that are not removed yet.
-        package var retired: [String] = []
+        package var pendingDeletion: [String] = []
         package var futures: [(partition: TopicPartition, path: String)] = []
     }
 
-    /// Reads the log directory once for all kinds.
+    /// Lists live, deleted and future partition directories in a single directory scan.
     package func listing() throws(StorageError) -> Listing {
         var found = Listing()
         for entry in try fileSystem.storage.entries(path) where entry.isDirectory {
@@ -148,7 +150,7 @@ extension LogDirectory {
             if let partition = LogDirectory.partition(named: name) {
                 found.partitions.append(partition)
             } else if name.hasSuffix(LogDirectory.deletedSuffix) {
-                found.retired.append(path + "/" + name)
+                found.pendingDeletion.append(path + "/" + name)
             } else if name.hasSuffix(LogDirectory.futureSuffix), let dot = name.lastIndex(of: "."),
                 let partition = LogDirectory.partition(named: String(name[..<dot]))
             {

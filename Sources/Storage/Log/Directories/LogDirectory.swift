@@ -1,14 +1,14 @@
-// One log directory (an entry of `log.dirs`): its lock, its identity, its checkpoints, and its partitions.
+// One log directory (an entry of `log.dirs`), with its lock, identity, checkpoints and partitions.
 //
-//     .lock                              locked by the process that uses the directory
-//     .kafka_cleanshutdown               exists after a clean shutdown; the next start removes it
-//     meta.properties                    ids of the cluster, the node and the directory
+//     .lock                              locked by the owning process; contains the machine's boot ID
+//     .kafka_cleanshutdown               written by a clean shutdown and removed at startup
+//     meta.properties                    cluster, node and directory IDs
 //     recovery-point-offset-checkpoint   recovery point of each log
 //     replication-offset-checkpoint      high watermark of each partition
 //     log-start-offset-checkpoint        log start offsets that are not the base offset of the first segment
 //     cleaner-offset-checkpoint          offset below which each log was compacted
-//     log-inventory                      shape of each log at the clean shutdown (`LogShape`)
-//     believed-time                      the time before a jump of the wall clock, until `RetentionClock` accepts the new one
+//     log-inventory                      each log's `LogFingerprint` at the clean shutdown
+//     believed-time                      the trusted time while `RetentionClock` suspects a wall clock jump
 //     <topic>-<partition>/               the partition directories
 
 package import Basics
@@ -16,12 +16,12 @@ import Bytes
 package import Environment
 import Synchronization
 
-/// A log directory in use. Any thread may call.
+/// An open, locked log directory. Thread-safe.
 package final class LogDirectory: Sendable {
-    /// From this number of files on, a sync of the whole disk costs less than those of the files.
-    package static let minSharedSync = 8
+    /// With at least this many files, one whole-disk sync (`syncfs`) is cheaper than syncing each file.
+    package static let minFilesForDiskSync = 8
     package static let lockName = ".lock"
-    package static let cleanName = ".kafka_cleanshutdown"
+    package static let cleanShutdownName = ".kafka_cleanshutdown"
     static let trustedTimeName = "believed-time"
     static let recoveryPoints = "recovery-point-offset-checkpoint"
     static let highWatermarks = "replication-offset-checkpoint"
@@ -31,26 +31,26 @@ package final class LogDirectory: Sendable {
     static let checkpointNames = [recoveryPoints, highWatermarks, startOffsets, cleanedOffsets]
 
     package let path: String
-    /// The only way to the files of the log directory. It takes the directory offline after a failed sync.
+    /// All file access must use this file system, which takes the directory offline after a failed sync.
     package let fileSystem: any FileSystem
     package let health: DirectoryHealth
     private let lock: any FileLock
-    /// The disk of the log directory; nil if the kernel does not report every failed sync of it.
+    /// The handle for whole-disk syncs, or nil if the kernel does not reliably report their failures.
     package let disk: (any Disk)?
     /// The last run of the node ended with a clean shutdown.
     package let isClean: Bool
     /// The broker epoch of the clean shutdown; nil if there was none, or if it is not known.
     package let previousBrokerEpoch: Int64?
-    /// The time of the last checkpoints, by `RetentionClock` if it did not accept the wall clock then; nil if there are
-    /// none.
+    /// When the checkpoints were last written, or nil if there are none. If a wall clock jump was suspected at that
+    /// time, this is the trusted time from `RetentionClock`.
     package let lastAlive: Timestamp?
-    /// Whether the directory has the writes that the last run did not sync.
+    /// Whether the previous run's unsynced writes have survived.
     private let unsynced: UnsyncedWrites
-    /// Held while checkpoints are written. The value says whether the file `believed-time` exists.
+    /// Held while checkpoints are written. The value tracks whether the `believed-time` file exists.
     private let checkpointLock: Mutex<Bool>
 
-    /// Creates the directory if it does not exist, and takes its lock. Throws `.file` with the kind `.locked` if
-    /// another process has it.
+    /// Creates the directory if necessary and locks it. Throws `.file` with kind `.locked` if another process holds the
+    /// lock.
     package init(_ path: String, fileSystem: any FileSystem) throws(StorageError) {
         self.path = path
         let health = DirectoryHealth(path)
@@ -60,7 +60,7 @@ package final class LogDirectory: Sendable {
         try LogDirectory.create(path, fileSystem: fileSystem)
         lock = try fileSystem.storage.lock(path + "/" + LogDirectory.lockName)
         disk = try fileSystem.storage.disk(path)
-        let clean = try CheckpointFile.content(path + "/" + LogDirectory.cleanName, fileSystem: fileSystem)
+        let clean = try CheckpointFile.content(path + "/" + LogDirectory.cleanShutdownName, fileSystem: fileSystem)
         isClean = clean != nil
         previousBrokerEpoch = clean.flatMap { LogDirectory.brokerEpoch(in: $0.string) }
         let written = try fileSystem.storage.attributes(path + "/" + LogDirectory.recoveryPoints)
@@ -69,32 +69,31 @@ package final class LogDirectory: Sendable {
         checkpointLock = Mutex(trusted != nil)
         let time = trusted.flatMap { Int64($0.string) }.map { Timestamp(milliseconds: $0) }
         lastAlive = written.map { min($0, time ?? $0) }
-        let noted = try CheckpointFile.content(path + "/" + LogDirectory.lockName, fileSystem: fileSystem) ?? .empty
-        let uptime = fileSystem.uptimeId.map { ByteSlice(Array($0.utf8)) }
-        unsynced = noted.isEmpty || lastAlive == nil ? .unknown : noted == uptime ? .present : .uncertain
+        let recorded = try CheckpointFile.content(path + "/" + LogDirectory.lockName, fileSystem: fileSystem) ?? .empty
+        let bootId = fileSystem.uptimeId.map { ByteSlice(Array($0.utf8)) }
+        unsynced = recorded.isEmpty || lastAlive == nil ? .unknown : recorded == bootId ? .present : .uncertain
     }
 
-    /// Creates a directory and the missing ones above it, and syncs their names.
+    /// Creates a directory and any missing ancestors, syncing the parent of each.
     private static func create(_ path: String, fileSystem: any FileSystem) throws(StorageError) {
-        let above = LogDirectory.above(path)
-        guard above != path, try fileSystem.storage.attributes(path) == nil else {
+        let parent = LogDirectory.parent(path)
+        guard parent != path, try fileSystem.storage.attributes(path) == nil else {
             return try fileSystem.storage.createDirectory(path)
         }
-        try create(above, fileSystem: fileSystem)
+        try create(parent, fileSystem: fileSystem)
         try fileSystem.storage.createDirectory(path)
-        try fileSystem.storage.syncDirectory(above)
+        try fileSystem.storage.syncDirectory(parent)
     }
 
-    /// The parent directory of a path.
-    private static func above(_ path: String) -> String {
+    private static func parent(_ path: String) -> String {
         guard let slash = path.lastIndex(of: "/") else { return "." }
         return slash == path.startIndex ? "/" : String(path[..<slash])
     }
 
     /// Syncs the parent directory, so that the log directory exists after a power failure. The process that created it
     /// may have been killed before it did so.
-    package func syncName() throws(StorageError) {
-        try fileSystem.storage.syncDirectory(LogDirectory.above(path))
+    package func syncParent() throws(StorageError) {
+        try fileSystem.storage.syncDirectory(LogDirectory.parent(path))
     }
 
     /// Reads `{"version":0,"brokerEpoch":385}`.
@@ -105,25 +104,26 @@ package final class LogDirectory: Sendable {
         return Int64(key.prefix { $0.isNumber || $0 == "-" })
     }
 
-    /// Whether the directory has only the lock file, the given files and directories, and temporary files of these.
-    package func holdsOnly(_ files: [String], directories: [String]) throws(StorageError) -> Bool {
+    /// Whether the directory contains nothing but the lock file, `lost+found`, the given files and directories, and the
+    /// temporary versions of those files.
+    package func containsOnly(_ files: [String], directories: [String]) throws(StorageError) -> Bool {
         let known =
             [LogDirectory.lockName, "lost+found"] + directories + files
             + files.map { $0 + CheckpointFile.temporarySuffix }
         return try fileSystem.storage.entries(path).allSatisfy { known.contains($0.name) }
     }
 
-    /// Removes the marker of the clean shutdown, since a crash is possible from now on. All logs must be open, and the
-    /// checkpoints written. `isMended` says that all logs have recovered from a power failure.
-    package func clearCleanShutdownMarker(isMended: Bool = true) throws(StorageError) {
-        if isMended { try recordUptime() }
-        guard isClean else { return try removeUnfinished() }
-        try fileSystem.storage.remove(path + "/" + LogDirectory.cleanName)
+    /// Removes the clean shutdown marker, so that a later crash triggers recovery. All logs must be open and the
+    /// checkpoints written. `isRecovered` means that every log has completed recovery from a possible power failure.
+    package func clearCleanShutdownMarker(isRecovered: Bool = true) throws(StorageError) {
+        if isRecovered { try recordBootId() }
+        guard isClean else { return try removeTemporaryCheckpoints() }
+        try fileSystem.storage.remove(path + "/" + LogDirectory.cleanShutdownName)
         try fileSystem.storage.syncDirectory(path)
     }
 
-    /// Removes the temporary files of checkpoints that a crash left.
-    private func removeUnfinished() throws(StorageError) {
+    /// Removes temporary checkpoint files left by a crash.
+    private func removeTemporaryCheckpoints() throws(StorageError) {
         try checkpointLock.withLock { _ throws(StorageError) in
             for name in LogDirectory.checkpointNames.map({ path + "/" + $0 + CheckpointFile.temporarySuffix })
             where try fileSystem.storage.attributes(name) != nil {
@@ -132,9 +132,9 @@ package final class LogDirectory: Sendable {
         }
     }
 
-    /// Writes the id of the machine's uptime to the lock file. By it the next start distinguishes a power failure from
-    /// damage.
-    private func recordUptime() throws(StorageError) {
+    /// Writes the machine's boot ID to the lock file. The next startup compares it to distinguish writes lost in a
+    /// power failure from corruption.
+    private func recordBootId() throws(StorageError) {
         guard unsynced != .present, let id = fileSystem.uptimeId.map({ ByteSlice(Array($0.utf8)) }) else { return }
         do throws(FileError) {
             let file = try fileSystem.open(path + "/" + LogDirectory.lockName, mode: .update)
@@ -142,25 +142,27 @@ package final class LogDirectory: Sendable {
             try file.truncate(to: id.count)
             try file.sync()
         } catch {
-            // The broker starts on a full disk, too.
+            // A full disk must not prevent startup.
             if error.kind != .noSpace { throw .file(error) }
         }
     }
 
-    /// Writes the marker of a clean shutdown. All logs must be closed, with these `shapes`, and the checkpoints
-    /// written.
-    package func writeCleanShutdownMarker(brokerEpoch: Int64, shapes: [TopicPartition: LogShape]) throws(StorageError) {
-        try writeInventory(shapes, brokerEpoch: brokerEpoch)
+    /// Writes the clean shutdown marker. All logs must be closed and the checkpoints written. `fingerprints` describes
+    /// the closed logs.
+    package func writeCleanShutdownMarker(brokerEpoch: Int64, fingerprints: [TopicPartition: LogFingerprint])
+        throws(StorageError)
+    {
+        try writeInventory(fingerprints, brokerEpoch: brokerEpoch)
         let text = "{\"version\":0,\"brokerEpoch\":\(brokerEpoch)}"
         try CheckpointFile.replace(
-            LogDirectory.cleanName, in: path, with: ByteSlice(Array(text.utf8)), fileSystem: fileSystem)
+            LogDirectory.cleanShutdownName, in: path, with: ByteSlice(Array(text.utf8)), fileSystem: fileSystem)
     }
 
-    /// The broker epoch of the last clean shutdown, if all log directories of the node have it; otherwise nil, since
-    /// one of them may lack records.
+    /// The broker epoch of the last clean shutdown. Returns nil unless all log directories agree, because one of them
+    /// may otherwise be missing records.
     package static func cleanShutdownEpoch(of directories: [LogDirectory]) -> Int64? {
-        let noted = Set(directories.map(\.previousBrokerEpoch))
-        return noted.count == 1 ? noted.first ?? nil : nil
+        let recorded = Set(directories.map(\.previousBrokerEpoch))
+        return recorded.count == 1 ? recorded.first ?? nil : nil
     }
 
     // MARK: Partitions
@@ -188,7 +190,7 @@ package final class LogDirectory: Sendable {
 
     /// Creates the directories of new partitions, and syncs them.
     package func createPartitions(_ partitions: [TopicPartition], topicId: Uuid) throws(StorageError) {
-        guard partitions.count >= LogDirectory.minSharedSync, let disk else {
+        guard partitions.count >= LogDirectory.minFilesForDiskSync, let disk else {
             for partition in partitions {
                 try create(directory(of: partition), topicId: topicId, fileSystem: fileSystem)
             }
@@ -207,40 +209,40 @@ package final class LogDirectory: Sendable {
         package var highWatermarks: [TopicPartition: Offset] = [:]
         package var startOffsets: [TopicPartition: Offset] = [:]
         package var cleanedOffsets: [TopicPartition: Offset] = [:]
-        /// The ids of the topics that have these logs, for `write`.
+        /// The topic IDs that `write` stores with the offsets.
         package var topicIds: [String: Uuid] = [:]
-        /// Checkpoints that cannot be read. Their part of the content is empty.
+        /// Checkpoint files that could not be parsed. They are treated as empty.
         package var unreadable: [UnreadableCheckpoint] = []
         package var unsynced = UnsyncedWrites.unknown
-        /// The shapes of the logs at the clean shutdown; nil if they are not known.
-        package var shapes: [TopicPartition: LogShape]?
+        /// The log fingerprints from the clean shutdown, or nil if unknown.
+        package var fingerprints: [TopicPartition: LogFingerprint]?
 
         package init() {}
 
-        /// Whether the checkpoint of the recovery points cannot be read.
+        /// Whether the recovery point checkpoint is unreadable.
         package var lacksRecoveryPoints: Bool { unreadable.contains { $0.name == LogDirectory.recoveryPoints } }
 
         /// An offset that the log of `partition` has reached before: its recovery point, or its high watermark if the
         /// recovery points are lost. After a power failure the high watermark may be above the end of the synced
         /// records.
-        package func formerEnd(of partition: TopicPartition) -> Offset {
+        package func previousEnd(of partition: TopicPartition) -> Offset {
             (lacksRecoveryPoints ? highWatermarks : recoveryPoints)[partition] ?? .zero
         }
 
-        /// `formerEnd` of all logs.
-        package var formerEnds: [TopicPartition: Offset] { lacksRecoveryPoints ? highWatermarks : recoveryPoints }
+        /// `previousEnd` of all logs.
+        package var previousEnds: [TopicPartition: Offset] { lacksRecoveryPoints ? highWatermarks : recoveryPoints }
     }
 
-    /// Reads the checkpoints. A missing file counts as empty, and so does one that cannot be read: `keep` copies it
-    /// before it is replaced. `currentId` returns the id of the topic that has a name now: entries of a former topic
-    /// are left out.
+    /// Reads the checkpoints. A missing or unreadable file is treated as empty; `keep` backs up an unreadable one
+    /// before it is replaced. `currentId` maps a topic name to its current ID, so that entries of a deleted topic with
+    /// the same name are dropped.
     package func readCheckpoints(ofCurrent currentId: (String) -> Uuid? = { _ in nil }) throws(StorageError)
         -> Checkpoints
     {
         try readCheckpointFiles().checkpoints(ofCurrent: currentId)
     }
 
-    /// The checkpoints as they are written, which can be read before the metadata are known.
+    /// The unfiltered checkpoint contents, which can be read before cluster metadata is available.
     package struct CheckpointFiles: Sendable {
         /// Recovery points, high watermarks, log start offsets and cleaned offsets.
         fileprivate var offsets: [OffsetCheckpoint] = []
@@ -255,7 +257,9 @@ package final class LogDirectory: Sendable {
             found.cleanedOffsets = current[3]
             // A clean shutdown writes the inventory for the same topics as the recovery points.
             if current[0].count < offsets[0].offsets.count {
-                found.shapes = found.shapes?.filter { !offsets[0].isFormer($0.key.topic, currentId: currentId) }
+                found.fingerprints = found.fingerprints?.filter {
+                    !offsets[0].isStale($0.key.topic, currentId: currentId)
+                }
             }
             return found
         }
@@ -273,14 +277,15 @@ package final class LogDirectory: Sendable {
         files.rest.unsynced = files.rest.lacksRecoveryPoints && unsynced == .uncertain ? .unknown : unsynced
         guard isClean, let epoch = previousBrokerEpoch else { return files }
         do throws(StorageError) {
-            files.rest.shapes = try LogDirectory.readInventory(path, brokerEpoch: epoch, fileSystem: fileSystem)
+            files.rest.fingerprints = try LogDirectory.readInventory(path, brokerEpoch: epoch, fileSystem: fileSystem)
         } catch {
-            try LogDirectory.note(error, name: LogDirectory.inventoryName, unreadable: &files.rest.unreadable)
+            try LogDirectory.recordUnreadable(
+                error, name: LogDirectory.inventoryName, unreadable: &files.rest.unreadable)
         }
         return files
     }
 
-    /// The offset below which one log was durable, without a read of the other checkpoints.
+    /// Reads one log's recovery point without reading the other checkpoint files.
     package func readRecoveryPoint(of partition: TopicPartition) throws(StorageError) -> Offset? {
         var unreadable: [UnreadableCheckpoint] = []
         return try read(LogDirectory.recoveryPoints, of: partition.topic, unreadable: &unreadable).offsets[partition]
@@ -294,28 +299,30 @@ package final class LogDirectory: Sendable {
             return try OffsetCheckpoint(reading: path + "/" + name, of: topic, fileSystem: fileSystem)
                 ?? OffsetCheckpoint()
         } catch {
-            try LogDirectory.note(error, name: name, unreadable: &unreadable)
+            try LogDirectory.recordUnreadable(error, name: name, unreadable: &unreadable)
             return OffsetCheckpoint()
         }
     }
 
-    private static func note(
+    /// Adds a malformed file to `unreadable`. Rethrows any other error.
+    private static func recordUnreadable(
         _ error: StorageError, name: String, unreadable: inout [UnreadableCheckpoint]
     ) throws(StorageError) {
         guard case .malformed(_, let reason) = error else { throw error }
         unreadable.append(UnreadableCheckpoint(name: name, reason: reason))
     }
 
-    /// Writes the checkpoints that `collect` returns. `collect` runs with the lock held, so that no older state
-    /// replaces a newer one. `trusted` is the time of `RetentionClock` while that does not accept the wall clock. It is
-    /// written to a file, since the next start takes the modification time of the checkpoints for the time when the
-    /// node last ran.
-    package func write(believing trusted: Timestamp? = nil, collect: () -> Checkpoints) throws(StorageError) {
-        try checkpointLock.withLock { hasBelievedTime throws(StorageError) in
-            if let trusted, !hasBelievedTime {
+    /// Writes the checkpoints that `collect` returns. `collect` runs under the lock, so older state cannot overwrite
+    /// newer state.
+    ///
+    /// `trusted` is the `RetentionClock` time while a wall clock jump is suspected. It is persisted because startup
+    /// otherwise uses the checkpoint's modification time as the time the node last ran.
+    package func write(trustedTime trusted: Timestamp? = nil, collect: () -> Checkpoints) throws(StorageError) {
+        try checkpointLock.withLock { hasTrustedTimeFile throws(StorageError) in
+            if let trusted, !hasTrustedTimeFile {
                 let text = ByteSlice(Array("\(trusted.milliseconds)".utf8))
                 try CheckpointFile.replace(LogDirectory.trustedTimeName, in: path, with: text, fileSystem: fileSystem)
-                hasBelievedTime = true
+                hasTrustedTimeFile = true
             }
             let checkpoints = collect()
             for (name, offsets) in [
@@ -326,15 +333,15 @@ package final class LogDirectory: Sendable {
                 try OffsetCheckpoint(offsets, topicIds: checkpoints.topicIds).write(
                     to: name, in: path, fileSystem: fileSystem)
             }
-            if trusted == nil, hasBelievedTime {
+            if trusted == nil, hasTrustedTimeFile {
                 try fileSystem.storage.remove(path + "/" + LogDirectory.trustedTimeName)
-                hasBelievedTime = false
+                hasTrustedTimeFile = false
             }
         }
     }
 
-    /// Writes the checkpoint of compaction, which changes only after a compaction.
-    package func writeCleaned(_ collect: () -> OffsetCheckpoint) throws(StorageError) {
+    /// Writes the cleaner offset checkpoint, which changes only after a compaction.
+    package func writeCleanerCheckpoint(_ collect: () -> OffsetCheckpoint) throws(StorageError) {
         try checkpointLock.withLock { _ throws(StorageError) in
             try collect().write(to: LogDirectory.cleanedOffsets, in: path, fileSystem: fileSystem)
         }

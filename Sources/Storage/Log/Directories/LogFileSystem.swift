@@ -1,54 +1,54 @@
-// The file system of one log. Every operation on a path passes the log's gate.
+// A per-log file system wrapper that stops a deleted or moved log from touching its old paths.
 //
-// The same path may belong to another log later: after a topic was deleted, a new one can have its name. So a log that
-// is deleted or moved closes its gate first. From then on its operations on paths throw `.closed`, and cannot change
-// the files of the other log. Open files stay open.
+// Paths can be reused, for example when a topic is deleted and recreated. A log therefore closes its `LogGate` before
+// it is deleted or moved. Its path-based operations then throw `.closed` and cannot affect the new log's files. Files
+// that are already open stay open.
 //
-// `close` waits for running operations. Each of them holds one of three locks, whichever is free, and `close` takes all
-// three, so that operations do not wait for each other. No other lock is taken inside.
+// The gate acts as a reader-writer lock built from three mutexes. An operation holds whichever one is free, so
+// operations can run concurrently, and `close` takes each in turn to wait for them. No other lock is taken inside.
 
 import Environment
 import Synchronization
 
-/// A file system whose operations on paths fail after the gate was closed.
+/// A file system whose path-based operations fail once its gate is closed.
 struct LogFileSystem: FileSystem {
     private let inner: any FileSystem
     let gate: LogGate
 
-    /// Returns `fileSystem` with a gate; `fileSystem` itself if it has one.
+    /// Wraps `fileSystem` with a new gate, unless it already has one.
     static func of(_ fileSystem: any FileSystem) -> LogFileSystem {
         fileSystem as? LogFileSystem ?? LogFileSystem(inner: fileSystem, gate: LogGate())
     }
 
-    /// Returns `other`, which has the same files, with the gate of this log.
-    func through(_ other: any FileSystem) -> LogFileSystem { LogFileSystem(inner: other, gate: gate) }
+    /// Wraps `other`, another view of the same files, with this log's gate.
+    func wrapping(_ other: any FileSystem) -> LogFileSystem { LogFileSystem(inner: other, gate: gate) }
 
     func open(_ path: String, mode: OpenMode) throws(FileError) -> any File {
-        try gate.pass("open", path: path) { () throws(FileError) in try inner.open(path, mode: mode) }
+        try gate.whileOpen("open", path: path) { () throws(FileError) in try inner.open(path, mode: mode) }
     }
 
     func createDirectory(_ path: String) throws(FileError) {
-        try gate.pass("mkdir", path: path) { () throws(FileError) in try inner.createDirectory(path) }
+        try gate.whileOpen("mkdir", path: path) { () throws(FileError) in try inner.createDirectory(path) }
     }
 
     func entries(_ path: String) throws(FileError) -> [DirectoryEntry] {
-        try gate.pass("opendir", path: path) { () throws(FileError) in try inner.entries(path) }
+        try gate.whileOpen("opendir", path: path) { () throws(FileError) in try inner.entries(path) }
     }
 
     func attributes(_ path: String) throws(FileError) -> FileAttributes? {
-        try gate.pass("stat", path: path) { () throws(FileError) in try inner.attributes(path) }
+        try gate.whileOpen("stat", path: path) { () throws(FileError) in try inner.attributes(path) }
     }
 
     func rename(_ source: String, to target: String) throws(FileError) {
-        try gate.pass("rename", path: source) { () throws(FileError) in try inner.rename(source, to: target) }
+        try gate.whileOpen("rename", path: source) { () throws(FileError) in try inner.rename(source, to: target) }
     }
 
     func remove(_ path: String) throws(FileError) {
-        try gate.pass("unlink", path: path) { () throws(FileError) in try inner.remove(path) }
+        try gate.whileOpen("unlink", path: path) { () throws(FileError) in try inner.remove(path) }
     }
 
     func syncDirectory(_ path: String) throws(FileError) {
-        try gate.pass("fsync", path: path) { () throws(FileError) in try inner.syncDirectory(path) }
+        try gate.whileOpen("fsync", path: path) { () throws(FileError) in try inner.syncDirectory(path) }
     }
 
     func lock(_ path: String) throws(FileError) -> any FileLock { try inner.lock(path) }
@@ -57,15 +57,15 @@ struct LogFileSystem: FileSystem {
     var uptimeId: String? { inner.uptimeId }
 }
 
-/// Open as long as the paths of a log belong to it.
+/// Permits path-based operations for as long as the log owns its paths.
 final class LogGate: Sendable {
-    /// The value says whether the gate is closed.
+    /// Each mutex holds a copy of the closed flag.
     private let first = Mutex(false)
     private let second = Mutex(false)
     private let third = Mutex(false)
 
-    /// Runs `body`, or throws `.closed` if the gate is closed. The gate is not closed while `body` runs.
-    func pass<Result>(
+    /// Runs `body`, or throws `.closed` if the gate is closed. `close` waits until `body` returns.
+    func whileOpen<Result>(
         _ operation: String, path: String, body: () throws(FileError) -> Result
     ) throws(FileError) -> Result {
         let closed = FileError(.closed, operation: operation, path: path)
@@ -85,7 +85,7 @@ final class LogGate: Sendable {
         }
     }
 
-    /// Closes the gate. After the return no operation on the log's paths runs.
+    /// Closes the gate and waits for running operations to finish.
     func close() { set(true) }
 
     /// Opens the gate again, after the move or deletion of the log has failed.

@@ -1,4 +1,4 @@
-// The file `meta.properties` of a log directory, which says to which cluster and node the data belong.
+// The `meta.properties` file, which identifies the cluster and node that own a log directory.
 //
 //     version=1
 //     cluster.id=5L6g3nShT-eMCtK--X86sw
@@ -28,7 +28,7 @@ package struct MetaProperties: Hashable, Sendable {
         let path = directory + "/" + MetaProperties.fileName
         guard let content = try CheckpointFile.content(path, fileSystem: fileSystem) else { return nil }
         var values: [String: String] = [:]
-        // Editors may write other line ends. Split by bytes, since Swift takes "\r\n" for one character.
+        // Editors may change the line endings. Split on bytes, because Swift treats "\r\n" as one character.
         let lines = content.array.split { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") }
         for line in lines where line.first != UInt8(ascii: "#") {
             guard let equals = line.firstIndex(of: UInt8(ascii: "=")) else { continue }

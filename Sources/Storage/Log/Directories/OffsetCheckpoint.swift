@@ -1,4 +1,4 @@
-// A checkpoint of one offset per partition, such as `recovery-point-offset-checkpoint`.
+// A checkpoint file with one offset per partition, such as `recovery-point-offset-checkpoint`.
 //
 //     0
 //     3
@@ -6,36 +6,36 @@
 //     orders 1 77
 //     orders:81GDrX5ARUeXAvIvU88V0Q 0 0      the topic id for which the entries of `orders` were written
 //
-// A deleted topic can leave entries behind: a write after its deletion may fail, or a crash may come first. By the
-// topic id a start tells them from those of a new topic with the same name. Apache Kafka takes the last line for a
-// partition that it does not have, since no topic name has a colon. It leaves the line out when it writes the file, and
-// then the name alone decides.
+// A deleted topic can leave stale entries if the next checkpoint write fails or the broker crashes first. The topic ID
+// lets startup distinguish them from entries of a recreated topic. The ID line is compatible with Apache Kafka: no
+// topic name contains a colon, so Kafka treats it as an unknown partition and drops it when rewriting the file. Entries
+// are then matched by name alone.
 
 package import Basics
 package import Environment
 
 package struct OffsetCheckpoint: Hashable, Sendable {
     package private(set) var offsets: [TopicPartition: Offset]
-    /// The ids of the topics in `offsets`, as far as they are known.
+    /// The IDs of the topics in `offsets`, where known.
     package private(set) var topicIds: [String: Uuid]
 
-    /// Ids of topics without an offset are left out.
+    /// Drops the IDs of topics that have no offset.
     package init(_ offsets: [TopicPartition: Offset] = [:], topicIds: [String: Uuid] = [:]) {
         self.offsets = offsets
         let topics = topicIds.isEmpty ? [] : Set(offsets.keys.map(\.topic))
         self.topicIds = topicIds.filter { topics.contains($0.key) }
     }
 
-    /// Whether the entries of `topic` were written for a former topic of that name. `currentId` returns the id of the
-    /// topic that has a name now; nil if there is none.
-    func isFormer(_ topic: String, currentId: (String) -> Uuid?) -> Bool {
+    /// Whether the entries for `topic` belong to a deleted topic of the same name. `currentId` maps a topic name to its
+    /// current ID, or nil if the topic does not exist.
+    func isStale(_ topic: String, currentId: (String) -> Uuid?) -> Bool {
         guard let written = topicIds[topic], let current = currentId(topic) else { return false }
         return written != current
     }
 
-    /// The offsets without those of former topics.
+    /// The offsets, excluding stale entries of recreated topics.
     func offsets(ofCurrent currentId: (String) -> Uuid?) -> [TopicPartition: Offset] {
-        let previous = Set(topicIds.keys.filter { isFormer($0, currentId: currentId) })
+        let previous = Set(topicIds.keys.filter { isStale($0, currentId: currentId) })
         return previous.isEmpty ? offsets : offsets.filter { !previous.contains($0.key.topic) }
     }
 
@@ -43,8 +43,8 @@ package struct OffsetCheckpoint: Hashable, Sendable {
 
     private static let separator: Unicode.Scalar = ":"
 
-    /// Reads the checkpoint at `path`; nil if there is none. Throws `.malformed` if it cannot be read. With a `topic`
-    /// it has only the offsets of that one.
+    /// Reads the checkpoint at `path`, or returns nil if it does not exist. Throws `.malformed` if it cannot be parsed.
+    /// If `topic` is given, only that topic's offsets are kept.
     package init?(reading path: String, of topic: String? = nil, fileSystem: any FileSystem) throws(StorageError) {
         guard let entries = try CheckpointFile.read(path, fieldCount: 3, fileSystem: fileSystem) else { return nil }
         var offsets: [TopicPartition: Offset] = [:]
@@ -55,7 +55,7 @@ package struct OffsetCheckpoint: Hashable, Sendable {
         }
         for entry in entries {
             guard let partition = Int32(entry[1]), let offset = Int64(entry[2]),
-                SegmentFiles.bases.contains(Offset(offset))
+                SegmentFiles.validBaseOffsets.contains(Offset(offset))
             else {
                 throw .malformed(path: path, reason: "an entry is not a partition and a possible offset")
             }
@@ -70,7 +70,7 @@ package struct OffsetCheckpoint: Hashable, Sendable {
         self.topicIds = topicIds
     }
 
-    /// Splits `orders:81GDrX5ARUeXAvIvU88V0Q`; nil for the name of a topic.
+    /// Parses `orders:81GDrX5ARUeXAvIvU88V0Q`. Returns nil for a plain topic name.
     private static func topicId(in field: Substring) -> (topic: String, id: Uuid)? {
         let bytes = field.utf8
         guard let colon = bytes.lastIndex(of: UInt8(ascii: separator)),

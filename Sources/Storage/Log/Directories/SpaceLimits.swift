@@ -1,25 +1,26 @@
-// The limits of free disk space at which producers are throttled or rejected. A plain value.
+// The free disk space thresholds at which producers are throttled or rejected.
 //
 //     free bytes   |<-- refused -->|<--- throttled --->|<-- open
 //                  0           reserve             throttle
 //
-// The metadata log, checkpoints, indexes and deletions may use the reserve. Appends may use a part of it if they lead
-// to deletions (`SpacePriority`).
+// The metadata log, checkpoints, indexes and deletions may use the reserve. Appends that lead to deletions may use part
+// of it (`SpacePriority`).
 
 import Basics
 
 /// How much of the reserve an append may use.
 package enum SpacePriority: Sendable {
-    /// None of it.
+    /// May not use the reserve.
     case producer
-    /// Half of it: consumers must be able to join their groups, and open transactions must end before their records can
-    /// be consumed.
+    /// May use half of the reserve. Consumers must be able to join their groups, and open transactions must complete
+    /// before their records can be consumed.
     case coordinator
-    /// Seven eighths of it: a queue deletes only records whose acknowledgements are stored.
+    /// May use seven eighths of the reserve, because a queue deletes records only after their acknowledgements are
+    /// stored.
     case acknowledgement
 
     /// The bytes that must remain free.
-    func floor(ofReserve reserve: Int) -> Int {
+    func minFreeBytes(ofReserve reserve: Int) -> Int {
         switch self {
         case .producer: reserve
         case .coordinator: reserve / 2
@@ -28,9 +29,9 @@ package enum SpacePriority: Sendable {
     }
 }
 
-/// Limits of free space for one disk.
+/// The free space thresholds for one disk.
 package struct SpaceLimits: Hashable, Sendable {
-    package enum Verdict: Hashable, Sendable {
+    package enum SpaceStatus: Hashable, Sendable {
         case open
         /// Produce responses have this throttle time (KIP-219).
         case throttled(Duration)
@@ -39,9 +40,10 @@ package struct SpaceLimits: Hashable, Sendable {
 
     /// The size of the disk.
     package let total: Int
-    /// With fewer free bytes produce requests are rejected.
+    /// Produce requests are rejected below this many free bytes.
     package let reserve: Int
-    /// With fewer free bytes producers are throttled, the more the closer the reserve is.
+    /// Producers are throttled below this many free bytes. The delay grows linearly as free space approaches the
+    /// reserve.
     package let throttle: Int
 
     /// The longest throttle time.
@@ -60,10 +62,10 @@ package struct SpaceLimits: Hashable, Sendable {
         self.throttle = max(self.reserve, throttle ?? (self.reserve > Int.max / 2 ? Int.max : self.reserve * 2))
     }
 
-    /// A change of the free space that counts.
-    var step: Int { max(1, (throttle - reserve) / 8) }
+    /// How much free space must grow after a rejection before the disk is no longer reported as full.
+    var hysteresisBytes: Int { max(1, (throttle - reserve) / 8) }
 
-    package func verdict(free: Int) -> Verdict {
+    package func status(free: Int) -> SpaceStatus {
         if free < reserve { return .refused }
         guard free < throttle else { return .open }
         let span = Double(throttle - reserve)
@@ -72,7 +74,7 @@ package struct SpaceLimits: Hashable, Sendable {
     }
 }
 
-extension SpaceLimits.Verdict {
+extension SpaceLimits.SpaceStatus {
     /// The throttle time of a produce response.
     package var delay: Duration {
         switch self {

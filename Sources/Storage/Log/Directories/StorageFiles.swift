@@ -1,7 +1,7 @@
-// The file system with the errors of the log: `fileSystem.storage` and `file.storage` offer the same operations, and
-// throw `StorageError`.
+// Adapters that convert file errors to `StorageError`. `fileSystem.storage` and `file.storage` offer the same
+// operations as the underlying objects.
 //
-// A path that does not belong to the log any more is the error `.closed`; every other failure is `.file`.
+// An operation on a path that the log no longer owns throws `.closed`; every other failure throws `.file`.
 
 package import Bytes
 package import Environment

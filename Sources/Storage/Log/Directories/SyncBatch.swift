@@ -1,13 +1,13 @@
-// Changes of many small files with two syncs of the whole disk, instead of three syncs for each file.
+// Makes changes to many small files durable with two whole-disk syncs instead of three syncs per file.
 //
-// `SyncBatch` is a file system that defers syncs and renames until `commit`. That syncs the disk, so that all contents
-// are durable, renames the files, and syncs the disk again. So each checkpoint is replaced in the safe order.
+// Syncs and renames are deferred until `commit`, which syncs the disk, performs the renames and syncs again. Each
+// file's content is therefore durable before its rename, as atomic checkpoint replacement requires.
 
 import Bytes
 package import Environment
 import Synchronization
 
-/// A file system that defers syncs and renames until `commit`. For one thread.
+/// A file system that defers syncs and renames until `commit`. Use from one thread only.
 package final class SyncBatch: FileSystem {
     private let fileSystem: any FileSystem
     private let disk: any Disk
@@ -21,9 +21,9 @@ package final class SyncBatch: FileSystem {
     /// Syncs all files, and renames them in the order of the calls.
     package func commit() throws(StorageError) {
         try disk.storage.sync()
-        let due = renames.withLock { $0 }
-        for rename in due { try fileSystem.storage.rename(rename.source, to: rename.target) }
-        if !due.isEmpty { try disk.storage.sync() }
+        let pending = renames.withLock { $0 }
+        for rename in pending { try fileSystem.storage.rename(rename.source, to: rename.target) }
+        if !pending.isEmpty { try disk.storage.sync() }
         renames.withLock { $0 = [] }
     }
 

@@ -1,6 +1,6 @@
-// A checkpoint of a log directory that cannot be read: the consequences, and the copy that is kept.
+// Describes and backs up a checkpoint file that cannot be parsed.
 //
-// The node starts as if the file was missing: each log depends on its own files and on the other checkpoints.
+// The node starts as if the file were missing, relying on each log's own files and the other checkpoints.
 
 import Bytes
 import Environment
@@ -9,7 +9,7 @@ package struct UnreadableCheckpoint: Hashable, Sendable {
     package var name: String
     package var reason: String
 
-    /// The consequence, for the log line.
+    /// The consequence of losing this checkpoint, for the log message.
     package var effect: String {
         switch name {
         case LogDirectory.recoveryPoints:
@@ -24,14 +24,14 @@ package struct UnreadableCheckpoint: Hashable, Sendable {
 }
 
 extension LogDirectory {
-    /// Copies `file` to a new file beside it, unless an earlier start has done so. Returns the path of the copy.
-    package func keep(_ file: UnreadableCheckpoint) throws(StorageError) -> String {
+    /// Backs up `file` in the same directory, unless an identical backup exists. Returns the backup's path.
+    package func backUp(_ file: UnreadableCheckpoint) throws(StorageError) -> String {
         let content = try CheckpointFile.content(path + "/" + file.name, fileSystem: fileSystem) ?? .empty
-        var name = file.name + KeptFiles.suffix
+        var name = file.name + DamageBackups.suffix
         var number = 2
-        while let known = try CheckpointFile.content(path + "/" + name, fileSystem: fileSystem) {
-            if known == content { return path + "/" + name }
-            name = "\(file.name)-\(number)\(KeptFiles.suffix)"
+        while let existing = try CheckpointFile.content(path + "/" + name, fileSystem: fileSystem) {
+            if existing == content { return path + "/" + name }
+            name = "\(file.name)-\(number)\(DamageBackups.suffix)"
             number += 1
         }
         try CheckpointFile.replace(name, in: path, with: content, fileSystem: fileSystem)

@@ -1,9 +1,11 @@
-// Loading of a log from its partition directory, with recovery after a crash.
+// Loads a log from its partition directory and recovers it after a crash.
 //
-// After a clean shutdown the loader trusts the files, and reads only the batches after the last index entry. After a
-// crash it scans every segment that reaches the recovery point, checks the checksums, rebuilds the indexes and removes
-// a torn end, of which it keeps a copy beside the log (`KeptFiles`). A damaged batch below the recovery point, or
-// before good ones where a power failure cannot be the cause (`UnsyncedWrites`), is an error, never the end of the log.
+// After a clean shutdown, the loader trusts the files and reads only the batches after the last index entry. After a
+// crash, it scans every segment that reaches the recovery point, verifies checksums, rebuilds the indexes and truncates
+// a torn write, saving a copy of the removed bytes (`DamageBackups`).
+//
+// Corruption is reported as an error and never truncated. A bad batch is corruption if it is below the recovery point,
+// or if valid batches follow it and a power failure cannot be the cause (`UnsyncedWrites`).
 
 package import Basics
 import Bytes
@@ -11,25 +13,25 @@ package import Environment
 import Records
 import Synchronization
 
-/// What the loader did to a log, for the log line.
+/// A summary of the changes made by recovery, for logging.
 package struct LogRecovery: Hashable, Sendable {
     /// Bytes that were removed from the end.
     package var truncatedBytes = 0
-    /// Why they were removed.
+    /// The reason for the truncation.
     package var cause: DamageCause?
-    /// The files that hold them now: copies of the torn end, and renamed segments after it.
-    package var kept: [String] = []
-    /// The log start offset of the checkpoint, if no log can begin there and it was ignored.
-    package var impossibleStart: Offset?
+    /// Backup files with the removed bytes: a copy of the torn write, and any later segments, renamed.
+    package var backupPaths: [String] = []
+    /// The checkpointed log start offset, if it was ignored as invalid.
+    package var invalidStartOffset: Offset?
 }
 
-/// Whether a log directory has the writes that were not synced when a node last used it.
+/// Whether writes that the previous run did not sync have survived in a log directory.
 package enum UnsyncedWrites: Sendable {
-    /// It has all of them: the machine was not restarted since.
+    /// All have survived, because the machine has not rebooted.
     case present
-    /// The machine was restarted: each page may be there or not.
+    /// The machine has rebooted, so any unsynced page may be lost.
     case uncertain
-    /// Not known: the directory lacks the id of the machine's uptime, as one of Kafka does, or the recovery points.
+    /// The directory has no recorded boot ID (for example, because Kafka wrote it) or no recovery points.
     case unknown
 }
 
@@ -46,20 +48,20 @@ package struct LogLoader {
     private let progress: RecoveryProgress?
     package private(set) var recovery = LogRecovery()
     /// A file was removed or renamed, so the partition directory must be synced.
-    private var hasRemoved = false
-    /// An index was rebuilt below the recovery point, so that the next start trusts it.
-    private var hasRebuilt = false
+    private var hasRemovedFiles = false
+    /// An index was rebuilt below the recovery point. The next startup trusts it, so the directory must be synced.
+    private var hasRebuiltIndexes = false
     private var scannedEpochs = LeaderEpochs()
-    /// Sealed segments that were scanned and are not synced: their files stay open until then.
+    /// Sealed segments that were scanned but not yet synced. Their files stay open until they are synced.
     private var scannedSegments: [Segment] = []
-    /// The next sync of the log syncs up to this many scanned segments. If there are more, the loader syncs them
-    /// itself, to bound the number of open files.
+    /// Up to this many scanned segments are left for the log's next sync. Beyond that, the loader syncs them itself to
+    /// limit the number of open files.
     private static let maxScannedOpen = 8
-    /// The producers at the end of the scanned segments; nil before the first scan.
+    /// The producer state at the end of the scanned segments; nil before the first scan.
     private var producers: ProducerStates?
 
-    /// `isClean` says that the last run ended with a clean shutdown. `handles` bounds the number of open files; without
-    /// it every file that was opened stays open.
+    /// `isClean` means that the previous run shut down cleanly. `handles` limits the number of open files; without it,
+    /// opened files stay open.
     package init(
         partition: TopicPartition, directory: String, fileSystem: any FileSystem, configuration: LogConfiguration,
         isClean: Bool, recoveryPoint: Offset, unsynced: UnsyncedWrites = .uncertain, handles: SegmentHandles? = nil,
@@ -76,31 +78,32 @@ package struct LogLoader {
         self.unsynced = unsynced
     }
 
-    /// Loads the log. An empty partition directory becomes an empty log that starts at `startOffset`. `highWatermark`
-    /// is that of the checkpoint; nil if it is not known. `mayBeInBucket`: the bucket may have records of the log, also
-    /// if the directory is empty.
+    /// Loads the log. An empty partition directory becomes an empty log starting at `startOffset`. `highWatermark` is
+    /// the checkpointed value, or nil if unknown. `mayBeInBucket` means that tiered storage may hold records of this
+    /// log even if the directory is empty.
     package mutating func load(
         startOffset: Offset = .zero, highWatermark: Offset? = nil, mayBeInBucket: Bool = false
     ) throws(StorageError) -> PartitionLog {
         var files = try segmentFiles()
-        if files.reachesBucket { try removeLocalCopies(&files) }
+        if files.hasRemoteRecords { try removeLocalCopies(&files) }
         if mayBeInBucket, files.logs.isEmpty {
-            try BucketFiles.markUnseen(directory, fileSystem: fileSystem)
+            try TieringMarkerFiles.requireBucketCheck(directory, fileSystem: fileSystem)
             files.needsBucketCheck = true
         }
         let log = try load(files, checkpointedStart: startOffset, highWatermark: highWatermark)
-        log.readers.withLock { $0.published.reachesBucket = files.reachesBucket }
-        log.lacksBucket.store(files.needsBucketCheck && log.startOffset == log.endOffset, ordering: .relaxed)
+        log.readers.withLock { $0.published.hasRemoteRecords = files.hasRemoteRecords }
+        log.isBucketCheckPending.store(files.needsBucketCheck && log.startOffset == log.endOffset, ordering: .relaxed)
         return log
     }
 
-    /// Finishes a removal of segments that the bucket has, or undoes a restart that has not come as far as its segment.
-    private mutating func removeLocalCopies(_ files: inout Found) throws(StorageError) {
+    /// Completes an interrupted removal of uploaded segments, or undoes a log reset that was interrupted before its new
+    /// segment was created.
+    private mutating func removeLocalCopies(_ files: inout PartitionFileListing) throws(StorageError) {
         guard !files.logs.isEmpty else {
-            files.reachesBucket = false
-            return try remove(BucketFiles.localStartName)
+            files.hasRemoteRecords = false
+            return try remove(TieringMarkerFiles.localStartName)
         }
-        let start = try BucketFiles.localStart(in: directory, fileSystem: fileSystem)
+        let start = try TieringMarkerFiles.localStart(in: directory, fileSystem: fileSystem)
         guard files.logs.contains(start) else { return }
         for base in files.logs where base < start {
             for kind in SegmentFileKind.allCases { try remove(SegmentFiles.name(base, kind: kind)) }
@@ -108,18 +111,19 @@ package struct LogLoader {
         files.logs.removeAll { $0 < start }
     }
 
-    private mutating func load(_ found: Found, checkpointedStart: Offset, highWatermark: Offset?) throws(StorageError)
+    private mutating func load(_ found: PartitionFileListing, checkpointedStart: Offset, highWatermark: Offset?)
+        throws(StorageError)
         -> PartitionLog
     {
         var files = found
         // Only committed records are deleted, so the log start offset is never above the high watermark.
-        let isImpossible = highWatermark.map { checkpointedStart > max($0, recoveryPoint) } ?? false
-        var startOffset = isImpossible && files.logs.isEmpty ? .zero : checkpointedStart
+        let isStartInvalid = highWatermark.map { checkpointedStart > max($0, recoveryPoint) } ?? false
+        var startOffset = isStartInvalid && files.logs.isEmpty ? .zero : checkpointedStart
         var segments: [Segment] = []
-        let opening = progress.map { OpeningLog(segmentCount: files.logs.count, progress: $0) }
-        // Every segment but the first needs a producer snapshot at its base: without it, deletion of earlier segments
-        // loses producers.
-        var missing: [(offset: Offset, producers: ProducerStates)] = []
+        let opening = progress.map { LogLoadProgress(segmentCount: files.logs.count, progress: $0) }
+        // Every segment except the first needs a producer snapshot at its base offset. Otherwise, deleting earlier
+        // segments would lose producer state.
+        var missingSnapshots: [(offset: Offset, producers: ProducerStates)] = []
         var tail = LogTail(at: startOffset)
         for (index, base) in files.logs.enumerated() {
             let next = index + 1 < files.logs.count ? files.logs[index + 1] : nil
@@ -127,28 +131,30 @@ package struct LogLoader {
             if !isTrusted, producers == nil {
                 producers = try replayProducers(files.snapshots, segments: segments, end: base)
             }
-            if let producers, !segments.isEmpty, !files.snapshots.contains(base) { missing.append((base, producers)) }
+            if let producers, !segments.isEmpty, !files.snapshots.contains(base) {
+                missingSnapshots.append((base, producers))
+            }
             let loaded = try loadSegment(base, next: next, isDurable: isTrusted, files: files)
             segments.append(loaded.segment)
             tail = loaded.tail
             opening?.openedSegment()
             if loaded.isTorn {
-                try saveDamagedBytes(files.logs[(index + 1)...])
+                try moveSegmentsToBackup(files.logs[(index + 1)...])
                 break
             }
         }
-        if isImpossible, tail.endOffset < startOffset { startOffset = .zero }
-        if startOffset != checkpointedStart { recovery.impossibleStart = checkpointedStart }
+        if isStartInvalid, tail.endOffset < startOffset { startOffset = .zero }
+        if startOffset != checkpointedStart { recovery.invalidStartOffset = checkpointedStart }
         if tail.endOffset < startOffset {
             guard !isClean || tail.endOffset < recoveryPoint else {
                 throw .malformed(
                     path: directory,
                     reason: "the log ends at \(tail.endOffset), below its log start offset \(startOffset)")
             }
-            // A crash lost records up to the log start offset, which were to be deleted. The log begins there, so that
-            // no offset gets another record. The segments are kept under other names, since the checkpoint of the log
-            // start offset may be wrong.
-            try saveDamagedBytes(files.logs.prefix(segments.count))
+            // A crash lost records below the log start offset, which were due for deletion anyway. Start the log at
+            // that offset so that no offset is reused. Keep the segments as backups, in case the checkpointed log start
+            // offset is wrong.
+            try moveSegmentsToBackup(files.logs.prefix(segments.count))
             for offset in files.snapshots { try remove(SegmentFiles.name(offset, kind: .producerSnapshot)) }
             files.snapshots = []
             segments = []
@@ -156,7 +162,7 @@ package struct LogLoader {
             tail = LogTail(at: startOffset)
         }
         if segments.isEmpty { segments.append(try createSegment(at: startOffset)) }
-        let start = files.reachesBucket ? startOffset : max(startOffset, segments[0].base)
+        let start = files.hasRemoteRecords ? startOffset : max(startOffset, segments[0].base)
         let (epochs, areWritten) = try loadEpochs(start: start, end: tail.endOffset)
         let log = PartitionLog(
             partition: partition, directory: directory, fileSystem: fileSystem, configuration: configuration,
@@ -165,8 +171,9 @@ package struct LogLoader {
             producers: try allProducers(files.snapshots, segments: segments, end: tail.endOffset), epochs: epochs,
             handles: handles)
         let end = tail.endOffset
-        log.writer.withLock { $0.snapshots = missing.filter { $0.offset <= end } }
-        // A clean shutdown writes the indexes of the active segment, and a snapshot of the producers at the end.
+        log.writer.withLock { $0.pendingSnapshots = missingSnapshots.filter { $0.offset <= end } }
+        // A clean shutdown has already written the active segment's indexes and a producer snapshot at the log end
+        // offset.
         let isClosed =
             isClean && files.indexed.contains(log.view.active.base) && (end == .zero || files.snapshots.last == end)
         log.durability.withLock { durability in
@@ -174,26 +181,26 @@ package struct LogLoader {
             durability.closedAt = isClosed ? end : nil
         }
         try removeStraySnapshots(files.snapshots, segments: segments, end: tail.endOffset)
-        // After a power failure a removed file must not be there again beside newer records.
-        if hasRemoved || hasRebuilt { try fileSystem.storage.syncDirectory(directory) }
+        // A removed file must not reappear next to newer records after a power failure.
+        if hasRemovedFiles || hasRebuiltIndexes { try fileSystem.storage.syncDirectory(directory) }
         return log
     }
 
     // MARK: Files
 
-    private struct Found {
+    private struct PartitionFileListing {
         var logs: [Offset] = []
         var snapshots: [Offset] = []
         /// Segments that have both index files.
         var indexed: Set<Offset> = []
         /// Segments that have a .txnindex file.
-        var withAborted: Set<Offset> = []
-        /// Which of `BucketFiles` it has.
-        var reachesBucket = false
+        var withTransactionIndex: Set<Offset> = []
+        /// Whether each of the two `TieringMarkerFiles` markers is present.
+        var hasRemoteRecords = false
         var needsBucketCheck = false
     }
 
-    /// Lists the partition directory as it is after interrupted replacements of segments were finished.
+    /// Recovers any interrupted segment swaps, then lists the partition directory.
     private func recoveredEntries() throws(StorageError) -> [DirectoryEntry] {
         let entries = try fileSystem.storage.entries(directory)
         guard entries.contains(where: { SegmentSwap.mayBeUnfinished($0.name) }) else { return entries }
@@ -201,17 +208,17 @@ package struct LogLoader {
         return try fileSystem.storage.entries(directory)
     }
 
-    private mutating func segmentFiles() throws(StorageError) -> Found {
+    private mutating func segmentFiles() throws(StorageError) -> PartitionFileListing {
         let entries = try recoveredEntries()
-        var found = Found()
+        var found = PartitionFileListing()
         var kinds: [Offset: Set<SegmentFileKind>] = [:]
         for entry in entries where !entry.isDirectory {
             if entry.name.hasSuffix(SegmentFiles.deletedSuffix) || entry.name.hasSuffix(CheckpointFile.temporarySuffix)
             {
                 try fileSystem.storage.remove(directory + "/" + entry.name)
             }
-            if entry.name == BucketFiles.localStartName { found.reachesBucket = true }
-            if entry.name == BucketFiles.unseenName { found.needsBucketCheck = true }
+            if entry.name == TieringMarkerFiles.localStartName { found.hasRemoteRecords = true }
+            if entry.name == TieringMarkerFiles.bucketCheckName { found.needsBucketCheck = true }
             guard let file = SegmentFiles.parse(entry.name) else { continue }
             kinds[file.base, default: []].insert(file.kind)
             if file.kind == .producerSnapshot { found.snapshots.append(file.base) }
@@ -219,12 +226,12 @@ package struct LogLoader {
         try removeOrphans(kinds)
         found.logs = kinds.filter { $0.value.contains(.log) }.keys.sorted()
         found.indexed = Set(kinds.filter { $0.value.isSuperset(of: [.offsetIndex, .timeIndex]) }.keys)
-        found.withAborted = Set(kinds.filter { $0.value.contains(.transactionIndex) }.keys)
+        found.withTransactionIndex = Set(kinds.filter { $0.value.contains(.transactionIndex) }.keys)
         found.snapshots.sort()
         return found
     }
 
-    /// Removes index files without a .log file, which a crash during a removal leaves.
+    /// Removes index files that have no .log file. A crash during segment deletion can leave them behind.
     private mutating func removeOrphans(_ kinds: [Offset: Set<SegmentFileKind>]) throws(StorageError) {
         for (base, present) in kinds.sorted(by: { $0.key < $1.key }) where !present.contains(.log) {
             for kind in SegmentFileKind.allCases where kind != .producerSnapshot && present.contains(kind) {
@@ -240,13 +247,14 @@ package struct LogLoader {
             capacity: configuration.segmentBytes, handles: handles)
     }
 
-    /// Renames the segments after a torn end, the last one first, so that an interruption leaves no gap.
-    private mutating func saveDamagedBytes(_ bases: ArraySlice<Offset>) throws(StorageError) {
+    /// Takes segments out of the log by renaming them to backup files. Goes from last to first, so an interruption
+    /// leaves no gap.
+    private mutating func moveSegmentsToBackup(_ bases: ArraySlice<Offset>) throws(StorageError) {
         for base in bases.reversed() {
             let path = directory + "/" + SegmentFiles.name(base, kind: .log)
             recovery.truncatedBytes += try fileSystem.storage.attributes(path)?.size ?? 0
-            recovery.kept.append(try KeptFiles(directory, fileSystem: fileSystem).rename(path))
-            hasRemoved = true
+            recovery.backupPaths.append(try DamageBackups(directory, fileSystem: fileSystem).rename(path))
+            hasRemovedFiles = true
             for kind in SegmentFileKind.allCases where kind != .log { try remove(SegmentFiles.name(base, kind: kind)) }
         }
     }
@@ -254,12 +262,12 @@ package struct LogLoader {
     private mutating func remove(_ name: String) throws(StorageError) {
         let path = directory + "/" + name
         try fileSystem.storage.removeIfPresent(path)
-        hasRemoved = true
+        hasRemovedFiles = true
     }
 
     // MARK: Segments
 
-    private struct Loaded {
+    private struct LoadedSegment {
         var segment: Segment
         var tail: LogTail
         var isTorn = false
@@ -267,17 +275,17 @@ package struct LogLoader {
 
     /// Whether a sync or a clean shutdown has made all files of a segment durable. If not, the segment is scanned and
     /// its indexes are rebuilt.
-    private func isDurable(_ base: Offset, next: Offset?, files: Found) throws(StorageError) -> Bool {
+    private func isDurable(_ base: Offset, next: Offset?, files: PartitionFileListing) throws(StorageError) -> Bool {
         // A segment that ends at the recovery point may have been synced while it was active, without its indexes.
         guard isClean || (next.map { $0 < recoveryPoint } ?? false) else { return false }
-        guard files.withAborted.contains(base) else { return true }
+        guard files.withTransactionIndex.contains(base) else { return true }
         let content = try index(base, kind: .transactionIndex)
         return (try? TransactionIndex.decode(content)) != nil
     }
 
     private mutating func loadSegment(
-        _ base: Offset, next: Offset?, isDurable: Bool, files: Found
-    ) throws(StorageError) -> Loaded {
+        _ base: Offset, next: Offset?, isDurable: Bool, files: PartitionFileListing
+    ) throws(StorageError) -> LoadedSegment {
         let path = directory + "/" + SegmentFiles.name(base, kind: .log)
         if isDurable, let next, files.indexed.contains(base) {
             let found = try fileSystem.storage.attributes(path)
@@ -285,17 +293,17 @@ package struct LogLoader {
                 sealedAt: found?.size ?? 0, base: base,
                 in: LocalSegmentStore(directory: directory, fileSystem: fileSystem),
                 handles: handles)
-            return Loaded(segment: segment, tail: LogTail(at: next))
+            return LoadedSegment(segment: segment, tail: LogTail(at: next))
         }
         let (file, size) = try fileSystem.storage.openWithSize(path, mode: .update)
         var offsets = OffsetIndex()
         var times = TimeIndex()
-        // No entry of an index can point into an empty segment.
+        // An empty segment cannot have valid index entries.
         if isDurable, files.indexed.contains(base), size > 0 {
             offsets = OffsetIndex(decoding: try index(base, kind: .offsetIndex))
             times = TimeIndex(decoding: try index(base, kind: .timeIndex))
         }
-        var aborted = isDurable && files.withAborted.contains(base) ? try decodeAborted(base) : []
+        var aborted = isDurable && files.withTransactionIndex.contains(base) ? try decodeAborted(base) : []
         return try scan(
             file, base: base, size: size, sealedBefore: next, isDurable: isDurable, offsets: &offsets, times: &times,
             aborted: &aborted)
@@ -310,20 +318,20 @@ package struct LogLoader {
     private mutating func scan(
         _ file: any File, base: Offset, size: Int, sealedBefore next: Offset?, isDurable: Bool,
         offsets: inout OffsetIndex, times: inout TimeIndex, aborted: inout [AbortedTransaction]
-    ) throws(StorageError) -> Loaded {
+    ) throws(StorageError) -> LoadedSegment {
         var tail = LogTail(at: base)
-        try tail.resume(behind: &offsets, times: &times, file: file, fileSize: size)
-        let foundSize = tail.segmentSize
-        var scanner = SegmentScanner(file, from: foundSize, offset: tail.endOffset, fileSize: size)
+        try tail.resume(after: &offsets, times: &times, file: file, fileSize: size)
+        let preexistingSize = tail.segmentSize
+        var scanner = SegmentScanner(file, from: preexistingSize, offset: tail.endOffset, fileSize: size)
         while let batch = try scanner.next() {
             guard batch.header.lastOffset - base <= Int64(Int32.max) else {
                 throw .corrupt(
                     path: file.path, position: tail.segmentSize,
                     reason: "offset \(batch.header.lastOffset) is too far from the segment's base offset")
             }
-            let admission = tail.advance(batch.header, configuration: configuration, mayRoll: false)
-            if let entry = admission.offsetEntry { offsets.append(entry) }
-            if let entry = admission.timeEntry { times.append(entry) }
+            let placement = tail.advance(batch.header, configuration: configuration, mayRoll: false)
+            if let entry = placement.offsetEntry { offsets.append(entry) }
+            if let entry = placement.timeEntry { times.append(entry) }
             if batch.header.leaderEpoch > scannedEpochs.latest ?? .none {
                 scannedEpochs.begin(batch.header.leaderEpoch, at: batch.header.baseOffset)
             }
@@ -334,23 +342,24 @@ package struct LogLoader {
                 file, at: scanner.position, size: size, offset: tail.endOffset, cause: cause, isSealed: next != nil)
             try truncateTornEnd(file, at: scanner.position, size: size, offset: tail.endOffset, cause: cause)
         }
-        // A gap before the next segment, above the recovery point, is the loss of a power failure. Other gaps come from
-        // compaction, here or in the leader's log.
+        // A gap before the next segment, above the recovery point, means that a power failure lost records. Other gaps
+        // come from compaction of this log or the leader's.
         let hasGap = next.map { $0 > tail.endOffset && tail.endOffset >= recoveryPoint } ?? false
         let isTorn = scanner.cause != nil || (hasGap && !isClean && unsynced == .uncertain)
         let segment = Segment(
             active: file, base: base, directory: directory, fileSystem: fileSystem,
             capacity: max(configuration.segmentBytes, tail.segmentSize), offsets: offsets, times: times,
-            aborted: aborted, foundSize: foundSize, handles: handles)
+            aborted: aborted, preexistingSize: preexistingSize, handles: handles)
         if let next, !isTorn {
             try seal(segment, tail: tail)
             scannedSegments.append(segment)
-            // The next start trusts the files below the recovery point, these indexes among them.
+            // The next startup trusts all files below the recovery point, including these rebuilt indexes, so sync them
+            // now.
             let isTrusted = isClean || next <= recoveryPoint
-            hasRebuilt = hasRebuilt || isTrusted
+            hasRebuiltIndexes = hasRebuiltIndexes || isTrusted
             if isTrusted || (handles != nil && scannedSegments.count > LogLoader.maxScannedOpen) { try syncScanned() }
         }
-        return Loaded(segment: segment, tail: tail, isTorn: isTorn)
+        return LoadedSegment(segment: segment, tail: tail, isTorn: isTorn)
     }
 
     private mutating func syncScanned() throws(StorageError) {
@@ -362,20 +371,21 @@ package struct LogLoader {
     }
 
     private func decodeAborted(_ base: Offset) throws(StorageError) -> [AbortedTransaction] {
-        // A failed read is an error: without the entries, readers would take aborted records for committed ones.
+        // Propagate read errors: without these entries, consumers would see aborted records as committed.
         let content = try index(base, kind: .transactionIndex)
         return (try? TransactionIndex.decode(content)) ?? []
     }
 
-    /// Throws if `cause` is damage and not a torn end: if it lies below the recovery point, or if no killed process can
-    /// have left it. A killed process leaves one incomplete write, with nothing after it.
+    /// Throws if `cause` is corruption rather than a torn write, that is, if it is below the recovery point or a killed
+    /// process cannot have caused it. A killed process leaves at most one incomplete write, with nothing after it.
     private func requireTornEnd(
         _ file: any File, at position: Int, size: Int, offset: Offset, cause: DamageCause, isSealed: Bool
     ) throws(StorageError) {
         var isDamage = isClean || offset < recoveryPoint || (isSealed && unsynced != .uncertain)
         if !isDamage, unsynced == .present {
             isDamage =
-                try BatchSearch.goodBatch(in: file, range: position + 1..<size, offsets: offset..<Offset(.max)) != nil
+                try BatchSearch.firstValidBatch(in: file, range: position + 1..<size, offsets: offset..<Offset(.max))
+                != nil
         }
         if isDamage { throw .corrupt(path: file.path, position: position, reason: "offset \(offset): \(cause)") }
     }
@@ -385,10 +395,11 @@ package struct LogLoader {
     ) throws(StorageError) {
         recovery.cause = cause
         recovery.truncatedBytes += size - position
-        let kept = KeptFiles(directory, fileSystem: fileSystem)
-        if let copy = try ignoringFullDisk({ () throws(StorageError) in try kept.copy(position..<size, of: file.path) })
+        let backups = DamageBackups(directory, fileSystem: fileSystem)
+        if let copy = try ignoringFullDisk({ () throws(StorageError) in try backups.copy(position..<size, of: file.path)
+            })
         {
-            recovery.kept.append(copy)
+            recovery.backupPaths.append(copy)
         }
         try file.storage.truncate(to: position)
         try file.storage.sync()
@@ -401,7 +412,7 @@ package struct LogLoader {
         }
         guard written == nil else { return segment.seal() }
         segment.keepIndexesInMemory()
-        hasRemoved = true
+        hasRemovedFiles = true
     }
 
     /// Runs `write`. Returns nil if the disk is full: the log can be opened without these files.
@@ -416,7 +427,7 @@ package struct LogLoader {
 
     // MARK: Epochs and producers
 
-    /// Returns the leader epochs of the log, and whether `leader-epoch-checkpoint` has just these.
+    /// Returns the log's leader epochs, and whether `leader-epoch-checkpoint` already matches them.
     private func loadEpochs(start: Offset, end: Offset) throws(StorageError) -> (epochs: LeaderEpochs, areWritten: Bool)
     {
         var written: LeaderEpochs?
@@ -424,14 +435,14 @@ package struct LogLoader {
             written = try LeaderEpochs(reading: directory, fileSystem: fileSystem)
         } catch StorageError.malformed {}
         var epochs = written ?? LeaderEpochs()
-        // The file may have epochs of records that were removed: for scanned segments the batches decide. Only an epoch
-        // that begins at the end has no batch.
-        let idle = epochs.entries.filter { $0.start == end }
+        // The file may list epochs of truncated records, so the batches take precedence for scanned segments. Only an
+        // epoch that starts at the log end offset has no batch.
+        let emptyEpochs = epochs.entries.filter { $0.start == end }
         var scanned = scannedEpochs
         if let first = scanned.entries.first { epochs.truncate(to: first.start) }
-        // The log may start inside a batch. The first epoch begins at the log start offset then.
+        // The log start offset may be inside a batch, in which case the first epoch starts at that offset.
         if epochs.entries.isEmpty { scanned.trim(to: start) }
-        for entry in scanned.entries + idle where entry.epoch > epochs.latest ?? .none {
+        for entry in scanned.entries + emptyEpochs where entry.epoch > epochs.latest ?? .none {
             epochs.begin(entry.epoch, at: entry.start)
         }
         epochs.truncate(to: end + 1)
@@ -445,8 +456,8 @@ package struct LogLoader {
         return try replayProducers(snapshots, segments: segments, end: end)
     }
 
-    /// Returns the producers at `end`, which is not below the last of `segments`: those of the newest snapshot up to
-    /// there, and of the batches after it.
+    /// Rebuilds the producer state at `end` from the newest snapshot at or below it and the batches that follow. `end`
+    /// must not be below the last of `segments`.
     private func replayProducers(
         _ snapshots: [Offset], segments: [Segment], end: Offset
     ) throws(StorageError) -> ProducerStates {
@@ -482,7 +493,8 @@ package struct LogLoader {
         return (ProducerStates(), .zero)
     }
 
-    /// Removes the producer snapshots above the end, and those at no segment's base offset except the newest.
+    /// Removes producer snapshots above the log end offset. Of the others, keeps only the newest and those at a
+    /// segment's base offset.
     private mutating func removeStraySnapshots(
         _ snapshots: [Offset], segments: [Segment], end: Offset
     ) throws(StorageError) {

@@ -1,8 +1,8 @@
-// Verification of the metadata log before it is loaded. Each of its records was synced before it was acknowledged, and
-// its offsets have no gaps.
+// Verifies the metadata log before it is loaded. In this log, every record is synced before it is acknowledged, and
+// offsets have no gaps.
 //
-// Rule: only records that were never known to be synced may be removed, and only at the end. A damaged batch below the
-// recovery point, or before a good one, is an error with its position, and the log stays unchanged.
+// Invariant: only trailing records that were never known to be synced may be truncated. A damaged batch below the
+// recovery point, or followed by a valid batch, is reported with its position, and the log is left unchanged.
 
 package import Basics
 import Bytes
@@ -11,7 +11,7 @@ import Records
 
 /// Reads the whole log, and decides whether it can be loaded.
 package struct LogVerification {
-    /// The torn end that was removed.
+    /// Describes a torn write that was truncated.
     package struct Truncation: Hashable, Sendable {
         package var path: String
         package var position: Int
@@ -28,8 +28,8 @@ package struct LogVerification {
     private let epochs: LeaderEpochs
     private let maxEpoch: LeaderEpoch
 
-    /// With `isClean` all records were synced, otherwise those below `recoveryPoint`. No leader with an epoch above
-    /// `maxEpoch` has written.
+    /// If `isClean`, all records were synced; otherwise, only those below `recoveryPoint`. `maxEpoch` is the highest
+    /// leader epoch that can have written to the log.
     package init(
         directory: String, fileSystem: any FileSystem, recoveryPoint: Offset, isClean: Bool, maxEpoch: LeaderEpoch
     ) throws(StorageError) {
@@ -41,7 +41,7 @@ package struct LogVerification {
         do {
             epochs = try LeaderEpochs(reading: directory, fileSystem: fileSystem) ?? LeaderEpochs()
         } catch StorageError.malformed {
-            // The loader rebuilds it from the batches.
+            // `LogLoader` rebuilds the epoch checkpoint from the batches.
             epochs = LeaderEpochs()
         }
     }
@@ -54,7 +54,7 @@ package struct LogVerification {
             .filter { $0.kind == .log }.map(\.base).sorted()
     }
 
-    /// Reads every segment. Removes a torn end that was never synced. Throws `.corrupt` at any other damage.
+    /// Reads every segment and truncates an unsynced torn write. Throws `.corrupt` for any other damage.
     package func run() throws(StorageError) -> Truncation? {
         let bases = try LogVerification.segments(in: directory, fileSystem: fileSystem)
         guard var end = bases.first else { return nil }
@@ -66,9 +66,9 @@ package struct LogVerification {
                 ? try scan(file, from: base, size: size) : Scan(position: 0, end: end, cause: .badOffset(base))
             end = found.end
             guard let cause = found.cause else { continue }
-            let cut = Truncation(
+            let tornWrite = Truncation(
                 path: path, position: found.position, byteCount: size - found.position, offset: end, cause: cause)
-            return try truncation(cut, file: file, size: size, later: bases[(index + 1)...])
+            return try truncateTornWrite(tornWrite, file: file, size: size, later: bases[(index + 1)...])
         }
         guard end >= recoveryPoint else {
             throw .corrupt(
@@ -84,7 +84,7 @@ package struct LogVerification {
         var cause: DamageCause?
     }
 
-    /// Reads the batches until one does not continue the log.
+    /// Reads batches until one is damaged or has an unexpected offset or epoch.
     private func scan(_ file: any File, from base: Offset, size: Int) throws(StorageError) -> Scan {
         var scanner = SegmentScanner(file, offset: base, fileSize: size)
         var found = Scan(position: 0, end: base, cause: nil)
@@ -92,7 +92,7 @@ package struct LogVerification {
             let header = batch.header
             if header.baseOffset != found.end {
                 found.cause = .badOffset(header.baseOffset)
-            } else if !isPossible(header.leaderEpoch, at: header.baseOffset) {
+            } else if !isValidEpoch(header.leaderEpoch, at: header.baseOffset) {
                 found.cause = .badEpoch(header.leaderEpoch)
             }
             if found.cause != nil { return found }
@@ -103,38 +103,43 @@ package struct LogVerification {
         return found
     }
 
-    /// An epoch is written to the file before its first record. Epochs below the log start offset may be missing.
-    private func isPossible(_ epoch: LeaderEpoch, at offset: Offset) -> Bool {
+    /// Checks a batch's epoch against the checkpoint. An epoch is checkpointed before its first record, but epochs
+    /// below the log start offset may be missing.
+    private func isValidEpoch(_ epoch: LeaderEpoch, at offset: Offset) -> Bool {
         guard let known = epochs.epoch(at: offset) else { return epoch <= epochs.entries.first?.epoch ?? maxEpoch }
         return epoch == known || (epoch > epochs.latest ?? .none && epoch <= maxEpoch)
     }
 
-    private func truncation(
-        _ cut: Truncation, file: any File, size: Int, later: ArraySlice<Offset>
+    /// Performs the truncation, or throws `.corrupt` if it would remove synced records or valid batches.
+    private func truncateTornWrite(
+        _ tornWrite: Truncation, file: any File, size: Int, later: ArraySlice<Offset>
     ) throws(StorageError) -> Truncation {
-        let place = "offset \(cut.offset): \(cut.cause)"
-        if isClean || cut.offset < recoveryPoint {
+        let context = "offset \(tornWrite.offset): \(tornWrite.cause)"
+        if isClean || tornWrite.offset < recoveryPoint {
             let end =
                 isClean
                 ? "the last shutdown was clean, so all records were durable"
                 : "the log was durable below \(recoveryPoint)"
-            throw .corrupt(path: cut.path, position: cut.position, reason: "\(place); \(end)")
+            throw .corrupt(path: tornWrite.path, position: tornWrite.position, reason: "\(context); \(end)")
         }
-        let offsets = cut.offset..<Offset(.max)
-        if let next = try BatchSearch.goodBatch(in: file, range: cut.position + 1..<size, offsets: offsets) {
+        let offsets = tornWrite.offset..<Offset(.max)
+        if let next = try BatchSearch.firstValidBatch(in: file, range: tornWrite.position + 1..<size, offsets: offsets)
+        {
             throw .corrupt(
-                path: cut.path, position: cut.position, reason: "\(place); a good batch follows at byte \(next)")
+                path: tornWrite.path, position: tornWrite.position,
+                reason: "\(context); a good batch follows at byte \(next)")
         }
         for base in later {
             let path = directory + "/" + SegmentFiles.name(base, kind: .log)
             let (file, size) = try fileSystem.storage.openWithSize(path)
-            guard try BatchSearch.goodBatch(in: file, range: 0..<size, offsets: offsets) == nil else {
+            guard try BatchSearch.firstValidBatch(in: file, range: 0..<size, offsets: offsets) == nil else {
                 throw .corrupt(
-                    path: cut.path, position: cut.position, reason: "\(place); good batches follow in \(path)")
+                    path: tornWrite.path, position: tornWrite.position,
+                    reason: "\(context); good batches follow in \(path)")
             }
         }
-        try file.storage.truncate(to: cut.position)
+        try file.storage.truncate(to: tornWrite.position)
         try file.storage.sync()
-        return cut
+        return tornWrite
     }
 }

@@ -1,24 +1,24 @@
-// Records that a log had before and lacks now. A file in the partition directory lists them until another replica has
-// provided them:
+// Offset ranges that a log once contained and has lost. The `missing-records` file in the partition directory lists
+// them until they are restored from another replica:
 //
 //     0
 //     1
 //     100 200 0        offsets 100 to 199 are missing; the last number is the `State`
 //
-// `missing-records` is removed when no record is missing.
+// The file is removed once no records are missing.
 
 package import Basics
 package import Environment
 
 package struct MissingRecords: Hashable, Sendable, CustomStringConvertible {
     package enum State: Int, Sendable {
-        /// The log is as it was found.
+        /// The loss was detected, and the log has not been changed yet.
         case found = 0
-        /// The log was truncated before the first gap, and follows a leader.
+        /// The log was truncated at the first gap and is refetching from a leader.
         case refilling = 1
-        /// No replica has the records: the log goes on without them.
+        /// No replica has the records, so the log continues without them.
         case accepted = 2
-        /// The log directory is older than the node's last stop: another replica may have more.
+        /// The log directory predates the node's last shutdown, so another replica may have more records.
         case suspected = 3
     }
 
@@ -38,12 +38,12 @@ package struct MissingRecords: Hashable, Sendable, CustomStringConvertible {
 
     /// The log has all records below this offset.
     package var start: Offset { ranges[0].lowerBound }
-    /// The log end offset was at least this.
+    /// The log end offset before the loss was at least this.
     package var end: Offset { ranges[ranges.count - 1].upperBound }
     /// The number of missing offsets.
     package var count: Int64 { ranges.reduce(0) { $0 + ($1.upperBound - $1.lowerBound) } }
 
-    /// `100-199, 300-349`.
+    /// For example, `100-199, 300-349`.
     package var description: String {
         let shown = ranges.prefix(8).map { "\($0.lowerBound)-\($0.upperBound + -1)" }.joined(separator: ", ")
         return ranges.count > 8 ? shown + " and \(ranges.count - 8) more ranges" : shown
@@ -60,12 +60,12 @@ package struct MissingRecords: Hashable, Sendable, CustomStringConvertible {
         for line in lines ?? [] {
             guard let from = Int64(line[0]), let to = Int64(line[1]), from >= ranges.last?.upperBound.rawValue ?? 0,
                 from <= to,
-                SegmentFiles.bases.contains(Offset(to)), let known = Int(line[2]).flatMap(State.init)
+                SegmentFiles.validBaseOffsets.contains(Offset(to)), let parsedState = Int(line[2]).flatMap(State.init)
             else {
                 throw .malformed(path: path, reason: "an entry is no range of offsets, or not behind the one before")
             }
             ranges.append(Offset(from)..<Offset(to))
-            state = known
+            state = parsedState
         }
         self.init(ranges, state: state)
     }
@@ -75,15 +75,16 @@ package struct MissingRecords: Hashable, Sendable, CustomStringConvertible {
         try CheckpointFile.write(lines, to: MissingRecords.fileName, in: directory, fileSystem: fileSystem)
     }
 
-    /// Renames a file that cannot be read. Returns its new path.
-    package static func keepUnreadable(in directory: String, fileSystem: any FileSystem) throws(StorageError) -> String
+    /// Renames an unreadable `missing-records` file to a backup name. Returns the new path.
+    package static func backUpUnreadable(in directory: String, fileSystem: any FileSystem) throws(StorageError)
+        -> String
     {
-        let kept = try KeptFiles(directory, fileSystem: fileSystem).rename(directory + "/" + fileName)
+        let backupPath = try DamageBackups(directory, fileSystem: fileSystem).rename(directory + "/" + fileName)
         try fileSystem.storage.syncDirectory(directory)
-        return kept
+        return backupPath
     }
 
-    package static func forget(in directory: String, fileSystem: any FileSystem) throws(StorageError) {
+    package static func removeFile(in directory: String, fileSystem: any FileSystem) throws(StorageError) {
         let path = directory + "/" + fileName
         try fileSystem.storage.removeIfPresent(path)
     }

@@ -1,8 +1,8 @@
-// How far a starting node is with opening its logs, for probes and people who wait for it.
+// Tracks log loading progress during startup, for health probes and operators.
 
 import Synchronization
 
-/// Counts what is left to open. Any thread may call.
+/// Counts the logs and segments that remain to be opened. Thread-safe.
 package final class RecoveryProgress: Sendable {
     private let logs = Atomic(0)
     private let segments = Atomic(0)
@@ -10,9 +10,9 @@ package final class RecoveryProgress: Sendable {
     package init() {}
 
     /// Logs that are not open yet.
-    package var logsLeft: Int { logs.load(ordering: .relaxed) }
-    /// Segments that are not open yet, of the logs that are being opened.
-    package var segmentsLeft: Int { segments.load(ordering: .relaxed) }
+    package var remainingLogs: Int { logs.load(ordering: .relaxed) }
+    /// The remaining segments of the logs currently being opened.
+    package var remainingSegments: Int { segments.load(ordering: .relaxed) }
 
     package func addLogs(_ count: Int) { logs.add(count, ordering: .relaxed) }
     package func openedLog() { logs.subtract(1, ordering: .relaxed) }
@@ -20,21 +20,22 @@ package final class RecoveryProgress: Sendable {
     fileprivate func addSegments(_ count: Int) { segments.add(count, ordering: .relaxed) }
 }
 
-/// A log that is being opened. Its last reference ends with the work on the log, also after an error.
-package final class OpeningLog {
+/// Tracks one log while it is being opened. Deinitialization subtracts its remaining segments, so the count stays
+/// correct after an error.
+package final class LogLoadProgress {
     private let progress: RecoveryProgress
-    private var segmentsLeft: Int
+    private var remainingSegments: Int
 
     package init(segmentCount: Int, progress: RecoveryProgress) {
         self.progress = progress
-        segmentsLeft = segmentCount
+        remainingSegments = segmentCount
         progress.addSegments(segmentCount)
     }
 
-    deinit { progress.addSegments(-segmentsLeft) }
+    deinit { progress.addSegments(-remainingSegments) }
 
     package func openedSegment() {
-        segmentsLeft -= 1
+        remainingSegments -= 1
         progress.addSegments(-1)
     }
 }

@@ -1,18 +1,18 @@
-// The transactions in a log that is being compacted (KIP-98): which batches belong to an aborted one, and which markers
-// still have records of their transaction before them.
+// Tracks transactions during log compaction (KIP-98), to find aborted batches and markers whose transaction has no
+// records left.
 
 import Basics
 package import Records
 
 /// Tracks the transactions of a log. The caller passes each batch once, in order.
 package struct AbortedBatchFilter: Sendable {
-    /// Aborted transactions that have not begun yet. The next one is last.
-    private var coming: [AbortedTransaction]
+    /// Aborted transactions that the scan has not reached, in descending offset order.
+    private var upcoming: [AbortedTransaction]
     private var aborted: [Int64: Aborted] = [:]
-    /// Producers with batches of a committed transaction whose marker is still to come.
+    /// Producers with batches in a committed transaction whose marker the scan has not reached.
     private var committed: Set<Int64> = []
     /// Aborted transactions whose marker is kept, in the order of the markers.
-    private var ended: [AbortedTransaction] = []
+    private var completed: [AbortedTransaction] = []
 
     private struct Aborted: Sendable {
         var transaction: AbortedTransaction
@@ -20,14 +20,14 @@ package struct AbortedBatchFilter: Sendable {
     }
 
     package init(_ transactions: [AbortedTransaction]) {
-        coming = transactions.sorted { ($0.firstOffset, $0.lastOffset) > ($1.firstOffset, $1.lastOffset) }
+        upcoming = transactions.sorted { ($0.firstOffset, $0.lastOffset) > ($1.firstOffset, $1.lastOffset) }
     }
 
     /// Returns whether `batch` has records of an aborted transaction, or a marker whose transaction has no records
     /// before it.
     package mutating func discards(_ batch: RecordBatch) -> Bool {
-        while let next = coming.last, next.firstOffset <= batch.header.lastOffset {
-            coming.removeLast()
+        while let next = upcoming.last, next.firstOffset <= batch.header.lastOffset {
+            upcoming.removeLast()
             if aborted[next.producerId] == nil { aborted[next.producerId] = Aborted(transaction: next) }
         }
         return batch.header.isControl ? discardsMarker(batch) : discardsData(batch.header)
@@ -45,18 +45,18 @@ package struct AbortedBatchFilter: Sendable {
 
     private mutating func discardsMarker(_ batch: RecordBatch) -> Bool {
         let producer = batch.header.producerId
-        // Compaction has removed the marker, and kept the batch for the producer's epoch.
+        // An earlier compaction removed the marker and kept the empty batch to preserve the producer's epoch.
         guard batch.header.recordCount > 0 else { return true }
         guard let marker = TransactionMarker(batch) else { return false }
         guard !marker.isCommit else { return committed.remove(producer) == nil }
-        guard let known = aborted.removeValue(forKey: producer), known.hasBatches else { return true }
-        ended.append(known.transaction)
+        guard let ongoing = aborted.removeValue(forKey: producer), ongoing.hasBatches else { return true }
+        completed.append(ongoing.transaction)
         return false
     }
 
-    /// Returns the aborted transactions since the last call, for the .txnindex file.
-    package mutating func removeEnded() -> [AbortedTransaction] {
-        defer { ended = [] }
-        return ended
+    /// Returns the aborted transactions whose markers were retained since the last call, for the new .txnindex file.
+    package mutating func takeCompleted() -> [AbortedTransaction] {
+        defer { completed = [] }
+        return completed
     }
 }

@@ -1,12 +1,12 @@
-// The .snapshot file: the producers of a partition as they were before the offset in its name.
+// The .snapshot file, which holds a partition's producer state as of the offset in its name (exclusive).
 //
 //     version int16 (1) | CRC-32C uint32 of all that follows | count int32 | entries
 //
 //     entry:  producer id int64 | epoch int16 | last sequence int32 | last offset int64 | offset delta int32
 //             | timestamp int64 | coordinator epoch int32 | first offset of the open transaction int64
 //
-// The file has only the last batch of each producer. If it is incomplete or damaged, the loader ignores it and reads
-// the producers from the batches.
+// Only each producer's last batch is stored. If the file is incomplete or damaged, `LogLoader` ignores it and rebuilds
+// the state from the batches.
 
 package import Basics
 package import Bytes
@@ -78,7 +78,8 @@ package enum ProducerSnapshot {
         return producer
     }
 
-    /// Writes the snapshot of `states` at `offset` and syncs it: the next start trusts it below the recovery point.
+    /// Writes the snapshot of `states` at `offset` and syncs it, because startup trusts snapshots below the recovery
+    /// point.
     package static func write(
         _ states: ProducerStates, at offset: Offset, to directory: String, fileSystem: any FileSystem
     ) throws(StorageError) {

@@ -1,14 +1,14 @@
-// The state of the producers of a log (KIP-98): the epoch and the last five batches of each, by which the broker
-// recognises duplicates and missing batches; and the transactions that are open, or whose marker is not committed:
-// readers of committed records stop before the first of them.
+// Producer state for idempotence and transactions (KIP-98). Each producer's epoch and last five batches are kept to
+// detect duplicates and sequence gaps. Transactions are tracked until their marker is committed, because
+// `read_committed` consumers must stop at the earliest one.
 
 package import Basics
 package import Records
 
-/// The producers of one partition, as a plain value.
+/// The state of all producers of one partition.
 package struct ProducerStates: Sendable {
-    /// The number of batches that are remembered for each producer. A client has no more in flight.
-    package static let maxRememberedBatches = 5
+    /// The number of batches cached per producer, which is also the most that a client may have in flight.
+    package static let maxCachedBatches = 5
 
     package struct Batch: Hashable, Sendable {
         package var firstSequence: Int32
@@ -21,24 +21,23 @@ package struct ProducerStates: Sendable {
     }
 
     package struct Producer: Hashable, Sendable {
-        /// The highest epoch of its batches and markers: `record` only raises it.
+        /// The highest epoch of the producer's batches and markers. `record` never lowers it.
         package var epoch: Int16
-        /// The last batches, in the order of the log: `batches.count <= maxRememberedBatches`.
+        /// The last batches, in the order of the log: `batches.count <= maxCachedBatches`.
         package var batches: [Batch] = []
-        /// That of the last marker; -1 without one. A leader appends no marker with a lower one.
+        /// The coordinator epoch of the last marker, or -1. The leader rejects markers with a lower epoch.
         package var coordinatorEpoch: Int32 = -1
         /// The first offset of the open transaction, or none.
         package var transactionStart: Offset = .none
         /// Timestamp of the last batch.
         package var lastTimestamp: Timestamp = .none
-        /// The time of the first `expire` after the last batch: an active producer with old timestamps does not expire.
-        /// Nil if there was no `expire` since, `Timestamp.none` if the last batch is from before the start of this
-        /// process.
+        /// The time of the first `expire` call after the last batch. It keeps an active producer with old timestamps
+        /// from expiring. Nil until that call, and `Timestamp.none` if the last batch predates this process.
         package var lastSeen: Timestamp? = Timestamp.none
 
-        /// Whether the log has a batch with this sequence number, or a later one. The numbers wrap, so half of them
-        /// count as later.
-        func hasPassed(_ sequence: Int32) -> Bool {
+        /// Whether the producer has already written this sequence number or a later one. Sequence numbers wrap around,
+        /// so half of the range is considered later.
+        func hasReachedSequence(_ sequence: Int32) -> Bool {
             guard sequence >= 0, let last = batches.last?.lastSequence, last >= 0 else { return false }
             return (last &- sequence) & .max <= .max / 2
         }
@@ -52,10 +51,10 @@ package struct ProducerStates: Sendable {
         package var lastOffset: Offset = .none
     }
 
-    /// The decision for a batch.
-    package enum Verdict: Hashable, Sendable {
+    /// Whether a batch may be appended, and if not, why.
+    package enum AppendDecision: Hashable, Sendable {
         case append
-        /// The log has the batch already.
+        /// The batch is already in the log.
         case duplicate(Batch)
         case outOfOrder
         case fencedEpoch
@@ -63,10 +62,10 @@ package struct ProducerStates: Sendable {
         case fencedCoordinator
         /// The producer has an open transaction, and the batch does not belong to it.
         case transactionIsOpen
-        /// The batch would begin a transaction that its coordinator may not know of.
+        /// The batch would start a transaction that has not been verified with its coordinator.
         case transactionIsUnknown
         /// The queue has reached its limit.
-        case noRoom
+        case queueIsFull
     }
 
     package internal(set) var producers: [Int64: Producer] = [:]
@@ -75,7 +74,7 @@ package struct ProducerStates: Sendable {
 
     package init() {}
 
-    /// The state after a snapshot was read.
+    /// Restores the state from a snapshot.
     init(_ producers: [Int64: Producer]) {
         self.producers = producers
         transactions = producers.filter { $0.value.transactionStart != .none }
@@ -86,21 +85,23 @@ package struct ProducerStates: Sendable {
     /// The first offset of the first transaction that is open, or whose marker is not committed; nil if there is none.
     package var firstUnstableOffset: Offset? { transactions.first?.firstOffset }
 
-    /// The time of the last record of the open transaction that is silent for longest; nil if none is open.
+    /// The last record timestamp of the longest-idle open transaction, or nil if none is open.
     package var oldestOpenTime: Timestamp? {
         producers.values.lazy.filter { $0.transactionStart != .none }.map(\.lastTimestamp).min()
     }
 
-    // MARK: Decisions
+    // MARK: Validation
 
     /// Decides whether a batch is appended. Batches of coordinators have no sequence numbers of their own.
-    package func verdict(on batch: RecordBatch, from origin: AppendOrigin = .trusted) -> Verdict {
+    package func appendDecision(on batch: RecordBatch, from origin: AppendOrigin = .trusted) -> AppendDecision {
         let header = batch.header
         guard header.hasProducerId, let producer = producers[header.producerId] else { return .append }
         if header.producerEpoch < producer.epoch { return .fencedEpoch }
-        if header.isControl { return verdict(onMarker: batch, of: producer, from: origin) }
-        if case .waitingLog = origin {
-            return producer.batches.last.flatMap { producer.hasPassed(header.baseSequence) ? .duplicate($0) : nil }
+        if header.isControl { return appendDecision(onMarker: batch, of: producer, from: origin) }
+        if case .delayLog = origin {
+            return producer.batches.last.flatMap {
+                producer.hasReachedSequence(header.baseSequence) ? .duplicate($0) : nil
+            }
                 ?? .append
         }
         let hasSequence = if case .coordinator = origin { false } else { header.baseSequence >= 0 }
@@ -108,9 +109,11 @@ package struct ProducerStates: Sendable {
         return producer.transactionStart != .none && !header.isTransactional ? .transactionIsOpen : .append
     }
 
-    /// In the newer protocol a marker has the next epoch (KIP-1228). With the present one it is a repeated marker,
-    /// whose transaction has ended.
-    private func verdict(onMarker batch: RecordBatch, of producer: Producer, from origin: AppendOrigin) -> Verdict {
+    /// Validates a transaction marker. With transaction version 2, a marker carries a bumped epoch (KIP-1228), so a
+    /// marker with the current epoch is a retry for a transaction that has already ended.
+    private func appendDecision(onMarker batch: RecordBatch, of producer: Producer, from origin: AppendOrigin)
+        -> AppendDecision
+    {
         if case .marker(2...) = origin, batch.header.producerEpoch == producer.epoch, producer.epoch < .max,
             producer.transactionStart != .none
         {
@@ -120,9 +123,9 @@ package struct ProducerStates: Sendable {
         return (marker?.coordinatorEpoch ?? .max) < producer.coordinatorEpoch ? .fencedCoordinator : .append
     }
 
-    /// Whether a batch is the next of its producer, so that the log has each sequence number of an epoch once, and in
-    /// order. True for a batch that no client has sent or that has no sequence number, and for a producer that is not
-    /// known.
+    /// Whether a batch has the producer's next sequence number, so that each number of an epoch appears in the log once
+    /// and in order. Always true for batches not sent by a client, batches without a sequence number, and unknown
+    /// producers.
     func isInSequence(_ header: BatchHeader, from origin: AppendOrigin) -> Bool {
         guard case .producer = origin, header.hasProducerId, !header.isControl, header.baseSequence >= 0,
             let producer = producers[header.producerId]
@@ -140,21 +143,21 @@ package struct ProducerStates: Sendable {
         return producer.transactionStart != .none && producer.epoch == epoch
     }
 
-    private func rejection(of header: BatchHeader, from producer: Producer) -> Verdict? {
+    private func rejection(of header: BatchHeader, from producer: Producer) -> AppendDecision? {
         if header.producerEpoch > producer.epoch { return header.baseSequence == 0 ? nil : .outOfOrder }
-        let known = producer.batches.last {
+        let original = producer.batches.last {
             $0.firstSequence == header.baseSequence && $0.lastSequence == header.lastSequence
         }
-        if let known { return .duplicate(known) }
+        if let original { return .duplicate(original) }
         let last = producer.batches.last?.lastSequence ?? -1
         let expected = last < 0 ? 0 : BatchHeader.sequence(last, advancedBy: 1)
         return header.baseSequence == expected ? nil : .outOfOrder
     }
 
-    // MARK: Changes
+    // MARK: Updates
 
-    /// Records a batch of the log, with its final offset. `isReplay` says that it was there when this process began.
-    /// Returns the transaction that the batch aborts.
+    /// Updates the state for a batch whose offset has been assigned. `isReplay` means that the batch predates this
+    /// process. Returns the transaction that the batch aborts, if any.
     @discardableResult
     package mutating func record(_ batch: RecordBatch, isReplay: Bool = false) -> AbortedTransaction? {
         let header = batch.header
@@ -171,7 +174,7 @@ package struct ProducerStates: Sendable {
         producer.lastSeen = isReplay ? Timestamp.none : nil
         var aborted: AbortedTransaction?
         if let marker {
-            aborted = end(&producer, header: header, marker: marker)
+            aborted = completeTransaction(&producer, header: header, marker: marker)
         } else {
             recordData(&producer, header: header)
         }
@@ -184,7 +187,7 @@ package struct ProducerStates: Sendable {
             producer.transactionStart = header.baseOffset
             transactions.append(Transaction(producerId: header.producerId, firstOffset: header.baseOffset))
         }
-        if producer.batches.count == ProducerStates.maxRememberedBatches { producer.batches.removeFirst() }
+        if producer.batches.count == ProducerStates.maxCachedBatches { producer.batches.removeFirst() }
         producer.batches.append(
             Batch(
                 firstSequence: header.baseSequence, lastSequence: header.lastSequence, lastOffset: header.lastOffset,
@@ -192,7 +195,7 @@ package struct ProducerStates: Sendable {
     }
 
     /// Ends the open transaction of `producer`, if there is one. Returns it if it was aborted.
-    private mutating func end(
+    private mutating func completeTransaction(
         _ producer: inout Producer, header: BatchHeader, marker: TransactionMarker
     ) -> AbortedTransaction? {
         producer.coordinatorEpoch = marker.coordinatorEpoch
@@ -216,7 +219,7 @@ package struct ProducerStates: Sendable {
         transactions.removeAll { $0.lastOffset != .none && $0.lastOffset < committed }
     }
 
-    /// Undoes `record` for the batches from `end` on. `replaced` has the earlier states of their producers.
+    /// Undoes `record` for the batches at or after `end`. `replaced` holds the previous state of their producers.
     mutating func rollBack(to end: Offset, replaced: [(id: Int64, state: Producer?)]) {
         for (id, state) in replaced.reversed() { producers[id] = state }
         transactions.removeAll { $0.firstOffset >= end }
@@ -225,7 +228,7 @@ package struct ProducerStates: Sendable {
         }
     }
 
-    /// Removes the producers that wrote nothing for `limit` and have no open transaction. To be called at intervals.
+    /// Removes producers that have been idle for `limit` and have no open transaction. Call periodically.
     package mutating func expire(at now: Timestamp, after limit: Duration) {
         let oldest = Timestamp(milliseconds: now.milliseconds - limit.wholeMilliseconds)
         for (id, producer) in producers {

@@ -1,5 +1,5 @@
-// The ids of the last records of a partition, each with the time at which it came. An id takes 32 bytes: its digest and
-// its time in a ring, and two slots of a table with linear probing.
+// A bounded FIFO set of deduplication IDs with their arrival times. Each ID takes 32 bytes: its digest and time in a
+// ring buffer, plus two slots in a linear-probing hash table.
 
 package import Basics
 
@@ -10,16 +10,17 @@ package struct RecentIds: Sendable {
     }
 
     private let maxCount: Int
-    /// In the order of their coming, from `first` on. Its size is a power of two.
+    /// Entries in arrival order, starting at `first`. The size is a power of two.
     private var ring: [Entry] = []
     private var first = 0
     package private(set) var count = 0
-    /// 0, or 1 and the place in the ring of the newest entry with some digest. At most half of the slots are used.
+    /// Each slot is 0 if empty, or 1 plus the ring index of the newest entry for a digest. At most half of the slots
+    /// are used.
     private var slots: [UInt32] = []
 
     package init(maxCount: Int) { self.maxCount = maxCount }
 
-    /// When the id came last; nil if it is not known.
+    /// The ID's most recent arrival time, or nil if it is unknown.
     package func time(of digest: SipHash.Digest) -> Timestamp? {
         guard count > 0 else { return nil }
         let number = slots[slot(of: digest)]
@@ -27,7 +28,7 @@ package struct RecentIds: Sendable {
         return ring[Int(number) - 1].time
     }
 
-    /// Returns whether the oldest id had to go for it.
+    /// Adds an ID. Returns whether the oldest ID was evicted to make space.
     package mutating func add(_ digest: SipHash.Digest, at time: Timestamp) -> Bool {
         let isFull = count == maxCount
         if isFull { removeFirst() }
@@ -36,43 +37,45 @@ package struct RecentIds: Sendable {
         return isFull
     }
 
-    /// Removes the first ids as long as they came at `time` or before.
-    package mutating func forget(through time: Timestamp) {
+    /// Removes leading IDs that arrived at or before `time`.
+    package mutating func expire(through time: Timestamp) {
         while count > 0, ring[first].time <= time { removeFirst() }
         if ring.count > 16, count <= ring.count / 8 { resize(ring.count / 2) }
     }
 
-    private func home(of digest: SipHash.Digest) -> Int { Int(truncatingIfNeeded: digest.first) & (slots.count - 1) }
+    private func initialSlot(of digest: SipHash.Digest) -> Int {
+        Int(truncatingIfNeeded: digest.first) & (slots.count - 1)
+    }
 
-    /// The slot that has the digest, or else the free one that it would get.
+    /// The slot that holds the digest, or the empty slot where it would be inserted.
     private func slot(of digest: SipHash.Digest) -> Int {
-        var index = home(of: digest)
+        var index = initialSlot(of: digest)
         while slots[index] > 0, ring[Int(slots[index]) - 1].digest != digest { index = (index + 1) & (slots.count - 1) }
         return index
     }
 
     private mutating func append(_ entry: Entry) {
-        let place = (first + count) & (ring.count - 1)
-        ring[place] = entry
-        slots[slot(of: entry.digest)] = UInt32(truncatingIfNeeded: place + 1)
+        let ringIndex = (first + count) & (ring.count - 1)
+        ring[ringIndex] = entry
+        slots[slot(of: entry.digest)] = UInt32(truncatingIfNeeded: ringIndex + 1)
         count += 1
     }
 
     private mutating func removeFirst() {
-        // The id may have come again.
+        // Keep the slot if it points to a newer entry for the same ID.
         let index = slot(of: ring[first].digest)
         if Int(slots[index]) == first + 1 { free(index) }
         first = (first + 1) & (ring.count - 1)
         count -= 1
     }
 
-    /// Empties a slot, and moves back those behind it that a search would not reach any more.
+    /// Clears a slot and shifts later entries back so that probing still finds them.
     private mutating func free(_ index: Int) {
         let mask = slots.count - 1
         var free = index
         var next = (index + 1) & mask
         while slots[next] > 0 {
-            if (next - home(of: ring[Int(slots[next]) - 1].digest)) & mask >= (next - free) & mask {
+            if (next - initialSlot(of: ring[Int(slots[next]) - 1].digest)) & mask >= (next - free) & mask {
                 slots[free] = slots[next]
                 free = next
             }

@@ -19,10 +19,11 @@ package struct TransactionMarker: Hashable, Sendable {
         self.coordinatorEpoch = coordinatorEpoch
     }
 
-    /// The marker that `batch` holds; nil if it is no control batch, has no record left, or holds something else.
+    /// Decodes the marker in `batch`. Returns nil if it is not a control batch, is empty, or holds another type of
+    /// control record.
     package init?(_ batch: RecordBatch) {
         guard batch.header.isControl, batch.header.recordCount > 0, batch.header.compressionId == 0,
-            var reader = try? RecordReader(batch, expansionLimit: 0), let record = try? reader.next(),
+            var reader = try? RecordReader(batch, maxDecompressedBytes: 0), let record = try? reader.next(),
             let key = record.key, key.count >= 4, let value = record.value, value.count >= 6
         else { return nil }
         let type = key.load(Int16.self, at: 2)
@@ -51,7 +52,6 @@ extension RecordBatch {
     package init(_ marker: TransactionMarker, producerId: Int64, epoch: Int16, at time: Timestamp) {
         self.init(
             plain: [PlainRecord(key: marker.key.array, value: marker.value.array)], at: .zero, epoch: .none,
-            timestamp: time,
-            isControl: true, transaction: (producerId, epoch))
+            timestamp: time, isControl: true, transaction: (producerId, epoch))
     }
 }

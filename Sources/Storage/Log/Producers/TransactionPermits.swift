@@ -1,105 +1,108 @@
-// Which producers may begin a transaction in a log: those of whose transaction the coordinator knows, so that somebody
-// ends it (KIP-890).
+// Prevents hanging transactions (KIP-890): a producer may start a transaction in a log only after the coordinator has
+// confirmed it.
 //
-// A permit belongs to one question to the coordinator, as Kafka's verification guard does. A transaction marker removes
-// it: otherwise a late batch of the ended transaction would begin one that no coordinator ends.
+// A permit is the equivalent of Kafka's verification guard and is tied to one verification with the coordinator. A
+// transaction marker invalidates it. Otherwise, a late batch from the completed transaction would start a new one that
+// no coordinator would ever end.
 
 import Basics
 import Records
 
-/// Where a batch comes from, which decides what the log checks.
+/// The source of a batch, which determines how the log validates it.
 package enum AppendOrigin: Hashable, Sendable {
     /// A producer. Its batches have sequence numbers, and the first one of a transaction needs a permit.
     case producer(permit: UInt64? = nil)
     /// A coordinator that writes for a transactional producer. The first batch of a transaction needs a permit, too.
     case coordinator(permit: UInt64? = nil)
-    /// The coordinator that ends a transaction. `version` is the protocol of the transaction, as `transaction.version`
-    /// counts.
+    /// The transaction coordinator, writing a marker. `version` is the transaction's `transaction.version`.
     case marker(version: Int16)
-    /// A waiting log, whose sequence numbers rise and may have gaps. It sends a batch again until it is stored, and no
-    /// later one before.
-    case waitingLog
+    /// A delay log releasing due records. Its sequence numbers increase but may have gaps. It retries each batch until
+    /// it is stored before sending the next.
+    case delayLog
     /// The caller has checked the batch.
     case trusted
 
-    /// Whether the limits of a queue can refuse the batch.
-    var needsDiskSpace: Bool { if case .producer = self { true } else { self == .waitingLog } }
+    /// Whether a queue's length limits can reject the batch.
+    var isSubjectToQueueLimits: Bool { if case .producer = self { true } else { self == .delayLog } }
 
     fileprivate var permit: UInt64? {
         switch self {
         case .producer(let permit), .coordinator(let permit): permit
-        case .marker, .waitingLog, .trusted: nil
+        case .marker, .delayLog, .trusted: nil
         }
     }
 }
 
-/// What a transactional batch needs before it is appended.
+/// Whether a transactional batch must be verified before it is appended.
 package enum TransactionAdmission: Hashable, Sendable {
-    /// Nothing: the log has an open transaction of the producer.
+    /// No verification is needed, because the log already knows the transaction.
     case known
     /// The coordinator must confirm the transaction. After that the log accepts the batch with this permit.
     case needsCoordinator(permit: UInt64)
-    /// A later instance of the producer has written already.
+    /// A producer with a newer epoch has already written to the log.
     case fenced
 }
 
+/// The outstanding permits of one log, at most one per producer.
 struct TransactionPermits: Sendable {
     private struct Permit {
         var number: UInt64
         var epoch: Int16
-        /// The lowest sequence number that was asked for: if an earlier batch fails, no later one may begin the
+        /// The lowest sequence number that requested the permit. If that batch fails, a later one must not start the
         /// transaction.
         var lowestSequence: Int32
-        var isNewProtocol: Bool
-        /// The time of the first `expire` after the permit was last asked for; nil until then.
+        var isTransactionV2: Bool
+        /// The time of the first `expire` call after the permit was last requested; nil until then.
         var lastSeen: Timestamp?
     }
 
     private var byProducer: [Int64: Permit] = [:]
     private var nextNumber: UInt64 = 0
 
-    /// Returns the permit for a batch: a new one, or the one that an earlier batch has asked for.
-    mutating func ask(_ producerId: Int64, epoch: Int16, sequence: Int32, isNewProtocol: Bool) -> UInt64 {
-        if var known = byProducer[producerId] {
-            if epoch > known.epoch {
-                known.epoch = epoch
-                known.lowestSequence = sequence
-            } else if epoch == known.epoch {
-                known.lowestSequence = min(known.lowestSequence, sequence)
+    /// Returns the producer's outstanding permit, creating one if necessary.
+    mutating func acquire(_ producerId: Int64, epoch: Int16, sequence: Int32, isTransactionV2: Bool) -> UInt64 {
+        if var existing = byProducer[producerId] {
+            if epoch > existing.epoch {
+                existing.epoch = epoch
+                existing.lowestSequence = sequence
+            } else if epoch == existing.epoch {
+                existing.lowestSequence = min(existing.lowestSequence, sequence)
             }
-            known.isNewProtocol = isNewProtocol
-            known.lastSeen = nil
-            byProducer[producerId] = known
-            return known.number
+            existing.isTransactionV2 = isTransactionV2
+            existing.lastSeen = nil
+            byProducer[producerId] = existing
+            return existing.number
         }
         nextNumber += 1
         byProducer[producerId] = Permit(
-            number: nextNumber, epoch: epoch, lowestSequence: sequence, isNewProtocol: isNewProtocol)
+            number: nextNumber, epoch: epoch, lowestSequence: sequence, isTransactionV2: isTransactionV2)
         return nextNumber
     }
 
-    /// Decides whether the first batch of a transaction may be appended; nil if so. `isUnknown`: the log knows nothing
-    /// of the producer.
-    func rejection(of header: BatchHeader, origin: AppendOrigin, isUnknown: Bool) -> ProducerStates.Verdict? {
+    /// Returns the reason to reject a transaction's first batch, or nil if it may be appended. `isUnknownProducer`
+    /// means that the log has no state for the producer.
+    func rejection(of header: BatchHeader, origin: AppendOrigin, isUnknownProducer: Bool) -> ProducerStates
+        .AppendDecision?
+    {
         guard origin != .trusted else { return nil }
         guard let permit = byProducer[header.producerId], permit.number == origin.permit else {
             return .transactionIsUnknown
         }
         guard case .producer = origin else { return nil }
-        if permit.isNewProtocol, isUnknown, header.baseSequence != 0 { return .outOfOrder }
+        if permit.isTransactionV2, isUnknownProducer, header.baseSequence != 0 { return .outOfOrder }
         return header.baseSequence > permit.lowestSequence ? .outOfOrder : nil
     }
 
-    /// Removes the permit, since `batch` begins the transaction, or ends one.
+    /// Removes the producer's permit when `batch` starts or ends a transaction.
     mutating func remove(for batch: RecordBatch, origin: AppendOrigin) {
         let header = batch.header
         guard !byProducer.isEmpty, header.isTransactional, let permit = byProducer[header.producerId] else { return }
-        // This marker has the epoch of the next transaction, whose permit it may be.
+        // A version 2 marker carries the next transaction's epoch, so the permit may belong to that transaction.
         if header.isControl, case .marker(2...) = origin, header.producerEpoch == permit.epoch { return }
         byProducer[header.producerId] = nil
     }
 
-    /// Forgets permits that were asked for at least `limit` ago.
+    /// Removes permits that were last requested at least `limit` ago.
     mutating func expire(at now: Timestamp, after limit: Duration) {
         let oldest = Timestamp(milliseconds: now.milliseconds - limit.wholeMilliseconds)
         for (id, permit) in byProducer {

@@ -1,26 +1,25 @@
-// A piece of an object in a file of this machine. It is a small segment, so a read of it is a read of a log, and ends
-// in `sendfile`.
+// A chunk of a tiered storage object, cached in a local file. It is wrapped as a small segment, so reads use the normal
+// log read path, including `sendfile`.
 
 package import Basics
 package import Environment
 import Records
 package import Synchronization
 
-/// Any thread may call.
+/// A downloaded and validated chunk. Thread-safe.
 package final class CachedChunk: Sendable {
     package let offsets: Range<Offset>
     package let byteCount: Int
     let segment: Segment
     let aborted: [AbortedTransaction]
-    /// Whether the last read has reached the end of the piece.
+    /// Whether the last read reached the end of the chunk.
     package let isConsumed = Atomic(false)
 
-    /// Checks the batches in `file`, which are those of the piece with `index` in `object`. Reads all of them, so not
-    /// for a loop. `betweenBlocks` runs after each block of the file.
+    /// Validates and indexes `file`, which holds chunk `index` of `object`. Reads the whole file, so it must not run on
+    /// an event loop. `betweenBlocks` is called after each block.
     package init(
         _ file: any File, index: Int, of object: ObjectList.Object, metadata: RemoteSegmentMetadata, path: String,
-        fileSystem: any FileSystem,
-        betweenBlocks: () -> Void = {}
+        fileSystem: any FileSystem, betweenBlocks: () -> Void = {}
     ) throws(StorageError) {
         let expectedEnd = index + 1 < metadata.chunks.count ? metadata.chunks[index + 1].base : object.name.end
         let end = min(object.usableEnd, expectedEnd)
@@ -31,15 +30,15 @@ package final class CachedChunk: Sendable {
         var times = TimeIndex()
         var scanner = SegmentScanner(file, offset: base, fileSize: size)
         let configuration = LogConfiguration()
-        // No checksum covers base offsets, or notices an object that was cut after a batch.
+        // Checksums do not cover base offsets or detect truncation at a batch boundary, so verify the end offset.
         var actualEnd = base
         while let batch = try scanner.next() {
             actualEnd = batch.header.nextOffset
             guard batch.header.baseOffset < end else { continue }
-            if scanner.position % SegmentBlocks.size < batch.header.byteCount { betweenBlocks() }
-            let admission = tail.advance(batch.header, configuration: configuration, mayRoll: false)
-            if let entry = admission.offsetEntry { positions.append(entry) }
-            if let entry = admission.timeEntry { times.append(entry) }
+            if scanner.position % BufferedBatchReader.blockSize < batch.header.byteCount { betweenBlocks() }
+            let placement = tail.advance(batch.header, configuration: configuration, mayRoll: false)
+            if let entry = placement.offsetEntry { positions.append(entry) }
+            if let entry = placement.timeEntry { times.append(entry) }
         }
         guard scanner.cause == nil, actualEnd == expectedEnd, base < end, tail.segmentSize > 0 else {
             let reason = scanner.cause?.description ?? "the object has other offsets than its name says"
@@ -54,17 +53,17 @@ package final class CachedChunk: Sendable {
         )
     }
 
-    /// The piece as a log that has no records below `start`.
-    func view(from start: Offset) -> PartitionLog.Published {
-        PartitionLog.Published(segments: [segment], end: offsets.upperBound, activeSize: byteCount, startOffset: start)
+    /// Presents the chunk as a single-segment log whose start offset is `start`.
+    func view(from start: Offset) -> PartitionLog.ReadView {
+        PartitionLog.ReadView(segments: [segment], end: offsets.upperBound, activeSize: byteCount, startOffset: start)
     }
 }
 
 extension RemoteSegmentMetadata {
-    /// The index of the piece with `offset`.
+    /// The index of the chunk containing `offset`.
     package func chunk(holding offset: Offset) -> Int { chunks.lastIndex { $0.base <= offset } ?? 0 }
 
-    /// The bytes of a piece in its object.
+    /// The byte range of a chunk within its object.
     package func range(of index: Int, in object: ObjectList.Object) -> Range<Int> {
         let start = chunks[index].position
         return start..<max(start + 1, index + 1 < chunks.count ? chunks[index + 1].position : object.size)

@@ -1,16 +1,16 @@
-// The objects of one partition, as a list of the bucket names them. A plain value.
+// An in-memory index of one partition's tiered storage objects, built from a bucket listing.
 //
-// Objects may overlap, since two leaders may upload the same records. One of a leader that was replaced uncleanly
-// counts only as far as its epochs are those of this log.
+// Objects may overlap, because two leaders may upload the same records. An object from a leader that was replaced in an
+// unclean election is usable only as far as its leader epochs match this log's.
 
 package import Basics
 
 package struct ObjectList: Sendable {
-    /// It takes 48 bytes.
+    /// One object. Uses 48 bytes of memory.
     package struct Object: Hashable, Sendable {
         package let name: ObjectName
         private let storedSize: Int32
-        /// Its records below this offset are those of this log: `name.base <= usableEnd <= name.end`.
+        /// The object matches this log below this offset; `name.base <= usableEnd <= name.end`.
         package var usableEnd: Offset
 
         package init(_ name: ObjectName, size: Int) {
@@ -22,41 +22,45 @@ package struct ObjectList: Sendable {
         package var size: Int { Int(storedSize) }
     }
 
-    /// The objects that reads use. Both `name.base` and `usableEnd` rise from each to the next.
+    /// The objects used for reads. Both `name.base` and `usableEnd` are strictly increasing.
     package private(set) var chain: [Object] = []
-    /// The others. They only wait for their deletion.
-    private var spare: [Object] = []
-    /// The offsets that `chain` has, ascending and apart from each other.
-    private var runs: [Range<Offset>] = []
+    /// Superseded or unusable objects, tracked only so that they can be deleted.
+    private var redundant: [Object] = []
+    /// The offset ranges that `chain` covers; sorted, disjoint and nonadjacent.
+    private var coveredRanges: [Range<Offset>] = []
 
     package init(_ objects: [Object] = []) {
         chain.reserveCapacity(objects.count)
         for object in objects { insert(object) }
     }
 
-    package var count: Int { chain.count + spare.count }
+    package var count: Int { chain.count + redundant.count }
 
     package mutating func insert(_ object: Object) {
         var first = index(above: object.name.base)
         guard object.usableEnd > object.name.base, first == 0 || chain[first - 1].usableEnd < object.usableEnd else {
-            if first == 0 || chain[first - 1] != object { spare.append(object) }
+            if first == 0 || chain[first - 1] != object { redundant.append(object) }
             return
         }
         if first > 0, chain[first - 1].name.base == object.name.base { first -= 1 }
         let replaced = first..<(chain[first...].firstIndex { $0.usableEnd > object.usableEnd } ?? chain.count)
-        spare += chain[replaced]
-        // An array that grows by itself doubles.
-        if chain.count == chain.capacity { chain = copy(of: chain[...], room: 1 + chain.count / 8) }
+        redundant += chain[replaced]
+        // Grow by an eighth to save memory; `Array` would double its capacity.
+        if chain.count == chain.capacity { chain = copy(of: chain[...], extraCapacity: 1 + chain.count / 8) }
         chain.replaceSubrange(replaced, with: [object])
-        var run = object.name.base..<object.usableEnd
-        let touched = runs.filter { $0.lowerBound <= run.upperBound && $0.upperBound >= run.lowerBound }
-        for other in touched { run = min(run.lowerBound, other.lowerBound)..<max(run.upperBound, other.upperBound) }
-        runs = (runs.filter { !touched.contains($0) } + [run]).sorted { $0.lowerBound < $1.lowerBound }
+        var merged = object.name.base..<object.usableEnd
+        let touched = coveredRanges.filter { $0.lowerBound <= merged.upperBound && $0.upperBound >= merged.lowerBound }
+        for other in touched {
+            merged = min(merged.lowerBound, other.lowerBound)..<max(merged.upperBound, other.upperBound)
+        }
+        coveredRanges = (coveredRanges.filter { !touched.contains($0) } + [merged]).sorted {
+            $0.lowerBound < $1.lowerBound
+        }
     }
 
-    private func copy(of objects: ArraySlice<Object>, room: Int) -> [Object] {
+    private func copy(of objects: ArraySlice<Object>, extraCapacity: Int) -> [Object] {
         var copy: [Object] = []
-        copy.reserveCapacity(objects.count + room)
+        copy.reserveCapacity(objects.count + extraCapacity)
         copy += objects
         return copy
     }
@@ -72,8 +76,8 @@ package struct ObjectList: Sendable {
         return low
     }
 
-    /// The object with `offset` that reaches farthest, and all behind it. Without such an object, those behind
-    /// `offset`.
+    /// The farthest-reaching object containing `offset`, followed by all later objects. If none contains `offset`, just
+    /// the later objects.
     package func objects(from offset: Offset) -> ArraySlice<Object> {
         let next = index(above: offset)
         return chain[(next > 0 && chain[next - 1].usableEnd > offset ? next - 1 : next)...]
@@ -83,25 +87,28 @@ package struct ObjectList: Sendable {
         objects(from: offset).first.flatMap { $0.name.base <= offset ? $0 : nil }
     }
 
-    /// The first offset from `offset` on that no object has.
-    package func end(from offset: Offset) -> Offset { runs.first { $0.contains(offset) }?.upperBound ?? offset }
+    /// The first offset at or after `offset` that no object covers.
+    package func end(from offset: Offset) -> Offset {
+        coveredRanges.first { $0.contains(offset) }?.upperBound ?? offset
+    }
 
-    /// The parts of `range` that no object has.
-    package func holes(in range: Range<Offset>) -> [Range<Offset>] {
-        let starts = [Offset.zero] + runs.map(\.upperBound)
-        let ends = runs.map(\.lowerBound) + [Offset(.max)]
+    /// The parts of `range` that no object covers.
+    package func gaps(in range: Range<Offset>) -> [Range<Offset>] {
+        let starts = [Offset.zero] + coveredRanges.map(\.upperBound)
+        let ends = coveredRanges.map(\.lowerBound) + [Offset(.max)]
         return zip(starts, ends).map { ($0..<$1).clamped(to: range) }.filter { !$0.isEmpty }
     }
 
-    /// The objects from `start` on as retention sees them. Offsets that two of them have count for the first.
+    /// Describes the objects from `start` onward as segments, for retention. Overlapping offsets are attributed to the
+    /// earlier object.
     package func segments(from start: Offset) -> [SegmentInfo] {
         var end = Offset.zero
         return objects(from: start).map { object in
             let base = max(object.name.base, end)
-            let share = Double(object.usableEnd - base) / Double(object.name.end - object.name.base)
+            let fraction = Double(object.usableEnd - base) / Double(object.name.end - object.name.base)
             end = object.usableEnd
             return SegmentInfo(
-                base: base, end: end, size: Int(Double(object.size) * share), largestTimestamp: object.name.time,
+                base: base, end: end, size: Int(Double(object.size) * fraction), largestTimestamp: object.name.time,
                 isActive: false)
         }
     }
@@ -109,13 +116,13 @@ package struct ObjectList: Sendable {
     /// The objects that have no record at `offset` or above.
     package func objects(below offset: Offset) -> [Object] {
         chain.prefix { $0.usableEnd <= offset }.filter { $0.name.end <= offset }
-            + spare.filter { $0.name.end <= offset }
+            + redundant.filter { $0.name.end <= offset }
     }
 
-    /// Forgets objects below the log start offset. Nothing may be asked about their offsets afterwards.
+    /// Removes objects below the log start offset. Their offsets must not be queried afterward.
     package mutating func remove(_ names: Set<ObjectName>) {
         let end = names.map(\.end).max() ?? .none
         chain.removeAll { $0.name.end <= end && names.contains($0.name) }
-        spare.removeAll { names.contains($0.name) }
+        redundant.removeAll { names.contains($0.name) }
     }
 }

@@ -1,24 +1,24 @@
-// The names in the bucket. Each begins with the id of the cluster:
+// The object key layout of tiered storage. Every key is prefixed with the cluster ID:
 //
 //     log/<id>/<partition>/<base>-<end>-<epoch>-<time>-<random>.log    whole batches, as in a .log file
 //     log/<id>/<partition>/start-<epoch>-<offset>-<writer>             empty: the log start offset
 //     facts/<id>/<partition>/<base>-<end>-<epoch>-<time>-<random>      `RemoteSegmentMetadata`
 //     topics/<id>, cluster/<time>, offsets/<kind>-<number>             JSON, for restores
-//     writers/<count>-<writer>                                         the writer IDs of one history, separated by commas
-//     owner                                                            a word that only this cluster knows
+//     writers/<count>-<writer>                                         comma-separated writer IDs of a history
+//     owner                                                            a token known only to this cluster
 //
-// Numbers have a fixed width, so a list is in the order of offsets, and has all that retention and reads need to find
-// an object.
+// Numbers are zero-padded, so a listing is sorted by offset. The keys alone give retention and reads enough information
+// to find an object.
 
 package import Basics
 import Bytes
 
-/// An object with records. A name always stands for the same batches.
+/// The name of a log data object. A name always refers to the same batches.
 package struct ObjectName: Hashable, Sendable, CustomStringConvertible {
     package var base: Offset
     /// `base < end`.
     package var end: Offset
-    /// The time by which retention decides.
+    /// The timestamp used for retention.
     package var time: Timestamp
     package var random: UInt64
     /// The leader epoch of the last batch.
@@ -32,14 +32,13 @@ package struct ObjectName: Hashable, Sendable, CustomStringConvertible {
         self.random = random
     }
 
-    /// Reads the last part of a name, with or without `.log`.
+    /// Parses the last component of an object key, with or without `.log`.
     package init?(_ text: some StringProtocol) {
         let parts = text.utf8.dropLast(text.hasSuffix(".log") ? 4 : 0).split(separator: UInt8(ascii: "-"))
             .map { String(decoding: $0, as: UTF8.self) }
         guard parts.map(\.utf8.count) == [20, 20, 10, 19, 16], let base = Int64(parts[0]), let end = Int64(parts[1]),
             let epoch = Int32(parts[2]), let time = Int64(parts[3]), let random = UInt64(parts[4], radix: 16),
-            base < end,
-            SegmentFiles.bases.contains(Offset(end))
+            base < end, SegmentFiles.validBaseOffsets.contains(Offset(end))
         else { return nil }
         self.init(
             base: Offset(base), end: Offset(end), epoch: LeaderEpoch(epoch), time: Timestamp(milliseconds: time),
@@ -90,11 +89,11 @@ extension ObjectName {
     package static func listPosition(_ base: Offset) -> String { padded(base.rawValue, width: 20) }
 }
 
-/// A log start offset that the leader of `epoch` has recorded. In a list the last one counts.
-package struct StartMark: Hashable, Sendable, CustomStringConvertible {
+/// A log start offset recorded in the bucket by the leader of `epoch`. The last marker in a listing takes precedence.
+package struct StartOffsetMarker: Hashable, Sendable, CustomStringConvertible {
     package var epoch: LeaderEpoch
     package var offset: Offset
-    /// Nil in the marks of older releases.
+    /// Nil in markers written by older releases.
     package var writer: WriterId?
 
     package init(_ offset: Offset, epoch: LeaderEpoch) {
@@ -102,11 +101,11 @@ package struct StartMark: Hashable, Sendable, CustomStringConvertible {
         self.offset = offset
     }
 
-    /// Reads the last part of a name.
+    /// Parses the last component of an object key.
     package init?(_ text: some StringProtocol) {
         let parts = text.split(separator: "-")
         guard (3...4).contains(parts.count), let epoch = Int32(parts[1]), let offset = Int64(parts[2]),
-            SegmentFiles.bases.contains(Offset(offset))
+            SegmentFiles.validBaseOffsets.contains(Offset(offset))
         else { return nil }
         self.init(Offset(offset), epoch: LeaderEpoch(epoch))
         writer = parts.count == 4 ? WriterId(parts[3]) : nil
@@ -118,8 +117,8 @@ package struct StartMark: Hashable, Sendable, CustomStringConvertible {
             + (writer.map { "-\($0)" } ?? "")
     }
 
-    /// What it means for a log with `epochs`. Records of later leaders stay: after an unclean election they can have
-    /// lower offsets.
+    /// The effective start offset for a log with `epochs`. Records from later leaders are retained, because after an
+    /// unclean election they can have lower offsets.
     package func offset(in epochs: LeaderEpochs) -> Offset {
         min(offset, epochs.entries.first { $0.epoch > epoch }?.start ?? offset)
     }
@@ -130,7 +129,7 @@ private func padded(_ number: some BinaryInteger, width: Int, radix: Int = 10) -
     return String(repeating: "0", count: max(0, width - digits.utf8.count)) + digits
 }
 
-/// Where the objects of a partition are, below the id of the cluster.
+/// Builds a partition's object keys, relative to the cluster ID prefix.
 package struct ObjectPrefix: Hashable, Sendable {
     private let path: String
 
@@ -141,8 +140,8 @@ package struct ObjectPrefix: Hashable, Sendable {
 
     package func log(_ name: ObjectName) -> String { logs + "\(name).log" }
     package func metadata(_ name: ObjectName) -> String { metadata + "\(name)" }
-    package func start(_ mark: StartMark) -> String { logs + "\(mark)" }
+    package func start(_ mark: StartOffsetMarker) -> String { logs + "\(mark)" }
 
-    /// The name of the cluster's description at `time`.
+    /// The key of the cluster description saved at `time`.
     package static func cluster(at time: Timestamp) -> String { "cluster/" + padded(time.milliseconds, width: 19) }
 }

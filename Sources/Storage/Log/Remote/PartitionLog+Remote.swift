@@ -1,50 +1,52 @@
-// Reads of records that are only in the bucket: those from the log start offset to the first segment.
+// Reads records that exist only in tiered storage, between the log start offset and the first local segment.
 //
-// No read waits for the bucket. One that needs a piece which is not on this machine orders it, and throws `.inBucket`.
+// Reads never wait for the bucket. If a chunk is not cached locally, the read requests its download and throws
+// `.notDownloaded`.
 
 package import Basics
 import Synchronization
 
-/// What a log knows of its objects. Any thread may call. Functions that throw `.inBucket` have ordered what they lack.
+/// A log's interface to its tiered storage objects. Thread-safe. A method that throws `.notDownloaded` has requested
+/// the missing data.
 package protocol RemoteRecords: AnyObject, Sendable {
-    /// The `truncationCount` of the log whose epochs the objects were compared with.
+    /// The log's `truncationCount` when the objects were checked against its leader epochs.
     var truncationCount: Int { get }
-    /// Throws `.corrupt` if no object has the offset.
+    /// Returns the cached chunk containing `offset`. Throws `.corrupt` if no object covers it.
     func chunk(holding offset: Offset) throws(StorageError) -> CachedChunk
     func hasChunk(holding offset: Offset) -> Bool
-    /// The first offset in `range` whose piece may have a record as late as `time`.
+    /// The first offset in `range` whose chunk may contain a timestamp at or after `time`.
     func firstOffset(in range: Range<Offset>, reaching time: Timestamp) throws(StorageError) -> Offset?
-    /// The greatest timestamp of the pieces with records of `range`.
+    /// The maximum timestamp of the chunks that overlap `range`.
     func maxTimestamp(in range: Range<Offset>) throws(StorageError) -> Timestamp?
-    /// About the time of the record at `offset`, by the names of the objects alone.
+    /// Estimates the timestamp of the record at `offset` from object names alone.
     func timestamp(near offset: Offset) throws(StorageError) -> Timestamp
-    /// The first offset from `offset` on that is not known to be in the bucket.
+    /// The first offset at or after `offset` that is not known to be uploaded.
     func uploadedEnd(from offset: Offset) -> Offset
-    /// Asks for the upload of all records below `end`, whatever their age. Returns the end that will be uploaded.
+    /// Requests an upload of all records below `end`, regardless of age. Returns the offset that the upload will reach.
     func flush(upTo end: Offset) -> Offset
 }
 
 extension PartitionLog {
-    /// Nil for a log that keeps nothing in the bucket, and until its objects are looked after.
+    /// Nil if the log does not use tiered storage, if tiering has not attached to it yet, or if it was truncated since.
     package var remote: (any RemoteRecords)? {
         get { readers.withLock { $0.remote?.truncationCount == $0.published.truncationCount ? $0.remote : nil } }
         set { readers.withLock { $0.remote = newValue } }
     }
 
     func requireRemote() throws(StorageError) -> any RemoteRecords {
-        guard let remote else { throw .inBucket }
+        guard let remote else { throw .notDownloaded }
         return remote
     }
 
-    /// Whether a read at `offset` need not wait for the bucket.
+    /// Whether `offset` can be read without a download.
     package func isLocallyAvailable(_ offset: Offset) -> Bool {
-        !view.isInBucket(offset) || remote?.hasChunk(holding: offset) ?? false
+        !view.isRemoteOnly(offset) || remote?.hasChunk(holding: offset) ?? false
     }
 
-    /// Runs `body` with the piece that has `offset`. It returns its result, and whether it has read to the end of the
-    /// piece.
+    /// Runs `body` with the chunk containing `offset`. `body` returns its result and whether it read to the end of the
+    /// chunk.
     func readChunk<Result>(
-        holding offset: Offset, of view: Published, body: (Published) throws(LogReadError) -> (Result, isAtEnd: Bool)
+        holding offset: Offset, of view: ReadView, body: (ReadView) throws(LogReadError) -> (Result, isAtEnd: Bool)
     ) throws(LogReadError) -> Result {
         let chunk: CachedChunk
         do throws(StorageError) {
@@ -57,14 +59,13 @@ extension PartitionLog {
         return result
     }
 
-    /// Returns the aborted transactions with records in the part of `offsets` that is in the bucket, and the offset
-    /// behind that part.
-    func abortedInBucket(_ offsets: Range<Offset>, view: Published) throws(StorageError) -> (
+    /// Returns the aborted transactions that overlap the remote part of `offsets`, and the offset following that part.
+    func remoteAbortedTransactions(_ offsets: Range<Offset>, view: ReadView) throws(StorageError) -> (
         [AbortedTransaction], Offset
     ) {
         var found: [AbortedTransaction] = []
         var next = offsets.lowerBound
-        while next < offsets.upperBound, view.isInBucket(next) {
+        while next < offsets.upperBound, view.isRemoteOnly(next) {
             let chunk = try requireRemote().chunk(holding: next)
             found += chunk.aborted.filter {
                 $0.lastOffset >= next && $0.firstOffset < offsets.upperBound && !found.contains($0)
@@ -74,12 +75,12 @@ extension PartitionLog {
         return (found, next)
     }
 
-    /// Returns what `search` finds first in the pieces that may have a record as late as `time`.
+    /// Runs `search` on each chunk that may contain a timestamp at or after `time`, and returns the first match.
     func searchBucket(
-        reaching time: Timestamp, view: Published, search: (Published) throws(StorageError) -> TimestampedOffset?
+        reaching time: Timestamp, view: ReadView, search: (ReadView) throws(StorageError) -> TimestampedOffset?
     ) throws(StorageError) -> TimestampedOffset? {
         var next = view.startOffset
-        while view.isInBucket(next) {
+        while view.isRemoteOnly(next) {
             let remote = try requireRemote()
             guard let candidate = try remote.firstOffset(in: next..<view.localStartOffset, reaching: time) else {
                 break

@@ -1,11 +1,11 @@
-// Which bytes of a log become its next object, and which local copies may go afterwards.
+// Selects the next part of a log to upload to tiered storage, and deletes local segments after they are uploaded.
 
 package import Basics
 package import Environment
 import Records
 import Synchronization
 
-/// An object that is not written yet.
+/// A planned upload: the object's name and metadata, and the file range that holds its data.
 package struct ObjectUpload: Sendable {
     package var name: ObjectName
     package var metadata: RemoteSegmentMetadata
@@ -14,26 +14,26 @@ package struct ObjectUpload: Sendable {
 }
 
 extension PartitionLog {
-    /// The size of an object, unless it has one larger batch. No segment of a log with objects grows beyond it.
+    /// The maximum object size, unless a single batch is larger. Also caps the segment size of a tiered log.
     package static let maxObjectBytes = 128 << 20
 
-    /// Returns the next object: batches of one segment from the start of `offsets` on, all of them in `offsets`; nil if
-    /// there are none. Syncs and checks them, so only for the pool. All transactions that began in `offsets` must have
-    /// ended.
+    /// Plans the next upload: consecutive batches from one segment, starting at the beginning of `offsets` and ending
+    /// within it. Returns nil if there are none. Syncs and validates the batches, so it must run on the thread pool.
+    /// All transactions that started in `offsets` must be complete.
     package func nextObject(of offsets: Range<Offset>, chunkBytes: Int, random: UInt64) throws(StorageError)
         -> ObjectUpload?
     {
-        // A log that lost these records with the power would give their offsets to others.
+        // Sync before uploading. If a power failure lost these records locally, their offsets would be reused.
         if recoveryPoint < offsets.upperBound {
             if offsets.upperBound > view.active.base { try sync() } else { try syncSealed() }
         }
         return try withSegments { view throws(StorageError) in
-            guard !view.isInBucket(offsets.lowerBound) else { return nil }
+            guard !view.isRemoteOnly(offsets.lowerBound) else { return nil }
             for index in PartitionLog.segmentIndex(holding: offsets.lowerBound, in: view)..<view.segments.count {
-                var reading = SegmentReading(self, index: index, in: view, wait: .mayBlock)
-                let first = try locate(offsets.lowerBound, reading: &reading)
-                if let damage = reading.passed, damage.offsets.upperBound > offsets.lowerBound {
-                    throw damage.error(in: reading.segment.path(.log))
+                var cursor = SegmentCursor(self, index: index, in: view, access: .mayBlock)
+                let first = try locate(offsets.lowerBound, cursor: &cursor)
+                if let damage = cursor.skippedDamage, damage.offsets.upperBound > offsets.lowerBound {
+                    throw damage.error(in: cursor.segment.path(.log))
                 }
                 guard let first else { continue }
                 let all = min(offsets.lowerBound, first.header.baseOffset)..<offsets.upperBound
@@ -44,8 +44,8 @@ extension PartitionLog {
         }
     }
 
-    /// Returns the first offset behind the damaged batches at the start of `offsets`, or the end of `offsets`. Only for
-    /// the pool.
+    /// Returns the first offset after the damaged batches at the start of `offsets`, or the end of `offsets`. Must run
+    /// on the thread pool.
     package func endOfDamage(in offsets: Range<Offset>) -> Offset {
         func isDamaged(_ offset: Offset) -> Bool {
             guard offset < offsets.upperBound else { return false }
@@ -70,7 +70,7 @@ extension PartitionLog {
     }
 
     private func object(
-        of offsets: Range<Offset>, at start: Int, in index: Int, view: Published, chunkBytes: Int, random: UInt64
+        of offsets: Range<Offset>, at start: Int, in index: Int, view: ReadView, chunkBytes: Int, random: UInt64
     ) throws(StorageError) -> ObjectUpload? {
         let segment = view.segments[index]
         let file = try view.segments[index].file()
@@ -98,14 +98,14 @@ extension PartitionLog {
         metadata.epochs.truncate(to: end)
         metadata.aborted = try PartitionLog.abortedTransactions(in: offsets.lowerBound..<end, of: view, mayWait: true)
         var time = metadata.chunks.map(\.maxTimestamp).max() ?? .none
-        if time.milliseconds < 0 { time = try segment.lastChange() }
+        if time.milliseconds < 0 { time = try segment.lastModified() }
         epoch = metadata.epochs.latest ?? max(epoch, LeaderEpoch(0))
         let name = ObjectName(base: offsets.lowerBound, end: end, epoch: epoch, time: time, random: random)
         return ObjectUpload(name: name, metadata: metadata, file: file, range: start..<start + size)
     }
 
-    /// Returns the offset below which `local` keeps no segment; nil if it keeps all. None with records at `uploaded` or
-    /// above goes.
+    /// Returns the offset below which segments have expired under the local retention settings `local`, or nil if none
+    /// has. Segments with records at or above `uploaded` are always kept.
     package func localExpiry(_ local: LogConfiguration, now: Timestamp, uploaded: Offset) throws(StorageError)
         -> Offset?
     {
@@ -114,38 +114,38 @@ extension PartitionLog {
         var end: Offset?
         for index in view.segments.indices {
             let metadata = try metadata(of: index, in: view)
-            guard retention.releases(metadata) else { break }
+            guard retention.shouldDelete(metadata) else { break }
             end = metadata.end
         }
         return end
     }
 
-    /// Removes the sealed segments below `offset`, whose records the bucket has. The log start offset stays. Returns
-    /// the paths of the renamed files. Does nothing unless the log is still as it was at `truncationCount`, and has its
-    /// objects under `id`.
+    /// Removes the uploaded, sealed segments below `offset` without changing the log start offset. Returns the renamed
+    /// paths. Does nothing if the log's truncation count or remote ID no longer matches `truncationCount` or `id`.
     package func removeLocalCopies(below offset: Offset, truncationCount: Int, id: Uuid) throws(StorageError)
         -> [String]
     {
-        // The epochs and the producers of these segments are in files from then on.
+        // Persist the leader epochs and producer state first, because they cannot be rebuilt once the segments are
+        // gone.
         try syncSealed()
         return try withMaintenanceLock { () throws(StorageError) in
             let view = view
             let end = min(offset, recoveryPoint)
             let count = view.segments.indices.dropLast().prefix { view.segments[$0 + 1].base <= end }.count
             guard count > 0, view.truncationCount == truncationCount, configuration.remoteId == id else { return [] }
-            try BucketFiles.write(localStart: view.segments[count].base, in: directory, fileSystem: fileSystem)
-            readers.withLock { $0.published.reachesBucket = true }
+            try TieringMarkerFiles.write(localStart: view.segments[count].base, in: directory, fileSystem: fileSystem)
+            readers.withLock { $0.published.hasRemoteRecords = true }
             return try removeFirstSegments(count, of: view)
         }
     }
 
-    /// Makes the log begin with its first segment, since its objects are given up.
-    package func leaveBucket() throws(StorageError) {
+    /// Abandons the log's remote objects by advancing the log start offset to the first local segment.
+    package func abandonRemoteRecords() throws(StorageError) {
         try withMaintenanceLock { () throws(StorageError) in
-            try fileSystem.storage.removeIfPresent(directory + "/" + BucketFiles.localStartName)
+            try fileSystem.storage.removeIfPresent(directory + "/" + TieringMarkerFiles.localStartName)
             readers.withLock {
                 $0.published.startOffset = $0.published.localStartOffset
-                $0.published.reachesBucket = false
+                $0.published.hasRemoteRecords = false
             }
         }
     }

@@ -1,17 +1,21 @@
-// What readers and restores need of an object besides its batches. It is an object of its own, which is written first.
+// The metadata that reads and restores need for a tiered storage object. It is stored as a separate object and uploaded
+// before the data.
 //
-//     magic "MRTF" | version int16 (0) | CRC-32C uint32 of all that follows | log start offset int64 | three sections
+//     magic "MRTF" | version int16 (0) | CRC-32C uint32 of the rest | log start offset int64 | three sections
 //
 //     section:  count int32 | entries
-//     epochs:   epoch int32 | start offset int64                                         from the log start offset to the object's end
-//     pieces:   position int64 | first offset int64 | greatest timestamp int64
-//     aborted:  entries as in a .txnindex file                  all transactions with records in the object, wherever their markers are
+//     epochs:   epoch int32 | start offset int64
+//     chunks:   position int64 | first offset int64 | max timestamp int64
+//     aborted:  entries as in a .txnindex file
+//
+// The epochs cover the range from the log start offset to the end of the object. The last section lists every aborted
+// transaction with records in the object, even if its marker is elsewhere.
 
 package import Basics
 package import Bytes
 
 package struct RemoteSegmentMetadata: Hashable, Sendable {
-    /// Whole batches that are read from the bucket at once. A piece ends where the next one begins.
+    /// A run of whole batches that is downloaded as a unit. Each chunk ends where the next begins.
     package struct Chunk: Hashable, Sendable {
         package var position: Int
         package var base: Offset
@@ -22,7 +26,7 @@ package struct RemoteSegmentMetadata: Hashable, Sendable {
 
     package var logStart: Offset
     package var epochs: LeaderEpochs
-    /// Never empty. The first one has position 0; positions and offsets rise.
+    /// Never empty. The first chunk is at position 0; positions and offsets are strictly increasing.
     package internal(set) var chunks: [Chunk] = []
     var aborted: [AbortedTransaction] = []
 
@@ -78,14 +82,14 @@ package struct RemoteSegmentMetadata: Hashable, Sendable {
         aborted = try TransactionIndex.decode(try reader.readSlice(size, field: "aborted"))
     }
 
-    /// About the bytes that it takes in memory.
+    /// The approximate memory footprint.
     package var byteCount: Int { 200 + 16 * epochs.entries.count + 24 * chunks.count + 32 * aborted.count }
 }
 
 extension ByteReader {
     mutating func readOffset() throws(DecodeError) -> Offset {
         let offset = Offset(try readInteger(Int64.self, "offset"))
-        guard SegmentFiles.bases.contains(offset) else { throw failure(.invalidValue("offset"), "offset") }
+        guard SegmentFiles.validBaseOffsets.contains(offset) else { throw failure(.invalidValue("offset"), "offset") }
         return offset
     }
 
@@ -109,14 +113,15 @@ extension LeaderEpochs {
     init(from reader: inout ByteReader) throws(DecodeError) {
         self.init()
         for _ in 0..<(try reader.readCount(of: 12)) {
-            learn(LeaderEpoch(try reader.readInteger(Int32.self, "epoch")), at: try reader.readOffset())
+            recordIfNewer(LeaderEpoch(try reader.readInteger(Int32.self, "epoch")), at: try reader.readOffset())
         }
     }
 
-    /// Returns the end of the part of `range` that has the same epochs in `other`. Offsets without a known epoch agree.
-    package func agreement(with other: LeaderEpochs, in range: Range<Offset>) -> Offset {
-        let borders = (entries + other.entries).map(\.start).filter(range.contains)
-        let first = ([range.lowerBound] + borders).sorted().first { offset in
+    /// Returns the first offset in `range` whose epoch differs in `other`, or the end of `range`. Offsets with an
+    /// unknown epoch are treated as matching.
+    package func commonPrefixEnd(with other: LeaderEpochs, in range: Range<Offset>) -> Offset {
+        let boundaries = (entries + other.entries).map(\.start).filter(range.contains)
+        let first = ([range.lowerBound] + boundaries).sorted().first { offset in
             guard let own = epoch(at: offset), let theirs = other.epoch(at: offset) else { return false }
             return own != theirs
         }

@@ -1,4 +1,4 @@
-// The check of a whole log directory: its checkpoints and its partitions. After a repair it writes the checkpoints.
+// Checks the consistency of a log directory's checkpoints and partitions, and rewrites the checkpoints after a repair.
 
 package import Basics
 import Bytes
@@ -15,13 +15,13 @@ package struct DirectoryCheck {
     private let isOnline: Bool
     /// The last run of the node ended with a clean shutdown.
     package let isClean: Bool
-    /// In the order of `LogDirectory.checkpointNames`, without entries of former topics; nil for one that cannot be
-    /// read.
+    /// Indexed like `LogDirectory.checkpointNames`, excluding stale entries of recreated topics. Nil for an unreadable
+    /// file.
     private var checkpoints: [[TopicPartition: Offset]?] = []
-    /// The ids of the topics in the checkpoints and in the partition directories.
+    /// Topic IDs from the checkpoints and partition directories.
     private var topicIds: [String: Uuid] = [:]
-    /// The shapes of the logs at the clean shutdown; nil if they are not known.
-    private var shapes: [TopicPartition: LogShape]?
+    /// The log fingerprints from the clean shutdown, or nil if unknown.
+    private var fingerprints: [TopicPartition: LogFingerprint]?
     package private(set) var findings: [LogFinding] = []
 
     /// Reads the checkpoints of the log directory at `path`.
@@ -29,7 +29,7 @@ package struct DirectoryCheck {
         self.path = path
         self.fileSystem = fileSystem
         self.isOnline = isOnline
-        let clean = try CheckpointFile.content(path + "/" + LogDirectory.cleanName, fileSystem: fileSystem)
+        let clean = try CheckpointFile.content(path + "/" + LogDirectory.cleanShutdownName, fileSystem: fileSystem)
         isClean = clean != nil
         let current = try readTopicIds()
         for name in LogDirectory.checkpointNames {
@@ -47,7 +47,7 @@ package struct DirectoryCheck {
         }
         if !isOnline, let epoch = clean.flatMap({ LogDirectory.brokerEpoch(in: $0.string) }) {
             do throws(StorageError) {
-                shapes = try LogDirectory.readInventory(path, brokerEpoch: epoch, fileSystem: fileSystem)?
+                fingerprints = try LogDirectory.readInventory(path, brokerEpoch: epoch, fileSystem: fileSystem)?
                     .filter { topicIds[$0.key.topic] == current[$0.key.topic] || current[$0.key.topic] == nil }
             } catch .malformed(let file, let reason) {
                 findings.append(
@@ -59,41 +59,43 @@ package struct DirectoryCheck {
         try findMissingDirectories()
     }
 
-    /// Returns the ids of the topics that have a partition here.
+    /// Returns the IDs of the topics with a partition in this directory.
     private func readTopicIds() throws(StorageError) -> [String: Uuid] {
         var found: [String: Uuid] = [:]
         for partition in try partitions() where found[partition.topic] == nil {
             do throws(StorageError) {
                 found[partition.topic] = try LogDirectory.topicId(in: directory(of: partition), fileSystem: fileSystem)
             } catch .malformed {
-                // The name alone tells which entries belong to the topic.
+                // Without a topic ID, checkpoint entries are matched by name.
             }
         }
         return found
     }
 
     private mutating func findMissingDirectories() throws(StorageError) {
-        guard let shapes else { return }
+        guard let fingerprints else { return }
         let present = Set(try partitions())
-        for (id, shape) in shapes.sorted(by: { $0.key < $1.key }) where shape.end > shape.start && !present.contains(id)
-        {
+        for (id, fingerprint) in fingerprints.sorted(by: { $0.key < $1.key })
+        where fingerprint.end > fingerprint.start && !present.contains(id) {
             findings.append(
                 LogFinding(
-                    .missingRecords, path: directory(of: id), offset: shape.start,
-                    text: "the partition directory is missing, with offsets \(shape.start)-\(shape.end + -1)"))
+                    .missingRecords, path: directory(of: id), offset: fingerprint.start,
+                    text:
+                        "the partition directory is missing, with offsets \(fingerprint.start)-\(fingerprint.end + -1)")
+            )
         }
     }
 
     /// Returns a finding if the log lacks records that it had at the clean shutdown.
     private func missing(_ report: LogReport, partition: TopicPartition) -> LogFinding? {
-        let noted = shapes?[partition]
-        if noted != nil, noted == report.shape { return nil }
+        let recorded = fingerprints?[partition]
+        if recorded != nil, recorded == report.fingerprint { return nil }
         // Compaction leaves gaps, too.
         let isCompacted =
             checkpoints[DirectoryCheck.cleanedOffsets]?.keys.contains { $0.topic == partition.topic } ?? true
         var ranges = isCompacted ? [] : report.gaps
-        if let noted, noted.end > report.end { ranges.append(report.end..<noted.end) }
-        if ranges.isEmpty, let noted { ranges = [noted.start..<noted.end] }
+        if let recorded, recorded.end > report.end { ranges.append(report.end..<recorded.end) }
+        if ranges.isEmpty, let recorded { ranges = [recorded.start..<recorded.end] }
         guard let missing = MissingRecords(ranges) else { return nil }
         return LogFinding(
             .missingRecords, path: directory(of: partition), offset: missing.start,
@@ -113,7 +115,8 @@ package struct DirectoryCheck {
     package func report(
         on directory: String, partition: TopicPartition?, only: Offset? = nil
     ) throws(StorageError) -> LogReport {
-        // A running broker may truncate the log below this recovery point, and write other epochs.
+        // Ignore the recovery point while a broker is running: it may truncate below that point and write different
+        // epochs.
         let point = isOnline ? nil : partition.flatMap { checkpoints[DirectoryCheck.recoveryPoints]?[$0] }
         var check = LogCheck(
             directory, fileSystem: fileSystem, isOnline: isOnline, isClean: isClean, recoveryPoint: point ?? .zero,
@@ -124,7 +127,7 @@ package struct DirectoryCheck {
     /// Checks one partition: its directory, and its entries in the checkpoints.
     package func check(_ partition: TopicPartition) throws(StorageError) -> LogReport {
         var report = try report(on: directory(of: partition), partition: partition)
-        // While a broker runs, the checkpoints are older or newer than the log.
+        // While a broker is running, the checkpoints may be older or newer than the log.
         if !isOnline, report.segments > 0, !report.findings.contains(where: { $0.damage != nil }),
             let finding = missing(report, partition: partition)
         {
@@ -136,36 +139,35 @@ package struct DirectoryCheck {
         for (index, name) in LogDirectory.checkpointNames.enumerated() {
             // After a crash the high watermark may be above the end of the synced records.
             guard index != DirectoryCheck.highWatermarks || isClean else { continue }
-            guard let said = checkpoints[index]?[partition], said > report.end else { continue }
-            let meaning =
+            guard let checkpointed = checkpoints[index]?[partition], checkpointed > report.end else { continue }
+            let consequence =
                 index == DirectoryCheck.recoveryPoints
                 ? "records that were durable are gone"
-                : index == DirectoryCheck.startOffsets && hasImpossibleStart(partition)
+                : index == DirectoryCheck.startOffsets && hasInvalidStartOffset(partition)
                     ? "repair removes the entry" : "repair sets it to the end"
             report.findings.append(
                 LogFinding(
-                    .checkpoint, path: path + "/" + name, offset: said,
-                    text: "says \(said) of \(partition), whose log ends at \(report.end); \(meaning)"))
+                    .checkpoint, path: path + "/" + name, offset: checkpointed,
+                    text: "says \(checkpointed) of \(partition), whose log ends at \(report.end); \(consequence)"))
         }
         return report
     }
 
-    /// Whether the log start offset in the checkpoint is above the high watermark. Only committed records are deleted,
-    /// so it is damaged.
-    private func hasImpossibleStart(_ partition: TopicPartition) -> Bool {
+    /// Whether the checkpointed log start offset is above the high watermark. Only committed records are deleted, so
+    /// such an entry is corrupt.
+    private func hasInvalidStartOffset(_ partition: TopicPartition) -> Bool {
         guard let start = checkpoints[DirectoryCheck.startOffsets]?[partition],
             let highWatermark = checkpoints[DirectoryCheck.highWatermarks]?[partition]
         else { return false }
         return start > max(highWatermark, checkpoints[DirectoryCheck.recoveryPoints]?[partition] ?? .zero)
     }
 
-    /// Whether the checkpoint of the recovery points cannot be read. Then all logs must be synced before it is written
-    /// again.
+    /// Whether the recovery point checkpoint is unreadable. If so, all logs must be synced before it is rewritten.
     package var lacksRecoveryPoints: Bool { checkpoints[DirectoryCheck.recoveryPoints] == nil }
 
     /// Writes the checkpoints after a repair. `ends` has the new log end offsets; these logs are synced.
     package func writeCheckpoints(_ ends: [TopicPartition: Offset]) throws(StorageError) {
-        // The shapes in this file are those from before the repair.
+        // The inventory's fingerprints are stale after a repair.
         let inventory = path + "/" + LogDirectory.inventoryName
         try fileSystem.storage.removeIfPresent(inventory)
         for (index, name) in LogDirectory.checkpointNames.enumerated() {
@@ -175,7 +177,7 @@ package struct DirectoryCheck {
                     offsets[partition] = end
                 } else if index == DirectoryCheck.highWatermarks, checkpoints[index] == nil {
                     offsets[partition] = end
-                } else if index == DirectoryCheck.startOffsets, hasImpossibleStart(partition) {
+                } else if index == DirectoryCheck.startOffsets, hasInvalidStartOffset(partition) {
                     offsets[partition] = nil
                 } else if let known = offsets[partition] {
                     offsets[partition] = min(known, end)

@@ -9,7 +9,7 @@ extension LogCheck {
     private static let rebuildHint = "repair rebuilds it from the batches"
 
     mutating func checkIndexes(
-        _ base: Offset, found: Batches, kinds: [SegmentFileKind]
+        _ base: Offset, batches: ScannedBatches, kinds: [SegmentFileKind]
     ) throws(StorageError) {
         for kind in [SegmentFileKind.offsetIndex, .timeIndex] where !kinds.contains(kind) {
             report.findings.append(
@@ -18,9 +18,9 @@ extension LogCheck {
                     path: directory + "/" + SegmentFiles.name(base, kind: kind),
                     offset: base, text: "is missing; the next start makes it anew"))
         }
-        if kinds.contains(.offsetIndex) { try checkOffsets(base, found: found) }
-        if kinds.contains(.timeIndex) { try checkTimes(base, found: found) }
-        try checkAborted(base, found: found, exists: kinds.contains(.transactionIndex))
+        if kinds.contains(.offsetIndex) { try checkOffsets(base, batches: batches) }
+        if kinds.contains(.timeIndex) { try checkTimes(base, batches: batches) }
+        try checkAborted(base, batches: batches, exists: kinds.contains(.transactionIndex))
     }
 
     private func content(_ base: Offset, kind: SegmentFileKind) throws(StorageError) -> ByteSlice {
@@ -38,67 +38,68 @@ extension LogCheck {
     }
 
     /// Reports only the first wrong entry, since a repair rebuilds the whole index.
-    private mutating func checkOffsets(_ base: Offset, found: Batches) throws(StorageError) {
+    private mutating func checkOffsets(_ base: Offset, batches: ScannedBatches) throws(StorageError) {
         let bytes = try content(base, kind: .offsetIndex)
         let index = OffsetIndex(decoding: bytes)
         var next = 0
         for (number, entry) in index.entries.enumerated() {
             let offset = base + Int64(entry.relativeOffset)
-            while next < found.starts.count, found.starts[next].position < Int(entry.position) { next += 1 }
+            while next < batches.starts.count, batches.starts[next].position < Int(entry.position) { next += 1 }
             let at = number * OffsetIndex.entrySize
-            guard next < found.starts.count, found.starts[next].position == Int(entry.position) else {
+            guard next < batches.starts.count, batches.starts[next].position == Int(entry.position) else {
                 return addFinding(
                     .offsetIndex, base: base, file: .offsetIndex, at: at,
                     text: "no batch begins at position \(entry.position)")
             }
             // Kafka writes one entry for several batches that were appended together, with the last offset of all.
-            guard found.starts[next].header.lastOffset <= offset else {
-                let last = found.starts[next].header.lastOffset
+            guard batches.starts[next].header.lastOffset <= offset else {
+                let last = batches.starts[next].header.lastOffset
                 return addFinding(
                     .offsetIndex, base: base, file: .offsetIndex, at: at,
                     text: "the batch at position \(entry.position) ends at \(last), not at \(offset)")
             }
         }
-        checkRest(
+        checkTrailingBytes(
             .offsetIndex, base: base, file: .offsetIndex, bytes: bytes,
             used: index.entries.count * OffsetIndex.entrySize)
     }
 
-    private mutating func checkTimes(_ base: Offset, found: Batches) throws(StorageError) {
+    private mutating func checkTimes(_ base: Offset, batches: ScannedBatches) throws(StorageError) {
         let bytes = try content(base, kind: .timeIndex)
         let index = TimeIndex(decoding: bytes)
         var next = 0
-        var greatest = Timestamp.none
+        var maxTimestamp = Timestamp.none
         for (number, entry) in index.entries.enumerated() {
             let offset = base + Int64(entry.relativeOffset)
-            while next < found.starts.count, found.starts[next].header.baseOffset <= offset {
-                greatest = max(greatest, found.starts[next].header.maxTimestamp)
+            while next < batches.starts.count, batches.starts[next].header.baseOffset <= offset {
+                maxTimestamp = max(maxTimestamp, batches.starts[next].header.maxTimestamp)
                 next += 1
             }
             let at = number * TimeIndex.entrySize
-            guard next > 0, found.starts[next - 1].header.lastOffset >= offset else {
+            guard next > 0, batches.starts[next - 1].header.lastOffset >= offset else {
                 return addFinding(
                     .timeIndex, base: base, file: .timeIndex, at: at, text: "no batch holds offset \(offset)")
             }
-            guard greatest == entry.timestamp else {
+            guard maxTimestamp == entry.timestamp else {
                 return addFinding(
                     .timeIndex, base: base, file: .timeIndex, at: at,
-                    text: "up to offset \(offset) the greatest timestamp is \(greatest), not \(entry.timestamp)")
+                    text: "up to offset \(offset) the greatest timestamp is \(maxTimestamp), not \(entry.timestamp)")
             }
         }
-        checkRest(
+        checkTrailingBytes(
             .timeIndex, base: base, file: .timeIndex, bytes: bytes, used: index.entries.count * TimeIndex.entrySize)
     }
 
-    /// After the entries there may be zeros, as Kafka leaves them. Other bytes are unordered entries.
-    private mutating func checkRest(
+    /// Checks the bytes after the last valid entry. Kafka may leave zero padding; anything else is an unordered or
+    /// incomplete entry.
+    private mutating func checkTrailingBytes(
         _ kind: LogFinding.Kind, base: Offset, file: SegmentFileKind, bytes: ByteSlice, used: Int
     ) {
         guard !bytes.dropFirst(used).array.allSatisfy({ $0 == 0 }) else { return }
         addFinding(kind, base: base, file: file, at: used, text: "entries are out of order or cut short")
     }
 
-    private mutating func checkAborted(_ base: Offset, found: Batches, exists: Bool) throws(StorageError) {
+    private mutating func checkAborted(_ base: Offset, batches: ScannedBatches, exists: Bool) throws(StorageError) {
         let kind = LogFinding.Kind.transactionIndex
         var entries: [AbortedTransaction] = []
         if exists {
@@ -110,14 +111,14 @@ extension LogCheck {
             }
         }
         let known = Set(entries.map(\.lastOffset))
-        if let missing = found.aborted.first(where: { !known.contains($0.lastOffset) }) {
+        if let missing = batches.aborted.first(where: { !known.contains($0.lastOffset) }) {
             return addFinding(
                 kind, base: base, file: .transactionIndex, at: 0,
                 text:
                     "lacks the transaction that was aborted at offset \(missing.lastOffset): its records would be shown"
             )
         }
-        let markers = Set(found.starts.filter(\.header.isControl).map(\.header.lastOffset))
+        let markers = Set(batches.starts.filter(\.header.isControl).map(\.header.lastOffset))
         let isDamaged = report.findings.contains {
             $0.damage != nil && $0.path.hasSuffix(SegmentFiles.name(base, kind: .log))
         }

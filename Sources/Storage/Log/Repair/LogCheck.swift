@@ -1,8 +1,8 @@
-// The check of one partition directory, without loading the log: the checksum and order of every batch, and all files
-// that are derived from the batches. It changes nothing.
+// A read-only consistency check of one partition directory, without loading the log. Verifies the checksum and order of
+// every batch, and all files derived from the batches.
 //
-// If a broker has the log open, the last segment may be in the middle of a write, and the broker has its indexes in
-// memory. Then the check reports only certain damage.
+// If a broker has the log open, the last segment may end in a partial write, and its indexes are only in memory. In
+// that case, only definite damage is reported.
 
 package import Basics
 import Bytes
@@ -12,9 +12,9 @@ import Records
 package struct LogCheck {
     let directory: String
     let fileSystem: any FileSystem
-    /// False if a broker may be running, or has ended without a clean shutdown: the end may be torn, and the last
-    /// indexes are not written.
-    let isAtRest: Bool
+    /// False if a broker may be running or did not shut down cleanly. The log may then end in a torn write, and the
+    /// last segment's indexes may not be written.
+    let isCleanlyClosed: Bool
     private let isOnline: Bool
     private let only: Offset?
     var report = LogReport()
@@ -24,16 +24,16 @@ package struct LogCheck {
     private var segments: [(base: Offset, size: Int)] = []
     private var lastChecksum: UInt32 = 0
 
-    /// The batches of one segment, to compare the indexes with.
-    struct Batches {
+    /// One segment's batches, against which its indexes are checked.
+    struct ScannedBatches {
         var starts: [(position: Int, header: BatchHeader)] = []
         /// Transactions whose abort marker is in the segment.
         var aborted: [AbortedTransaction] = []
     }
 
-    /// `isOnline` says that a broker uses the log directory, `isClean` that the last run ended with a clean shutdown.
-    /// Without that the file of leader epochs counts only below `recoveryPoint`. `only` is the base offset of the one
-    /// segment to check.
+    /// `isOnline` means that a broker is using the log directory, and `isClean` that the last run shut down cleanly.
+    /// Unless the log was closed cleanly, the leader epoch checkpoint is trusted only below `recoveryPoint`. `only`
+    /// restricts the check to the segment with that base offset.
     package init(
         _ directory: String, fileSystem: any FileSystem, isOnline: Bool, isClean: Bool, recoveryPoint: Offset,
         only: Offset? = nil
@@ -42,8 +42,8 @@ package struct LogCheck {
         self.fileSystem = fileSystem
         self.isOnline = isOnline
         self.only = only
-        isAtRest = isClean && !isOnline
-        if !isAtRest { report.epochsEnd = recoveryPoint }
+        isCleanlyClosed = isClean && !isOnline
+        if !isCleanlyClosed { report.epochsEnd = recoveryPoint }
     }
 
     package mutating func run() throws(StorageError) -> LogReport {
@@ -68,8 +68,8 @@ package struct LogCheck {
             try checkMetadataSnapshot(directory + "/" + entry.name)
         }
         if !isOnline, only == nil { try checkSwap() }
-        reportRemaining()
-        if only == nil { report.shape = LogShape(segments, end: report.end, lastChecksum: lastChecksum) }
+        computeCountsAfterDamage()
+        if only == nil { report.fingerprint = LogFingerprint(segments, end: report.end, lastChecksum: lastChecksum) }
         return report
     }
 
@@ -102,12 +102,12 @@ package struct LogCheck {
     private mutating func check(_ base: Offset, next: Offset?, kinds: [SegmentFileKind]) throws(StorageError) {
         let path = directory + "/" + SegmentFiles.name(base, kind: .log)
         let (file, size) = try fileSystem.storage.openWithSize(path)
-        // An index entry cannot have an offset farther from the base offset. A start rejects such a batch.
+        // Relative offsets must fit into an index entry. Startup rejects batches beyond this bound.
         let bound = min(next ?? Offset(.max), base + Int64(Int32.max) + 1)
         var walk = SegmentWalk(
             file, start: SegmentWalk.Start(position: 0, nextOffset: base), end: size, bound: bound,
             epochs: epochs, epochsEnd: report.epochsEnd)
-        var found = Batches()
+        var found = ScannedBatches()
         if report.segments > 0, report.end < base { report.gaps.append(report.end..<base) }
         report.segments += 1
         report.bytes += size
@@ -120,11 +120,12 @@ package struct LogCheck {
             case .damage(let damage): addDamage(damage, path: path, isLast: next == nil, size: size, bound: bound)
             }
         }
-        guard next != nil || isAtRest else { return }
-        try checkIndexes(base, found: found, kinds: kinds)
+        guard next != nil || isCleanlyClosed else { return }
+        try checkIndexes(base, batches: found, kinds: kinds)
     }
 
-    private mutating func checkBatch(_ batch: RecordBatch, at position: Int, path: String, found: inout Batches) {
+    private mutating func checkBatch(_ batch: RecordBatch, at position: Int, path: String, found: inout ScannedBatches)
+    {
         let header = batch.header
         report.batches += 1
         report.records += Int(header.recordCount)
@@ -133,8 +134,7 @@ package struct LogCheck {
         found.starts.append((position, header))
         if let aborted = producers.record(batch, isReplay: true) { found.aborted.append(aborted) }
         if header.baseOffset < report.epochsEnd, let known = epochs.epoch(at: header.baseOffset),
-            known != header.leaderEpoch,
-            reportedEpochs.insert(header.leaderEpoch).inserted
+            known != header.leaderEpoch, reportedEpochs.insert(header.leaderEpoch).inserted
         {
             report.findings.append(
                 LogFinding(
@@ -147,27 +147,27 @@ package struct LogCheck {
 
     private mutating func addDamage(_ damage: Damage, path: String, isLast: Bool, size: Int, bound: Offset) {
         let isEnd = isLast && damage.bytes.upperBound == size
-        // It may be a running write.
+        // This may be a write in progress.
         if isEnd, isOnline { return }
         let upper = isLast && damage.offsets.upperBound >= bound ? nil : damage.offsets.upperBound
         let offsets =
             upper.map { "offsets \(damage.offsets.lowerBound) to \($0 + -1)" }
             ?? "offset \(damage.offsets.lowerBound) and what followed"
-        let meaning =
-            isEnd && !isAtRest
+        let consequence =
+            isEnd && !isCleanlyClosed
             ? "a start after a crash cuts it off" : "consumers do not get them, and this file cannot restore them"
         var finding = LogFinding(
             isEnd ? .damagedEnd : .damagedBatch, path: path, position: damage.bytes.lowerBound,
             offset: damage.offsets.lowerBound,
-            text: "\(damage.cause): \(damage.bytes.count) bytes, \(offsets); \(meaning)")
+            text: "\(damage.cause): \(damage.bytes.count) bytes, \(offsets); \(consequence)")
         finding.damage = damage
-        // The numbers before the damage. `reportRemaining` turns them into those after it.
+        // Store the counts before the damage for now. `computeCountsAfterDamage` converts them to the counts after it.
         finding.batchesAfter = report.batches
         finding.recordsAfter = report.records
         report.findings.append(finding)
     }
 
-    private mutating func reportRemaining() {
+    private mutating func computeCountsAfterDamage() {
         for index in report.findings.indices where report.findings[index].damage != nil {
             report.findings[index].batchesAfter = report.batches - report.findings[index].batchesAfter
             report.findings[index].recordsAfter = report.records - report.findings[index].recordsAfter

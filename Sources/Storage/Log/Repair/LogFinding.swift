@@ -1,8 +1,8 @@
-// The findings of a check of a log directory.
+// The results of a log directory consistency check.
 
 package import Basics
 
-/// One fault.
+/// One problem found by the check.
 package struct LogFinding: Hashable, Sendable {
     package enum Kind: String, Sendable {
         /// Damaged bytes of a .log file, with good batches after them.
@@ -16,9 +16,9 @@ package struct LogFinding: Hashable, Sendable {
         case leaderEpochs = "leader-epochs"
         case metadataSnapshot = "metadata-snapshot"
         case checkpoint
-        /// The compacted segment of an interrupted compaction.
+        /// An interrupted compaction left a damaged `.swap` segment.
         case compaction = "interrupted-compaction"
-        /// Segments or a whole partition directory are missing since the last run.
+        /// Segments or a whole partition directory have disappeared since the last run.
         case missingRecords = "missing-records"
         case unreadable
     }
@@ -32,7 +32,7 @@ package struct LogFinding: Hashable, Sendable {
     package var text: String
     /// The position and offsets of a damaged batch.
     package var damage: Damage?
-    /// The numbers of good batches and records after it.
+    /// The number of valid batches and records after the damage.
     package var batchesAfter = 0
     package var recordsAfter = 0
 
@@ -45,7 +45,7 @@ package struct LogFinding: Hashable, Sendable {
     }
 
     /// Whether records are lost. Other faults can be repaired from the batches.
-    package var isLoss: Bool { [.damagedBatch, .damagedEnd, .metadataSnapshot, .missingRecords].contains(kind) }
+    package var isDataLoss: Bool { [.damagedBatch, .damagedEnd, .metadataSnapshot, .missingRecords].contains(kind) }
 }
 
 /// The result of the check of one log.
@@ -57,12 +57,12 @@ package struct LogReport: Sendable {
     package var bytes = 0
     /// The offset after the last good batch.
     package var end = Offset.zero
-    /// The file of leader epochs counts below this offset. After it the batches decide, since the file may be older.
+    /// The leader epoch checkpoint is trusted below this offset. Above it, the file may be stale, so the batches take
+    /// precedence.
     package var epochsEnd = Offset(.max)
     /// Gaps between segments.
     package var gaps: [Range<Offset>] = []
-    /// The shape of the log.
-    package var shape: LogShape?
+    package var fingerprint: LogFingerprint?
 
     package init() {}
 }

@@ -1,11 +1,11 @@
-// Repair of a partition directory, while no broker uses it.
+// Repairs a partition directory while no broker is using it.
 //
-// Order, so that a crash at any point loses nothing: first copy the damaged bytes to a file and sync it; then write the
-// segment again without them and replace it as compaction does (`SegmentSwap`), or truncate it; last rebuild the
-// derived files from the batches. A second run continues after an interruption.
+// The order makes a crash at any point safe. First, the damaged bytes are copied to a synced backup file. Then the
+// segment is truncated, or rewritten without them and swapped in as in compaction (`SegmentSwap`). Finally, derived
+// files are rebuilt from the batches. An interrupted repair continues when it is run again.
 //
-// In the end all files of the log are synced. The caller must write the log end offset as recovery point, since
-// recovery takes a gap above that for lost records.
+// All log files are synced afterward. The caller must checkpoint the log end offset as the recovery point, because
+// recovery treats a gap above the recovery point as lost records.
 
 package import Basics
 import Bytes
@@ -20,13 +20,13 @@ package struct LogRepair {
         case truncate
     }
 
-    /// The suffix of files with removed bytes.
-    package static let savedSuffix = KeptFiles.suffix
+    /// The suffix of backup files that hold removed bytes.
+    package static let backupSuffix = DamageBackups.suffix
 
-    /// Finishes an interrupted replacement of segments, or undoes it if the new segment is damaged. To be called before
-    /// the check. Returns what was undone, one line each.
+    /// Completes an interrupted segment swap, or undoes it if the new segment is damaged. Call before running the
+    /// check. Returns one line of description per repair.
     @discardableResult
-    package static func finishInterrupted(
+    package static func recoverInterruptedSwaps(
         _ directory: String, fileSystem: any FileSystem
     ) throws(StorageError) -> [String] {
         var actions: [String] = []
@@ -50,7 +50,7 @@ package struct LogRepair {
     /// The actions of the repair, one line each.
     package private(set) var actions: [String] = []
 
-    /// Creates the repair of the findings of `report`.
+    /// Prepares to repair the findings in `report`.
     package init(
         _ directory: String, fileSystem: any FileSystem, report: LogReport,
         configuration: LogConfiguration = LogConfiguration()
@@ -59,7 +59,7 @@ package struct LogRepair {
         self.fileSystem = fileSystem
         self.report = report
         self.configuration = configuration
-        // The segment does not grow, and no batch may be left out.
+        // Disable the size limit: a rewrite never grows the segment and must not drop valid batches.
         self.configuration.maxFileBytes = .max
     }
 
@@ -75,20 +75,20 @@ package struct LogRepair {
             if let first = damaged.first, let damage = first.damage { try truncate(first.path, damage: damage) }
         case nil: precondition(damaged.isEmpty, "a damaged batch asks for a decision")
         }
-        let isCut = mode == .truncate && !damaged.isEmpty
-        try rebuild(isTruncated: isCut)
+        let wasTruncated = mode == .truncate && !damaged.isEmpty
+        try rebuild(isTruncated: wasTruncated)
         let (end, found) = try syncAll()
-        try completeEpochs(found, from: isCut ? min(end, report.epochsEnd) : report.epochsEnd)
+        try completeEpochs(found, from: wasTruncated ? min(end, report.epochsEnd) : report.epochsEnd)
         return end
     }
 
-    /// Adds the epochs of all batches, `found`, to the file of leader epochs, which must have them below the recovery
-    /// point. From `end` on it did not count.
+    /// Adds `found`, the epochs of all batches, to the leader epoch checkpoint, which must be complete below the
+    /// recovery point. Existing entries at or after `end` are untrusted and dropped.
     private func completeEpochs(_ found: LeaderEpochs, from end: Offset) throws(StorageError) {
         let before = try LeaderEpochs(reading: directory, fileSystem: fileSystem) ?? LeaderEpochs()
         var epochs = before
         epochs.truncate(to: end)
-        for entry in found.entries { epochs.learn(entry.epoch, at: entry.start) }
+        for entry in found.entries { epochs.recordIfNewer(entry.epoch, at: entry.start) }
         if epochs != before { try epochs.write(to: directory, fileSystem: fileSystem) }
     }
 
@@ -104,19 +104,19 @@ package struct LogRepair {
         try LogVerification.segments(in: directory, fileSystem: fileSystem)
     }
 
-    // MARK: Keeping
+    // MARK: Backups
 
-    /// Copies `range` of a file to a new file beside it, and syncs that.
-    private mutating func save(_ path: String, range: Range<Int>) throws(StorageError) {
-        let target = try KeptFiles(directory, fileSystem: fileSystem).copy(range, of: path)
+    /// Copies `range` of a file to a synced backup in the same directory.
+    private mutating func backUp(_ path: String, range: Range<Int>) throws(StorageError) {
+        let target = try DamageBackups(directory, fileSystem: fileSystem).copy(range, of: path)
         actions.append("kept \(range.count) bytes in \(target)")
     }
 
-    // MARK: Dropping
+    // MARK: Dropping damaged batches
 
     private mutating func rewrite(_ base: Offset, without damages: [Damage]) throws(StorageError) {
         let log = path(base, kind: .log)
-        for damage in damages { try save(log, range: damage.bytes) }
+        for damage in damages { try backUp(log, range: damage.bytes) }
         let (file, size) = try fileSystem.storage.openWithSize(log)
         var cleaned = try CleanedSegment(at: base, in: directory, fileSystem: fileSystem, configuration: configuration)
         let index = try CheckpointFile.content(path(base, kind: .transactionIndex), fileSystem: fileSystem) ?? .empty
@@ -153,7 +153,7 @@ package struct LogRepair {
         try fileSystem.storage.syncDirectory(directory)
     }
 
-    // MARK: Cutting
+    // MARK: Truncation
 
     /// Truncates the log at `damage`. Removes later segments first, from the last one on, so that an interruption
     /// leaves no gap.
@@ -161,12 +161,12 @@ package struct LogRepair {
         guard let base = base(of: log) else { return }
         for later in try bases().reversed() where later > base {
             let old = path(later, kind: .log)
-            let kept = try KeptFiles(directory, fileSystem: fileSystem).rename(old)
+            let backupPath = try DamageBackups(directory, fileSystem: fileSystem).rename(old)
             try remove(later, kinds: SegmentFileKind.allCases.filter { $0 != .log })
-            actions.append("removed \(old) from the log, and kept it as \(kept)")
+            actions.append("removed \(old) from the log, and kept it as \(backupPath)")
         }
         let (file, size) = try fileSystem.storage.openWithSize(log, mode: .update)
-        try save(log, range: damage.bytes.lowerBound..<size)
+        try backUp(log, range: damage.bytes.lowerBound..<size)
         try file.storage.truncate(to: damage.bytes.lowerBound)
         try file.storage.sync()
         actions.append("truncated \(log) at byte \(damage.bytes.lowerBound)")
@@ -174,29 +174,29 @@ package struct LogRepair {
 
     // MARK: Derived files
 
-    /// Rebuilds the derived files with faults, and after a truncation those of the last segment.
-    private mutating func rebuild(isTruncated isCut: Bool) throws(StorageError) {
+    /// Rebuilds faulty derived files and, after a truncation, the last segment's indexes.
+    private mutating func rebuild(isTruncated wasTruncated: Bool) throws(StorageError) {
         let all = try bases()
-        var wrong: Set<Offset> = isCut ? Set(all.suffix(1)) : []
+        var faultySegments: Set<Offset> = wasTruncated ? Set(all.suffix(1)) : []
         let indexes: Set<LogFinding.Kind> = [.offsetIndex, .timeIndex, .transactionIndex]
         for finding in report.findings where indexes.contains(finding.kind) {
-            if let base = base(of: finding.path), all.contains(base) { wrong.insert(base) }
+            if let base = base(of: finding.path), all.contains(base) { faultySegments.insert(base) }
         }
         for finding in report.findings where finding.kind == .producerSnapshot {
             guard let base = base(of: finding.path) else { continue }
             try remove(base, kinds: [.producerSnapshot])
             actions.append("removed \(finding.path); the next start makes the producers anew")
         }
-        var rebuild = IndexRebuild(configuration)
-        // Not if the file and a batch have different epochs: either may be wrong.
+        var rebuild = IndexRebuilder(configuration)
+        // Rebuild the epoch checkpoint only if it is unreadable. If it disagrees with a batch, either one may be wrong.
         let needsEpochs = report.findings.contains { $0.kind == .leaderEpochs && $0.offset == nil }
-        guard needsEpochs || !wrong.isEmpty else { return }
+        guard needsEpochs || !faultySegments.isEmpty else { return }
         for base in all {
             let (file, size) = try fileSystem.storage.openWithSize(path(base, kind: .log))
             var scanner = SegmentScanner(file, offset: base, fileSize: size)
             rebuild.begin(base)
             while let batch = try scanner.next() { rebuild.add(batch) }
-            guard wrong.contains(base) else { continue }
+            guard faultySegments.contains(base) else { continue }
             try remove(base, kinds: [.transactionIndex])
             for (kind, content) in rebuild.contents() {
                 try CheckpointFile.replace(
@@ -219,7 +219,7 @@ package struct LogRepair {
             var scanner = SegmentScanner(file, offset: base, fileSize: size)
             while let batch = try scanner.next() {
                 end = batch.header.nextOffset
-                epochs.learn(batch.header.leaderEpoch, at: batch.header.baseOffset)
+                epochs.recordIfNewer(batch.header.leaderEpoch, at: batch.header.baseOffset)
             }
             try file.storage.sync()
             for kind in [SegmentFileKind.offsetIndex, .timeIndex, .transactionIndex]
@@ -233,7 +233,7 @@ package struct LogRepair {
 }
 
 /// The indexes and leader epochs of a log, rebuilt from its batches.
-private struct IndexRebuild {
+private struct IndexRebuilder {
     private let configuration: LogConfiguration
     private(set) var epochs = LeaderEpochs()
     private var producers = ProducerStates()
@@ -252,16 +252,16 @@ private struct IndexRebuild {
     }
 
     mutating func add(_ batch: RecordBatch) {
-        let admission = tail.advance(batch.header, configuration: configuration, mayRoll: false)
-        if let entry = admission.offsetEntry { offsets.append(entry) }
-        if let entry = admission.timeEntry { times.append(entry) }
-        epochs.learn(batch.header.leaderEpoch, at: batch.header.baseOffset)
+        let placement = tail.advance(batch.header, configuration: configuration, mayRoll: false)
+        if let entry = placement.offsetEntry { offsets.append(entry) }
+        if let entry = placement.timeEntry { times.append(entry) }
+        epochs.recordIfNewer(batch.header.leaderEpoch, at: batch.header.baseOffset)
         if let ended = producers.record(batch, isReplay: true) { aborted.append(ended) }
     }
 
     mutating func contents() -> [(SegmentFileKind, ByteSlice)] {
         if let entry = tail.nextTimeEntry() { times.append(entry) }
-        let always = [(SegmentFileKind.offsetIndex, offsets.encoded()), (.timeIndex, times.encoded())]
-        return always + (aborted.isEmpty ? [] : [(.transactionIndex, TransactionIndex.encode(aborted))])
+        let indexes = [(SegmentFileKind.offsetIndex, offsets.encoded()), (.timeIndex, times.encoded())]
+        return indexes + (aborted.isEmpty ? [] : [(.transactionIndex, TransactionIndex.encode(aborted))])
     }
 }

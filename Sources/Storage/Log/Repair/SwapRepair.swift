@@ -1,7 +1,8 @@
-// Repair of a log with a damaged `.swap` segment, which compaction had written to replace others (`SegmentSwap`). A
-// node does not open such a log: it cannot tell which of the segments has which records. If the old segments still have
-// all records, also as `.deleted` files, they are restored. If they are gone, the compacted segment replaces them, and
-// is then checked like any other.
+// Repairs a log in which an interrupted compaction left a damaged `.swap` segment (`SegmentSwap`). A broker refuses to
+// open such a log, because it cannot tell which segments hold which records.
+//
+// If the old segments, including `.deleted` files, still contain all records, they are restored. If they are gone, the
+// compacted segment takes their place and is checked like any other.
 
 import Basics
 import Bytes
@@ -23,7 +24,7 @@ struct SwapRepair {
         var isDeleted: Bool
     }
 
-    /// Returns nil unless `path` is that of a .log file with the suffix `.swap`.
+    /// Returns nil unless `path` names a .log file with the suffix `.swap`.
     init?(_ path: String, in directory: String, fileSystem: any FileSystem) {
         guard let name = path.split(separator: "/").last,
             let file = SegmentFiles.parse(String(name), suffix: SegmentFiles.swapSuffix), file.kind == .log
@@ -34,14 +35,15 @@ struct SwapRepair {
         self.fileSystem = fileSystem
     }
 
-    /// Repairs the log, which a node does not open because of `reason`. Returns a description of what was done.
+    /// Repairs the log and returns a description of the action taken. `reason` explains why the log could not be
+    /// opened.
     func run(_ reason: String) throws(StorageError) -> String {
         let sources = try sources()
         guard sources.first?.base == base else {
             try SegmentSwap.rename(base, in: directory, from: SegmentFiles.swapSuffix, to: "", fileSystem: fileSystem)
             return "\(path) is damaged, but the segments that it was to replace are gone: it took their place"
         }
-        guard try hasAll(sources) else {
+        guard try coversAllBatches(sources) else {
             let old = directory + "/" + SegmentFiles.name(base, kind: .log)
             throw .malformed(
                 path: path,
@@ -51,14 +53,14 @@ struct SwapRepair {
                     + " those of the old segments")
         }
         try restore(sources)
-        let kept = try KeptFiles(directory, fileSystem: fileSystem).rename(path)
+        let backupPath = try DamageBackups(directory, fileSystem: fileSystem).rename(path)
         for kind in SegmentFileKind.allCases {
             let index = directory + "/" + SegmentFiles.name(base, kind: kind) + SegmentFiles.swapSuffix
             try fileSystem.storage.removeIfPresent(index)
         }
         try fileSystem.storage.syncDirectory(directory)
         return
-            "undid an interrupted compaction, since its new segment is damaged; no record is lost; kept the segment as \(kept)"
+            "undid an interrupted compaction, since its new segment is damaged; no record is lost; kept the segment as \(backupPath)"
     }
 
     /// The segments from `base` on, as they were before the replacement began.
@@ -90,9 +92,9 @@ struct SwapRepair {
         return end
     }
 
-    /// Whether `sources` have each good batch of the compacted segment except the last. No checksum covers the offset
-    /// of the last batch, so the offset itself may be the damage.
-    private func hasAll(_ sources: [Source]) throws(StorageError) -> Bool {
+    /// Whether `sources` cover every valid batch of the compacted segment except the last. No checksum covers the last
+    /// batch's offset, so that offset may itself be the damage.
+    private func coversAllBatches(_ sources: [Source]) throws(StorageError) -> Bool {
         let (file, size) = try fileSystem.storage.openWithSize(path)
         var walk = SegmentWalk(
             file, start: SegmentWalk.Start(position: 0, nextOffset: base), end: size, bound: Offset(.max),
@@ -110,8 +112,8 @@ struct SwapRepair {
         return true
     }
 
-    /// Removes the suffix `.deleted` from the files of the segments. The .log files come first: a start removes an
-    /// index without one.
+    /// Removes the `.deleted` suffix from the segments' files. Each .log file is renamed first, because startup removes
+    /// orphaned indexes.
     private func restore(_ sources: [Source]) throws(StorageError) {
         for source in sources where source.isDeleted {
             for kind in SegmentFileKind.allCases where kind != .producerSnapshot {

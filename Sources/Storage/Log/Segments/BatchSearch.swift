@@ -1,4 +1,4 @@
-// The search for the next good batch after damaged bytes.
+// Searches byte by byte for the next valid batch after a damaged region.
 
 import Basics
 import Bytes
@@ -7,12 +7,13 @@ import Records
 
 enum BatchSearch {
     /// Returns the first position in `range` of a complete batch with a valid checksum and offsets inside `offsets`.
-    static func goodBatch(
+    static func firstValidBatch(
         in file: any File, range: Range<Int>, offsets: Range<Offset>
     ) throws(StorageError) -> Int? {
         var start = range.lowerBound
         while start + BatchHeader.size <= range.upperBound {
-            let block = try file.storage.read(at: start, count: min(SegmentBlocks.size, range.upperBound - start))
+            let block = try file.storage.read(
+                at: start, count: min(BufferedBatchReader.blockSize, range.upperBound - start))
             let candidates = max(0, block.count - BatchHeader.size + 1)
             for index in 0..<candidates where Int8(bitPattern: block[index + 16]) == BatchHeader.currentMagic {
                 guard let header = BatchHeader(block, at: index), header.isPlausible,

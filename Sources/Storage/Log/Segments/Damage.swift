@@ -1,27 +1,27 @@
-// Which bytes of a segment have been verified, and which of them are damaged.
+// Tracks which bytes of a segment have been verified and which are damaged.
 //
-// Bytes that this process appended were validated before. Bytes that were in the file at the start are verified once
-// before a read returns them (`SegmentReading`). Damage is remembered until the process ends.
+// Bytes appended by this process were validated before the write. Bytes that were already in the file at startup are
+// verified once, before a read first returns them (`SegmentCursor`). Damage is remembered until the process exits.
 
 package import Basics
 import Bytes
 import Records
 
-/// Why there is no good batch at a position.
+/// The reason that the bytes at a position are not a valid batch.
 package enum DamageCause: Error, Hashable, Sendable, CustomStringConvertible {
-    /// The file ends inside of the batch.
-    case cutShort
+    /// The file ends in the middle of the batch.
+    case truncated
     case badLength(Int)
     case badMagic(Int8)
     case badChecksum
-    /// The offsets do not rise, or lie below the base of the segment.
+    /// The offsets are out of order or below the segment's base offset.
     case badOffset(Offset)
-    /// The leader epochs of the log have another epoch at this offset.
+    /// The log's leader epoch cache lists a different epoch for this offset.
     case badEpoch(LeaderEpoch)
 
     package var description: String {
         switch self {
-        case .cutShort: "the file ends inside a batch"
+        case .truncated: "the file ends inside a batch"
         case .badLength(let length): "a batch cannot have \(length) bytes"
         case .badMagic(let magic): "the batch has the unknown format \(magic)"
         case .badChecksum: "the checksum does not match"
@@ -45,9 +45,9 @@ package struct Damage: Hashable, Sendable {
     }
 }
 
-/// The verified bytes below `foundSize`.
+/// The verification status of a segment's first `preexistingSize` bytes.
 struct VerifiedRanges: Sendable {
-    /// Verified batches without a gap between them.
+    /// A contiguous run of verified batches.
     private struct Span: Sendable {
         var bytes: Range<Int>
         var nextOffset: Offset
@@ -60,18 +60,18 @@ struct VerifiedRanges: Sendable {
         case unknown
     }
 
-    /// This process appended everything from here on.
-    let foundSize: Int
-    /// Both ascending and without overlap.
+    /// Bytes at or after this position were appended by this process and need no verification.
+    let preexistingSize: Int
+    /// Both arrays are sorted and non-overlapping.
     private var spans: [Span] = []
     private var damages: [Damage] = []
 
-    init(foundSize: Int) { self.foundSize = foundSize }
+    init(preexistingSize: Int) { self.preexistingSize = preexistingSize }
 
     func status(at position: Int) -> Status {
-        guard position < foundSize else { return .valid(until: .max) }
+        guard position < preexistingSize else { return .valid(until: .max) }
         if let span = span(before: position + 1), span.bytes.contains(position) {
-            return .valid(until: span.bytes.upperBound < foundSize ? span.bytes.upperBound : .max)
+            return .valid(until: span.bytes.upperBound < preexistingSize ? span.bytes.upperBound : .max)
         }
         if let damage = damages.last(where: { $0.bytes.contains(position) }) { return .damaged(damage) }
         return .unknown

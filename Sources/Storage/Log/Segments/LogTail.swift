@@ -1,16 +1,16 @@
-// The end of a log, and the decisions that each appended batch needs: whether a new segment begins, and whether the
-// batch gets index entries. A plain value without files.
+// Tracks the end of a log and decides, for each appended batch, whether to roll the segment and whether to add index
+// entries. Appending performs no I/O here.
 //
-// The rules are those of Kafka, whose tools read these files. A segment ends when it is full, when its records span
-// `segment.ms`, when an index is full, or when a relative offset would not fit in 31 bits. A batch gets an index entry
-// when more than `index.interval.bytes` were written since the last one.
+// The rules match Kafka's, so that its tools can read the files. A segment rolls when it is full, its records span
+// `segment.ms`, an index is full, or a relative offset would not fit in 31 bits. A batch gets an index entry when more
+// than `index.interval.bytes` have been written since the previous entry.
 
 package import Basics
 import Bytes
 import Environment
 package import Records
 
-/// The end of a log. A plan advances a copy, which replaces the original after the write has succeeded.
+/// The end of a log. An append plan advances a copy, which replaces the original once the write succeeds.
 package struct LogTail: Hashable, Sendable {
     /// The offset that the next record gets.
     package var endOffset: Offset
@@ -19,9 +19,8 @@ package struct LogTail: Hashable, Sendable {
     package var segmentSize = 0
     /// Timestamp of the first batch in the active segment; nil while it is empty.
     package var firstTimestamp: Timestamp?
-    /// When this process first appended to the active segment: counts for `segment.ms` if its records have no
-    /// timestamps.
-    var begun: Instant?
+    /// When this process first appended to the active segment. Used for `segment.ms` if the records have no timestamps.
+    var firstAppendTime: Instant?
     /// Greatest timestamp in the active segment and the last offset of the batch that holds it.
     package var maxTimestamp: Timestamp = .none
     package var maxTimestampOffset: Offset
@@ -39,8 +38,8 @@ package struct LogTail: Hashable, Sendable {
         maxTimestampOffset = offset
     }
 
-    /// The decisions for one batch.
-    package struct Admission: Hashable, Sendable {
+    /// Where a batch is written, and the index entries to add for it.
+    package struct BatchPlacement: Hashable, Sendable {
         /// The batch begins a new segment.
         package var rolls: Bool
         /// Where the batch begins in its segment.
@@ -50,7 +49,7 @@ package struct LogTail: Hashable, Sendable {
     }
 
     private func mustRoll(before batch: BatchHeader, configuration: LogConfiguration, now: Instant?) -> Bool {
-        // Also if the segment is empty: the first batch of a compacted log may be far from the base offset.
+        // This applies even to an empty segment: the first batch of a compacted log may be far from the base offset.
         if batch.lastOffset - segmentBase > Int64(Int32.max) { return true }
         guard segmentSize > 0 else { return false }
         if segmentSize + batch.byteCount > configuration.segmentBytes { return true }
@@ -59,12 +58,12 @@ package struct LogTail: Hashable, Sendable {
         return age(with: batch, now: now) > configuration.segmentAge - configuration.jitter(at: segmentBase)
     }
 
-    /// The time that the segment spans with `batch`: that of its timestamps, or of the clock if the first record has
-    /// none.
+    /// The time that the segment would span including `batch`. Uses record timestamps, or the clock if the first record
+    /// has none.
     private func age(with batch: BatchHeader, now: Instant?) -> Duration {
         guard let firstTimestamp, firstTimestamp.milliseconds >= 0 else {
-            guard let now, let begun else { return .zero }
-            return now - begun
+            guard let now, let firstAppendTime else { return .zero }
+            return now - firstAppendTime
         }
         return .milliseconds(max(0, max(0, batch.maxTimestamp.milliseconds) - firstTimestamp.milliseconds))
     }
@@ -74,28 +73,28 @@ package struct LogTail: Hashable, Sendable {
         batch.hasPossibleOffsets && batch.baseOffset >= endOffset
     }
 
-    /// Advances by `batch`, which continues the log. `mayRoll` is false for batches that are in one file already, and
-    /// `now` is nil for batches that were in the log before.
+    /// Advances past `batch`, which must follow the current end. `mayRoll` is false if the batch's segment is already
+    /// determined. `now` is nil when replaying existing batches.
     package mutating func advance(
         _ batch: BatchHeader, configuration: LogConfiguration, mayRoll: Bool = true, at now: Instant? = nil
-    ) -> Admission {
+    ) -> BatchPlacement {
         let rolls = mayRoll && mustRoll(before: batch, configuration: configuration, now: now)
         if rolls { beginSegment(at: batch.baseOffset) }
-        if begun == nil { begun = now }
-        var admission = Admission(rolls: rolls, position: segmentSize)
+        if firstAppendTime == nil { firstAppendTime = now }
+        var placement = BatchPlacement(rolls: rolls, position: segmentSize)
         if batch.maxTimestamp > maxTimestamp {
             maxTimestamp = batch.maxTimestamp
             maxTimestampOffset = batch.lastOffset
         }
         if firstTimestamp == nil { firstTimestamp = batch.maxTimestamp }
-        // Offsets and positions that do not fit into an entry are found from the entry before.
+        // Skip the entry if the offset or position does not fit. Lookups then scan from the previous entry.
         if bytesSinceIndexEntry > configuration.indexIntervalBytes, let relative = relativeOffset(of: batch.lastOffset),
             let position = Int32(exactly: segmentSize)
         {
-            admission.offsetEntry = OffsetIndex.Entry(relativeOffset: relative, position: position)
-            admission.timeEntry = nextTimeEntry()
+            placement.offsetEntry = OffsetIndex.Entry(relativeOffset: relative, position: position)
+            placement.timeEntry = nextTimeEntry()
             offsetEntryCount += 1
-            if let entry = admission.timeEntry {
+            if let entry = placement.timeEntry {
                 timeEntryCount += 1
                 lastTimeEntry = entry.timestamp
             }
@@ -105,10 +104,10 @@ package struct LogTail: Hashable, Sendable {
         bytesSinceIndexEntry += batch.byteCount
         endOffset = batch.nextOffset
         lastChecksum = batch.crc
-        return admission
+        return placement
     }
 
-    /// The entry of the greatest timestamp so far; nil if the time index ends with it already.
+    /// The time index entry for the maximum timestamp so far, or nil if it is already indexed.
     package func nextTimeEntry() -> TimeIndex.Entry? {
         guard maxTimestamp > lastTimeEntry, maxTimestamp.milliseconds >= 0,
             let relative = relativeOffset(of: maxTimestampOffset)
@@ -116,7 +115,7 @@ package struct LogTail: Hashable, Sendable {
         return TimeIndex.Entry(timestamp: maxTimestamp, relativeOffset: relative)
     }
 
-    /// `offset` as an index entry holds it; nil if it does not fit.
+    /// Converts `offset` to a relative index offset, or returns nil if it does not fit.
     private func relativeOffset(of offset: Offset) -> Int32? {
         Int32(exactly: offset - segmentBase).flatMap { $0 >= 0 ? $0 : nil }
     }
@@ -128,15 +127,15 @@ package struct LogTail: Hashable, Sendable {
         endOffset = max(end, base)
     }
 
-    /// Sets the tail to the batch of the last index entry, where the scan of the segment begins. If the entry does not
-    /// match the .log file, empties both indexes, and the scan begins at the start.
+    /// Positions the tail at the last indexed batch, where the segment scan resumes. If that entry does not match the
+    /// .log file, clears both indexes so that the whole segment is scanned.
     mutating func resume(
-        behind offsets: inout OffsetIndex, times: inout TimeIndex, file: any File, fileSize: Int
+        after offsets: inout OffsetIndex, times: inout TimeIndex, file: any File, fileSize: Int
     ) throws(StorageError) {
         let head = fileSize >= BatchHeader.size ? try file.storage.read(at: 0, count: BatchHeader.size) : .empty
         if let lastOffset = try offsets.last() {
             guard let first = BatchHeader(head),
-                let named = try lastOffset.batch(in: file, fileSize: fileSize, base: segmentBase)
+                let indexedBatch = try lastOffset.batch(in: file, fileSize: fileSize, base: segmentBase)
             else {
                 offsets = OffsetIndex()
                 times = TimeIndex()
@@ -144,7 +143,7 @@ package struct LogTail: Hashable, Sendable {
             }
             firstTimestamp = first.maxTimestamp
             segmentSize = Int(lastOffset.position)
-            endOffset = named.baseOffset
+            endOffset = indexedBatch.baseOffset
         }
         offsetEntryCount = offsets.count
         timeEntryCount = times.count

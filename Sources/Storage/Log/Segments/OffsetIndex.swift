@@ -9,7 +9,7 @@ package import Bytes
 import Environment
 import Records
 
-/// The positions of the batches that have an entry, by offset.
+/// A sparse map from offsets to file positions.
 package typealias OffsetIndex = SparseIndex<OffsetIndexEntry>
 
 package struct OffsetIndexEntry: SparseIndexEntry {
@@ -39,14 +39,14 @@ package struct OffsetIndexEntry: SparseIndexEntry {
         writer.writeInteger(position)
     }
 
-    package var isPossible: Bool { relativeOffset >= 0 && position >= 0 }
+    package var isValid: Bool { relativeOffset >= 0 && position >= 0 }
     package var isZero: Bool { relativeOffset == 0 && position == 0 }
     package func follows(_ last: Self) -> Bool { relativeOffset > last.relativeOffset && position > last.position }
 }
 
 extension SparseIndex where IndexEntry == OffsetIndexEntry {
-    /// The entries next to `relativeOffset`: the last one at or below it, with its number (-1 if there is none), and
-    /// the first one above.
+    /// Returns the last entry at or below `relativeOffset` with its index (-1 if there is none), and the first entry
+    /// above it.
     package func neighbors(
         of relativeOffset: Int64, mayWait: Bool = true
     ) throws(StorageError) -> (number: Int, below: Entry?, above: Entry?) {
@@ -74,9 +74,9 @@ extension SparseIndex where IndexEntry == OffsetIndexEntry {
 }
 
 extension OffsetIndexEntry {
-    /// Reads the batch of the entry from the .log file of the segment at `base`. Returns nil if there is none with a
-    /// valid checksum, or if it does not match the entry. It may end below the entry's offset: Kafka writes one entry
-    /// for several batches.
+    /// Reads the batch that this entry points to in the segment at `base`. Returns nil if the batch is invalid or does
+    /// not match the entry. The batch may end below the entry's offset, because Kafka can write one entry for several
+    /// batches.
     func batch(in file: any File, fileSize: Int, base: Offset) throws(StorageError) -> BatchHeader? {
         let start = Int(position)
         guard relativeOffset >= 0, start >= 0, start + BatchHeader.size <= fileSize else { return nil }

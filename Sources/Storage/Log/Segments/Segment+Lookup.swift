@@ -1,7 +1,7 @@
-// Searches in the indexes of a segment, reads of batch headers, and checks of what is in memory.
+// Index lookups, batch header reads and page cache residency checks for a segment.
 //
-// With `mayWait: false` a function throws `.wouldBlock` instead of waiting for the disk. An index file that is not open
-// counts as not in memory.
+// With `mayWait: false`, a function throws `.wouldBlock` instead of blocking on disk I/O. That includes opening an
+// index file.
 
 package import Basics
 import Bytes
@@ -11,48 +11,48 @@ import Synchronization
 
 extension Segment {
     /// Runs `body` with the offset index.
-    func withOffsets<Result>(
+    func withOffsetIndex<Result>(
         mayWait: Bool, body: (OffsetIndex) throws(StorageError) -> Result
     ) throws(StorageError) -> Result {
-        try withIndex(.offsetIndex, mayWait: mayWait, part: { $0.offsets }, keep: { $0.offsets = $1 }, body: body)
+        try withIndex(.offsetIndex, mayWait: mayWait, cached: { $0.offsets }, cache: { $0.offsets = $1 }, body: body)
     }
 
     /// Runs `body` with the time index.
-    func withTimes<Result>(
+    func withTimeIndex<Result>(
         mayWait: Bool, body: (TimeIndex) throws(StorageError) -> Result
     ) throws(StorageError) -> Result {
-        try withIndex(.timeIndex, mayWait: mayWait, part: { $0.times }, keep: { $0.times = $1 }, body: body)
+        try withIndex(.timeIndex, mayWait: mayWait, cached: { $0.times }, cache: { $0.times = $1 }, body: body)
     }
 
-    /// Runs `body` with the index that `part` finds open; otherwise opens its file, and calls `keep` to store it. An
-    /// index in memory may grow, so `body` runs with the lock held; a mapped one may wait for the disk, so it runs
-    /// without.
+    /// Runs `body` with the cached index that `cached` returns, or maps the index file and caches it through `cache`.
+    /// An in-memory index can grow, so `body` runs under the lock. A mapped index can block on a page fault, so `body`
+    /// runs without it.
     private func withIndex<Entry, Result>(
-        _ kind: SegmentFileKind, mayWait: Bool, part: (State) -> SparseIndex<Entry>?,
-        keep: (inout State, SparseIndex<Entry>) -> Void, body: (SparseIndex<Entry>) throws(StorageError) -> Result
+        _ kind: SegmentFileKind, mayWait: Bool, cached: (State) -> SparseIndex<Entry>?,
+        cache: (inout State, SparseIndex<Entry>) -> Void, body: (SparseIndex<Entry>) throws(StorageError) -> Result
     ) throws(StorageError) -> Result {
         let found = try state.withLock { state throws(StorageError) -> Result? in
-            guard let index = part(state), !index.isMapped else { return nil }
+            guard let index = cached(state), !index.isMapped else { return nil }
             return try body(index)
         }
         if let found { return found }
-        let index = try opened(
-            part: part,
+        let index = try cachedOrOpen(
+            cached: cached,
             or: { () throws(StorageError) in
                 guard mayWait else { throw .file(.wouldBlock) }
-                let file = try store.open(base, kind: kind, mayChange: false)
+                let file = try store.open(base, kind: kind, isWritable: false)
                 let size = try file.storage.size()
                 return SparseIndex<Entry>(window: try file.storage.window(count: size - size % Entry.byteCount))
-            }, keep: keep)
+            }, cache: cache)
         return try body(index)
     }
 
     // MARK: Indexes
 
-    /// Returns the position where a scan for `offset` begins: the start of a batch that is not after it. That is 0 if
-    /// the index does not match the .log file.
+    /// Returns the position of a batch at or before `offset` from which to scan. Returns 0 if the index does not match
+    /// the .log file.
     package func scanStart(for offset: Offset) throws(StorageError) -> Int {
-        let entry = try withOffsets(mayWait: true) { index throws(StorageError) in
+        let entry = try withOffsetIndex(mayWait: true) { index throws(StorageError) in
             try index.neighbors(of: offset - base).below
         }
         guard let entry else { return 0 }
@@ -61,38 +61,39 @@ extension Segment {
         return try entry.batch(in: file, fileSize: size, base: base) == nil ? 0 : Int(entry.position)
     }
 
-    /// The entries of the offset index next to `offset`, as `OffsetIndex.neighbors` gives them.
+    /// The offset index entries on either side of `offset`; see `OffsetIndex.neighbors`.
     func entries(
         around offset: Offset, mayWait: Bool
     ) throws(StorageError) -> (number: Int, below: OffsetIndex.Entry?, above: OffsetIndex.Entry?) {
-        try withOffsets(mayWait: mayWait) { index throws(StorageError) in
+        try withOffsetIndex(mayWait: mayWait) { index throws(StorageError) in
             try index.neighbors(of: offset - base, mayWait: mayWait)
         }
     }
 
     /// The entry `number` of the offset index.
     func entry(_ number: Int, mayWait: Bool) throws(StorageError) -> OffsetIndex.Entry {
-        try withOffsets(mayWait: mayWait) { index throws(StorageError) in try index.entry(at: number, mayWait: mayWait)
+        try withOffsetIndex(mayWait: mayWait) { index throws(StorageError) in
+            try index.entry(at: number, mayWait: mayWait)
         }
     }
 
     /// Returns the position of the last index entry before `position`; 0 if there is none.
     func indexedPosition(before position: Int, mayWait: Bool) throws(StorageError) -> Int {
-        try withOffsets(mayWait: mayWait) { index throws(StorageError) in
+        try withOffsetIndex(mayWait: mayWait) { index throws(StorageError) in
             try index.position(before: position, mayWait: mayWait)
         }
     }
 
     /// Returns the offset of the first index entry whose batch begins at `position` or later; nil if there is none.
     func offset(atOrAfter position: Int, mayWait: Bool) throws(StorageError) -> Offset? {
-        try withOffsets(mayWait: mayWait) { index throws(StorageError) in
+        try withOffsetIndex(mayWait: mayWait) { index throws(StorageError) in
             try index.relativeOffset(atOrAfter: position, mayWait: mayWait).map { base + Int64($0) }
         }
     }
 
     /// Returns an offset up to which every record of the segment is older than `timestamp`.
     func offset(below timestamp: Timestamp, mayWait: Bool) throws(StorageError) -> Offset {
-        let relative = try withTimes(mayWait: mayWait) { index throws(StorageError) in
+        let relative = try withTimeIndex(mayWait: mayWait) { index throws(StorageError) in
             try index.relativeOffset(below: timestamp, mayWait: mayWait)
         }
         return base + Int64(relative)
@@ -100,24 +101,24 @@ extension Segment {
 
     /// The last entry of the time index.
     func lastTimeEntry(mayWait: Bool) throws(StorageError) -> TimeIndex.Entry? {
-        try withTimes(mayWait: mayWait) { index throws(StorageError) in try index.last(mayWait: mayWait) }
+        try withTimeIndex(mayWait: mayWait) { index throws(StorageError) in try index.last(mayWait: mayWait) }
     }
 
     // MARK: Batches
 
     private func window() throws(StorageError) -> any ReadWindow {
-        try opened(
-            byName: false, part: { $0.window },
+        try cachedOrOpen(
+            byName: false, cached: { $0.window },
             or: { () throws(StorageError) in try file().storage.window(count: capacity) }
         ) {
             $0.window = $1
         }
     }
 
-    /// The next read maps the file again.
+    /// Drops the memory mapping. The next read maps the file again.
     func unmap() { _ = state.withLock { $0.window.take() } }
 
-    /// Whether all of the range is in memory. False if the file is closed.
+    /// Whether the whole range is in the page cache. False if the file is closed.
     func isResident(_ range: Range<Int>) -> Bool {
         guard !range.isEmpty else { return true }
         guard let file = state.withLock({ $0.file }), let window = try? window() else { return false }
@@ -147,7 +148,7 @@ extension Segment {
     // MARK: Verification
 
     func status(at position: Int) -> VerifiedRanges.Status {
-        guard position < foundSize else { return .valid(until: .max) }
+        guard position < preexistingSize else { return .valid(until: .max) }
         return state.withLock { $0.verifiedRanges.status(at: position) }
     }
 
@@ -158,56 +159,56 @@ extension Segment {
     func recordStatus(_ step: SegmentWalk.Step) { state.withLock { $0.verifiedRanges.record(step) } }
 }
 
-/// Which bytes of a segment are in the page cache, as far as this process has found out.
+/// Remembers which bytes of a segment were found in the page cache.
 ///
-/// `isCached` is a cheap question to the system, but counts pages that are still being read. Its answer is enough for
-/// pages that were resident before. After missing pages the system reads ahead: the pages there are doubtful until
-/// `isResident` has checked each of them.
+/// `isCached` is a cheap system call, but it also counts pages whose read is still in progress, so it is sufficient
+/// only for pages that were resident before. A cache miss triggers kernel read-ahead, so the following pages remain
+/// unconfirmed until `isResident` has checked each one.
 package struct ResidentBytes: Sendable {
-    /// Within this distance after missing bytes others may still be read. The usual read-ahead of Linux is less.
+    /// Pages within this distance after a miss may still be loading. Linux's default read-ahead is smaller.
     package static let maxReadAhead = 4 << 20
 
     private var resident: Range<Int>
-    /// The part of `resident` that contains all bytes that were found missing since.
-    private var doubtful = 0..<0
+    /// The subrange of `resident` that spans all later misses and their read-ahead.
+    private var unconfirmed = 0..<0
 
-    /// A file whose bytes from `start` on this process writes.
+    /// Starts by assuming that bytes at or after `start` are resident, because this process writes them.
     package init(from start: Int) { resident = start..<Int.max }
 
-    /// Whether all of `range` was resident, and neither it nor the bytes shortly before it were found missing since.
+    /// Whether all of `range` was resident, with no later miss in it or shortly before it.
     package func covers(_ range: Range<Int>) -> Bool {
-        range.clamped(to: resident) == range && !range.overlaps(doubtful)
+        range.clamped(to: resident) == range && !range.overlaps(unconfirmed)
     }
 
     /// Records the result of a check of `range`.
     package mutating func record(_ range: Range<Int>, isResident: Bool) {
         if !isResident {
-            miss((range.lowerBound..<range.upperBound + ResidentBytes.maxReadAhead).clamped(to: resident))
+            recordMiss((range.lowerBound..<range.upperBound + ResidentBytes.maxReadAhead).clamped(to: resident))
         } else if range.lowerBound <= resident.upperBound, resident.lowerBound <= range.upperBound {
             resident = min(resident.lowerBound, range.lowerBound)..<max(resident.upperBound, range.upperBound)
             confirm(range)
         } else {
             resident = range
-            doubtful = 0..<0
+            unconfirmed = 0..<0
         }
     }
 
-    private mutating func miss(_ range: Range<Int>) {
+    private mutating func recordMiss(_ range: Range<Int>) {
         guard !range.isEmpty else { return }
-        guard !doubtful.isEmpty else {
-            doubtful = range
+        guard !unconfirmed.isEmpty else {
+            unconfirmed = range
             return
         }
-        doubtful = min(doubtful.lowerBound, range.lowerBound)..<max(doubtful.upperBound, range.upperBound)
+        unconfirmed = min(unconfirmed.lowerBound, range.lowerBound)..<max(unconfirmed.upperBound, range.upperBound)
     }
 
-    /// Removes `range` from the doubtful bytes, unless it lies in their middle.
+    /// Removes `range` from the unconfirmed range, unless that would split it in two.
     private mutating func confirm(_ range: Range<Int>) {
-        guard range.overlaps(doubtful) else { return }
-        if range.lowerBound <= doubtful.lowerBound {
-            doubtful = min(range.upperBound, doubtful.upperBound)..<doubtful.upperBound
-        } else if range.upperBound >= doubtful.upperBound {
-            doubtful = doubtful.lowerBound..<range.lowerBound
+        guard range.overlaps(unconfirmed) else { return }
+        if range.lowerBound <= unconfirmed.lowerBound {
+            unconfirmed = min(range.upperBound, unconfirmed.upperBound)..<unconfirmed.upperBound
+        } else if range.upperBound >= unconfirmed.upperBound {
+            unconfirmed = unconfirmed.lowerBound..<range.lowerBound
         }
     }
 }

@@ -1,7 +1,7 @@
-// One segment of a log: its .log file, how much of it readers may see, and its two indexes.
+// One log segment: its .log file, published size, offset index and time index.
 //
-// The active segment grows at its end only. A read ends at the published size, never at that of the file. A sealed
-// segment does not change.
+// The active segment is append-only, and sealed segments are immutable. Reads stop at the published size rather than
+// the file size.
 
 package import Basics
 import Bytes
@@ -9,23 +9,24 @@ package import Environment
 import Records
 import Synchronization
 
-/// A segment, shared by the log and its readers. Its files are closed with the last reference, or when a sealed segment
-/// is idle.
+/// A segment, shared by the log and its readers. Its files are closed when the last reference is released or when a
+/// sealed segment is idle.
 package final class Segment: Sendable {
     package let base: Offset
     let store: any SegmentStore
     /// The file system of a local store; nil for any other.
-    private let localFiles: (any FileSystem)?
+    private let localFileSystem: (any FileSystem)?
     let handles: SegmentHandles?
     /// Whether the files were used since the last call of `wasUsed`.
     private let isUsed = Atomic(false)
     let state: Mutex<State>
-    /// The size of the window, which covers the segment as it grows.
+    /// The size of the memory mapping, which is large enough for the segment to grow into.
     let capacity: Int
-    /// The end of the space that the file system has given for further batches; `Int.max` if it gives none.
+    /// The end of the preallocated space, or `Int.max` if preallocation has failed.
     let allocatedEnd = Atomic(0)
-    /// The bytes that were in the file at the start. They are verified before a read returns them.
-    let foundSize: Int
+    /// The number of unverified bytes already in the file when it was loaded. They are verified before a read returns
+    /// them.
+    let preexistingSize: Int
 
     struct State {
         /// Nil while the file of a sealed segment is closed.
@@ -35,44 +36,44 @@ package final class Segment: Sendable {
         /// Nil until the .txnindex file was read.
         var aborted: [AbortedTransaction]?
         var window: (any ReadWindow)?
-        /// Bytes of a sealed segment.
+        /// The size of a sealed segment, in bytes.
         var size: Int
-        /// Of a sealed segment; nil until it is needed.
+        /// The maximum timestamp of a sealed segment, loaded lazily.
         var largestTimestamp: Timestamp?
-        /// Greatest timestamp of the first batch of a sealed segment; nil until it is needed.
+        /// The maximum timestamp of a sealed segment's first batch, loaded lazily.
         var firstTimestamp: Timestamp?
-        /// The files may be renamed or removed: open files stay open, and no other is opened.
-        var areFilesClosed = false
+        /// The files may have been renamed or removed. Open files stay open, but no more may be opened by path.
+        var arePathsInvalid = false
         /// `SegmentHandles` must not close the files.
-        var staysOpen = false
+        var isPinnedOpen = false
         /// The segment is sealed and synced: its files may be closed and opened again.
         var mayClose: Bool
-        /// The segment is in the list of `SegmentHandles`.
-        var isListed = false
+        /// `SegmentHandles` is tracking the segment.
+        var isTracked = false
         var verifiedRanges: VerifiedRanges
         var residentBytes: ResidentBytes
 
-        init(size: Int = 0, mayClose: Bool = false, foundSize: Int) {
+        init(size: Int = 0, mayClose: Bool = false, preexistingSize: Int) {
             self.size = size
             self.mayClose = mayClose
-            verifiedRanges = VerifiedRanges(foundSize: foundSize)
-            residentBytes = ResidentBytes(from: foundSize)
+            verifiedRanges = VerifiedRanges(preexistingSize: preexistingSize)
+            residentBytes = ResidentBytes(from: preexistingSize)
         }
     }
 
-    /// An active segment, with its indexes in memory. The first `foundSize` bytes are not verified yet.
+    /// An active segment, with its indexes in memory. The first `preexistingSize` bytes are not verified yet.
     package init(
         active file: any File, base: Offset, directory: String, fileSystem: any FileSystem, capacity: Int,
         offsets: OffsetIndex = OffsetIndex(), times: TimeIndex = TimeIndex(), aborted: [AbortedTransaction] = [],
-        foundSize: Int = 0, handles: SegmentHandles? = nil
+        preexistingSize: Int = 0, handles: SegmentHandles? = nil
     ) {
         self.handles = handles
         self.base = base
         store = LocalSegmentStore(directory: directory, fileSystem: fileSystem)
-        localFiles = fileSystem
+        localFileSystem = fileSystem
         self.capacity = capacity
-        self.foundSize = foundSize
-        var state = State(foundSize: foundSize)
+        self.preexistingSize = preexistingSize
+        var state = State(preexistingSize: preexistingSize)
         state.file = file
         state.offsets = offsets
         state.times = times
@@ -80,72 +81,74 @@ package final class Segment: Sendable {
         self.state = Mutex(state)
     }
 
-    /// A sealed segment with synced files, which are opened when they are first needed. `isChecked` says that this
-    /// process wrote it.
+    /// A sealed, synced segment whose files are opened lazily. `isVerified` means that this process wrote it, so it
+    /// needs no verification.
     package init(
-        sealedAt size: Int, base: Offset, in store: any SegmentStore, isChecked: Bool = false,
+        sealedAt size: Int, base: Offset, in store: any SegmentStore, isVerified: Bool = false,
         handles: SegmentHandles? = nil
     ) {
         self.handles = handles
         self.base = base
         self.store = store
-        localFiles = (store as? LocalSegmentStore)?.fileSystem
+        localFileSystem = (store as? LocalSegmentStore)?.fileSystem
         capacity = size
-        foundSize = isChecked ? 0 : size
-        state = Mutex(State(size: size, mayClose: true, foundSize: foundSize))
+        preexistingSize = isVerified ? 0 : size
+        state = Mutex(State(size: size, mayClose: true, preexistingSize: preexistingSize))
     }
 
     // MARK: Files
 
-    /// For all that writes.
+    /// The file system for writes. Only local segments are writable.
     private var fileSystem: any FileSystem {
-        guard let localFiles else { preconditionFailure("only local segments are written") }
-        return localFiles
+        guard let localFileSystem else { preconditionFailure("only local segments are written") }
+        return localFileSystem
     }
 
-    /// The .log file, opened if it is not open.
+    /// Returns the .log file, opening it if necessary.
     package func file() throws(StorageError) -> any File {
-        try opened(
-            part: { $0.file }, or: { () throws(StorageError) in try store.open(base, kind: .log, mayChange: true) }
+        try cachedOrOpen(
+            cached: { $0.file }, or: { () throws(StorageError) in try store.open(base, kind: .log, isWritable: true) }
         ) {
             $0.file = $1
         }
     }
 
-    /// Returns what `part` finds open; otherwise calls `open`, and `keep` to store the result. `open` runs without the
-    /// lock, since it may wait for the disk, and event loops take the lock.
-    func opened<Value>(
-        byName: Bool = true, part: (State) -> Value?, or open: () throws(StorageError) -> Value,
-        keep: (inout State, Value) -> Void
+    /// Returns the cached value from `cached`, or calls `open` and caches the result through `cache`. `open` runs
+    /// without the lock, because it may block on disk I/O and event loops take the lock.
+    func cachedOrOpen<Value>(
+        byName: Bool = true, cached: (State) -> Value?, or open: () throws(StorageError) -> Value,
+        cache: (inout State, Value) -> Void
     ) throws(StorageError) -> Value {
         isUsed.store(true, ordering: .relaxed)
-        if let known = state.withLock({ part($0) }) { return known }
+        if let existing = state.withLock({ cached($0) }) { return existing }
         let created: Result<Value, StorageError>
         do throws(StorageError) {
             created = .success(try open())
         } catch {
             created = .failure(error)
         }
-        return try listing { state throws(StorageError) in
-            // Another thread may have opened it. And after `closeFiles` the opened file may be that of another segment.
-            if let known = part(state) { return known }
-            guard !byName || !state.areFilesClosed else { throw .closed }
+        return try withStateTrackingHandles { state throws(StorageError) in
+            // Another thread may have opened it first. After `invalidatePaths`, the path may also refer to a different
+            // segment.
+            if let existing = cached(state) { return existing }
+            guard !byName || !state.arePathsInvalid else { throw .closed }
             let value = try created.get()
-            keep(&state, value)
+            cache(&state, value)
             return value
         }
     }
 
-    /// Runs `body`, and adds the segment to the list of `SegmentHandles` if it has open files now that may be closed.
-    private func listing<Result>(
+    /// Runs `body` under the lock, then registers the segment with `SegmentHandles` if it now has open files that may
+    /// be closed.
+    private func withStateTrackingHandles<Result>(
         _ body: (inout State) throws(StorageError) -> Result
     ) throws(StorageError) -> Result {
         var isNew = false
         defer { if isNew { handles?.add(self) } }
         return try state.withLock { state throws(StorageError) in
             defer {
-                isNew = state.mayClose && !state.isListed && !state.staysOpen && state.isOpen
-                if isNew { state.isListed = true }
+                isNew = state.mayClose && !state.isTracked && !state.isPinnedOpen && state.isOpen
+                if isNew { state.isTracked = true }
             }
             return try body(&state)
         }
@@ -154,45 +157,44 @@ package final class Segment: Sendable {
     /// Whether the files were used since the last call.
     var wasUsed: Bool { isUsed.exchange(false, ordering: .relaxed) }
 
-    /// Closes the files until they are needed again. Does nothing after `closeFiles`.
+    /// Closes the files until they are needed again. Does nothing after `invalidatePaths`.
     func close() {
         let dropped = state.withLock { state -> State.Files? in
-            state.isListed = false
-            return state.mayClose && !state.staysOpen ? state.removeFiles() : nil
+            state.isTracked = false
+            return state.mayClose && !state.isPinnedOpen ? state.takeOpenFiles() : nil
         }
         _ = dropped
     }
 
     /// Records that the segment is sealed and synced: from now on its files may be closed.
     package func allowClosing() {
-        try? listing { state throws(StorageError) in state.mayClose = true }
+        try? withStateTrackingHandles { state throws(StorageError) in state.mayClose = true }
     }
 
     /// Whether idle files may be closed.
     package var mayClose: Bool { state.withLock { $0.mayClose } }
 
-    /// Forbids opening further files of the segment; open ones stay open. To be called before the files are renamed or
-    /// removed. A read that needs another file throws `.closed`, and is repeated with the segments that the log has
-    /// then.
-    package func closeFiles() {
+    /// Prevents the segment from opening more files; open ones stay open. Call before renaming or removing the files. A
+    /// read that needs another file throws `.closed` and is retried with the log's current segments.
+    package func invalidatePaths() {
         state.withLock { state in
-            state.areFilesClosed = true
-            state.staysOpen = true
+            state.arePathsInvalid = true
+            state.isPinnedOpen = true
         }
     }
 
-    /// Undoes `closeFiles`, since the files were not renamed.
-    func reopenFiles() {
+    /// Undoes `invalidatePaths` after a failed rename.
+    func restorePaths() {
         state.withLock { state in
-            state.areFilesClosed = false
-            state.staysOpen = false
+            state.arePathsInvalid = false
+            state.isPinnedOpen = false
         }
     }
 
     /// The size of the sealed segment.
     package var sealedSize: Int { state.withLock { $0.size } }
 
-    /// Sets the size of the segment, which is sealed next.
+    /// Sets the final size just before the segment is sealed.
     package func setSealedSize(_ size: Int) { state.withLock { $0.size = size } }
 
     private static let indexKinds: [SegmentFileKind] = [.offsetIndex, .timeIndex, .transactionIndex]
@@ -200,11 +202,11 @@ package final class Segment: Sendable {
     package func path(_ kind: SegmentFileKind) -> String { store.path(base, kind: kind) }
 
     /// Adds the index entries of a published batch.
-    package func addEntries(_ admission: LogTail.Admission) {
-        guard admission.offsetEntry != nil || admission.timeEntry != nil else { return }
+    package func addEntries(_ placement: LogTail.BatchPlacement) {
+        guard placement.offsetEntry != nil || placement.timeEntry != nil else { return }
         state.withLock { state in
-            if let entry = admission.offsetEntry { state.offsets?.append(entry) }
-            if let entry = admission.timeEntry { state.times?.append(entry) }
+            if let entry = placement.offsetEntry { state.offsets?.append(entry) }
+            if let entry = placement.timeEntry { state.times?.append(entry) }
         }
     }
 
@@ -228,8 +230,8 @@ package final class Segment: Sendable {
             }
         }
         return try state.withLock { state throws(StorageError) in
-            if let known = state.aborted { return known }
-            guard !state.areFilesClosed else { throw .closed }
+            if let existing = state.aborted { return existing }
+            guard !state.arePathsInvalid else { throw .closed }
             state.aborted = found
             return found
         }
@@ -246,7 +248,7 @@ package final class Segment: Sendable {
         try writeIndex(times.encoded(), kind: .timeIndex)
         guard let aborted else { return }
         guard aborted.isEmpty else { return try writeIndex(TransactionIndex.encode(aborted), kind: .transactionIndex) }
-        // The file may be of records that were lost in a crash, and must not count for the ones that replaced them.
+        // An existing file may describe records lost in a crash and must not apply to the records that replaced them.
         let old = path(.transactionIndex)
         try fileSystem.storage.removeIfPresent(old)
     }
@@ -256,8 +258,7 @@ package final class Segment: Sendable {
         try file.storage.write([bytes], at: 0)
     }
 
-    /// Syncs the .log file, and those of the indexes for a sealed segment: the next start trusts them below the
-    /// recovery point.
+    /// Syncs the .log file and, for a sealed segment, the index files, which startup trusts below the recovery point.
     package func sync(withIndexes: Bool) throws(StorageError) {
         try file().storage.sync()
         guard withIndexes else { return }
@@ -266,10 +267,10 @@ package final class Segment: Sendable {
         }
     }
 
-    /// Keeps the indexes in memory after a failed write of their files, and removes these, so that the next start
-    /// rebuilds them.
+    /// Keeps the indexes in memory after writing them failed. Removes the index files so that the next startup rebuilds
+    /// them.
     package func keepIndexesInMemory() {
-        state.withLock { $0.staysOpen = true }
+        state.withLock { $0.isPinnedOpen = true }
         for kind in Segment.indexKinds { try? fileSystem.remove(path(kind)) }
     }
 
@@ -281,54 +282,54 @@ package final class Segment: Sendable {
         }
     }
 
-    /// Opens all files of the segment, and keeps them open: reads go on after the files were renamed, also if the
-    /// replacement of the segment fails half way.
+    /// Opens all of the segment's files and keeps them open, so that reads continue after a rename, even if a segment
+    /// swap fails midway.
     func openAll() throws(StorageError) {
-        state.withLock { $0.staysOpen = true }
+        state.withLock { $0.isPinnedOpen = true }
         _ = try file()
-        try withOffsets(mayWait: true) { _ in }
-        try withTimes(mayWait: true) { _ in }
+        try withOffsetIndex(mayWait: true) { _ in }
+        try withTimeIndex(mayWait: true) { _ in }
         _ = try abortedTransactions()
     }
 
-    /// Returns the greatest timestamp of a sealed segment; that of the last change of its file if no record has one. A
-    /// time index that was closed is closed again, since retention needs this of every segment.
+    /// Returns a sealed segment's maximum timestamp, or the file's modification time if no record has one. Retention
+    /// calls this for every segment, so a time index opened here is closed again.
     package func largestTimestamp() throws(StorageError) -> Timestamp {
-        if let known = state.withLock({ $0.largestTimestamp }) { return known }
+        if let existing = state.withLock({ $0.largestTimestamp }) { return existing }
         let isOpen = state.withLock { $0.times != nil }
-        let last = try withTimes(mayWait: true) { index throws(StorageError) in try index.last() }
-        let timestamp = if let last { last.timestamp } else { try lastChange() }
+        let last = try withTimeIndex(mayWait: true) { index throws(StorageError) in try index.last() }
+        let timestamp = if let last { last.timestamp } else { try lastModified() }
         state.withLock { state in
             state.largestTimestamp = timestamp
-            if !isOpen, !state.areFilesClosed { state.times = nil }
+            if !isOpen, !state.arePathsInvalid { state.times = nil }
         }
         return timestamp
     }
 
-    /// Returns the greatest timestamp of the first batch; nil if the file does not begin with a batch. A file that was
-    /// closed is closed again, since compaction needs this of every segment.
+    /// Returns the first batch's maximum timestamp, or nil if the file does not start with a batch. Compaction calls
+    /// this for every segment, so a file opened here is closed again.
     func firstTimestamp(isSealed: Bool) throws(StorageError) -> Timestamp? {
-        let (known, open) = state.withLock { ($0.firstTimestamp, $0.file) }
-        if let known { return known }
+        let (existing, open) = state.withLock { ($0.firstTimestamp, $0.file) }
+        if let existing { return existing }
         let head: ByteSlice
         do throws(StorageError) {
-            let file = if let open { open } else { try store.open(base, kind: .log, mayChange: false) }
+            let file = if let open { open } else { try store.open(base, kind: .log, isWritable: false) }
             head = try file.storage.read(at: 0, count: BatchHeader.size)
         } catch {
-            throw state.withLock { $0.areFilesClosed } ? .closed : error
+            throw state.withLock { $0.arePathsInvalid } ? .closed : error
         }
         return try state.withLock { state throws(StorageError) in
-            // After `closeFiles` the opened file may be that of another segment.
-            guard open != nil || !state.areFilesClosed else { throw .closed }
+            // After `invalidatePaths`, the path may refer to a different segment.
+            guard open != nil || !state.arePathsInvalid else { throw .closed }
             let found = BatchHeader(head)?.maxTimestamp
             if isSealed { state.firstTimestamp = found }
             return found
         }
     }
 
-    /// The time of the last change of the .log file.
-    package func lastChange() throws(StorageError) -> Timestamp {
-        try store.lastChange(base) ?? Timestamp(milliseconds: .max)
+    /// The modification time of the .log file.
+    package func lastModified() throws(StorageError) -> Timestamp {
+        try store.lastModified(base) ?? Timestamp(milliseconds: .max)
     }
 }
 
@@ -344,7 +345,7 @@ extension Segment.State {
 
     /// Removes the open files of a sealed segment and returns them. The caller drops them after it has released the
     /// lock.
-    mutating func removeFiles() -> Files {
+    mutating func takeOpenFiles() -> Files {
         defer {
             file = nil
             window = nil

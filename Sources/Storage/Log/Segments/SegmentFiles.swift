@@ -1,4 +1,4 @@
-// The file names in a partition directory. They are those of Kafka:
+// The file names in a partition directory, which match Kafka's:
 //
 //     <topic>-<partition>/00000000000000000000.log         batches
 //                         00000000000000000000.index       offset index
@@ -26,10 +26,10 @@ package enum SegmentFiles {
     /// The suffix of the files of a compacted segment that replaces others.
     package static let swapSuffix = ".swap"
 
-    /// The possible base offsets: none of the segment's offsets overflows.
-    static let bases = Offset.zero..<Offset(.max - 2 * Int64(Int32.max))
+    /// The range of base offsets for which no offset in the segment can overflow.
+    static let validBaseOffsets = Offset.zero..<Offset(.max - 2 * Int64(Int32.max))
 
-    /// `base` in 20 digits with the suffix of the kind.
+    /// The file name: `base` padded to 20 digits, with the extension for `kind`.
     package static func name(_ base: Offset, kind: SegmentFileKind) -> String {
         let digits = String(base.rawValue)
         return String(repeating: "0", count: max(0, 20 - digits.utf8.count)) + digits + "." + kind.rawValue
@@ -41,7 +41,7 @@ package enum SegmentFiles {
         let rest = name.utf8.dropFirst(20)
         guard rest.first == UInt8(ascii: "."),
             let kind = SegmentFileKind(rawValue: String(Substring(rest.dropFirst()))),
-            let base = Int64(Substring(digits)).map({ Offset($0) }), bases.contains(base)
+            let base = Int64(Substring(digits)).map({ Offset($0) }), validBaseOffsets.contains(base)
         else { return nil }
         return (base, kind)
     }

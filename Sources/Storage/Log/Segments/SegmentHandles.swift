@@ -1,18 +1,18 @@
-// The limit of sealed segments with open files. The segments that were used last stay open; idle ones are closed. A
-// broker may have more segments than the system allows open files or mapped ranges.
+// Limits the number of sealed segments with open files, because a broker may have more segments than the system allows
+// file descriptors or memory mappings. Recently used segments stay open, and idle ones are closed.
 //
-// A segment is listed after it is sealed and synced. Before that its file must stay open: the system reports a failed
-// write only to those who have the file open. No lock is taken while the list's own is held.
+// A segment is tracked only once it is sealed and synced. Until then its file must stay open, because the kernel
+// reports writeback errors only through open descriptors. No other lock is taken while the list's lock is held.
 
 import Basics
 import Synchronization
 
-/// The open sealed segments of all logs of a node.
+/// The open sealed segments of all logs on a node.
 package final class SegmentHandles: Sendable {
     /// How many segments may be open; each has up to three files mapped.
     package let limit: Int
     /// In the order of opening.
-    private let listed = Mutex(Deque<Entry>())
+    private let tracked = Mutex(Deque<Entry>())
 
     private struct Entry: Sendable {
         weak var segment: Segment?
@@ -20,41 +20,41 @@ package final class SegmentHandles: Sendable {
 
     package init(limit: Int) { self.limit = max(limit, 1) }
 
-    /// How many segments are listed as open.
-    package var count: Int { listed.withLock { $0.count } }
+    /// The number of tracked segments.
+    package var count: Int { tracked.withLock { $0.count } }
 
-    /// Adds a segment whose files were opened. If there are too many, closes the one that was unused for longest.
+    /// Tracks a segment whose files were just opened. If the limit is exceeded, closes one that was not used recently.
     func add(_ segment: Segment) {
-        listed.withLock { $0.append(Entry(segment: segment)) }
-        // A segment that was used since it was added or moved is moved to the end once. Then the first is closed.
-        var chances = listed.withLock { $0.count }
-        while let oldest = next() {
+        tracked.withLock { $0.append(Entry(segment: segment)) }
+        // Second-chance eviction: a segment used since it was queued moves to the back once; otherwise it is closed.
+        var chances = tracked.withLock { $0.count }
+        while let oldest = nextEvictionCandidate() {
             guard let segment = oldest.segment else { continue }
             if chances > 0, segment.wasUsed {
                 chances -= 1
-                listed.withLock { $0.append(oldest) }
+                tracked.withLock { $0.append(oldest) }
             } else {
                 segment.close()
             }
         }
     }
 
-    /// Closes the files of segments that nobody has used since the last call.
+    /// Closes the files of segments that have not been used since the last call.
     package func closeUnused() { close { !$0.wasUsed } }
 
-    /// Closes the files of all listed segments, to free descriptors. The next read of a segment opens them again.
+    /// Closes the files of all tracked segments to free descriptors. The next read reopens them.
     package func closeAll() { close { _ in true } }
 
-    private func close(_ isDue: (Segment) -> Bool) {
+    private func close(_ shouldClose: (Segment) -> Bool) {
         for _ in 0..<count {
-            guard let entry = listed.withLock({ $0.popFirst() }) else { return }
+            guard let entry = tracked.withLock({ $0.popFirst() }) else { return }
             guard let segment = entry.segment else { continue }
-            if isDue(segment) { segment.close() } else { listed.withLock { $0.append(entry) } }
+            if shouldClose(segment) { segment.close() } else { tracked.withLock { $0.append(entry) } }
         }
     }
 
     /// Removes and returns the first segment; nil if the list is within its limit.
-    private func next() -> Entry? {
-        listed.withLock { listed in listed.count > limit ? listed.popFirst() : nil }
+    private func nextEvictionCandidate() -> Entry? {
+        tracked.withLock { tracked in tracked.count > limit ? tracked.popFirst() : nil }
     }
 }

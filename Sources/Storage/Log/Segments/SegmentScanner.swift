@@ -1,4 +1,4 @@
-// A scan of a segment, batch by batch, with every check that the format allows. It ends at the first damage.
+// Scans a segment sequentially, validating every batch, and stops at the first damaged one.
 
 package import Basics
 package import Environment
@@ -7,7 +7,7 @@ package import Records
 /// Reads the batches of a .log file.
 package struct SegmentScanner {
     private let fileSize: Int
-    private var blocks: SegmentBlocks
+    private var blocks: BufferedBatchReader
     private var nextOffset: Offset
 
     /// The position of the next batch, or of the damage.
@@ -19,7 +19,7 @@ package struct SegmentScanner {
     package init(_ file: any File, from position: Int = 0, offset: Offset, fileSize: Int) {
         self.fileSize = fileSize
         self.position = position
-        blocks = SegmentBlocks(file, end: fileSize)
+        blocks = BufferedBatchReader(file, end: fileSize)
         nextOffset = offset
     }
 

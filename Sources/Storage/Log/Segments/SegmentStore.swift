@@ -1,38 +1,39 @@
-// Where the files of a log's segments lie. A `Segment` reads through its store alone; only a local store is written to.
+// Abstracts the location of a log's segment files. A `Segment` reads only through its store, and only local stores are
+// writable.
 //
-// All functions may block, so a store must be as quick as a disk. What is in a bucket becomes a local file first
-// (`CachedChunk`).
+// All methods are blocking, so a store must be about as fast as a local disk. Tiered storage data is first downloaded
+// to a local file (`CachedChunk`).
 
 package import Basics
 package import Bytes
 package import Environment
 
 package protocol SegmentStore: Sendable {
-    /// Opens a file of the segment that begins at `base`, for reads of ranges. With `mayChange` a local one can be
-    /// truncated and synced, too.
-    func open(_ base: Offset, kind: SegmentFileKind, mayChange: Bool) throws(StorageError) -> any File
+    /// Opens a file of the segment at `base` for range reads. With `isWritable`, a local file can also be truncated and
+    /// synced.
+    func open(_ base: Offset, kind: SegmentFileKind, isWritable: Bool) throws(StorageError) -> any File
     /// All bytes of a small file; nil if the segment has none of this kind.
     func content(_ base: Offset, kind: SegmentFileKind) throws(StorageError) -> ByteSlice?
-    /// When the batches of the segment were written last; nil if they are gone.
-    func lastChange(_ base: Offset) throws(StorageError) -> Timestamp?
-    /// The name of a file for people.
+    /// The modification time of the segment's .log file, or nil if it no longer exists.
+    func lastModified(_ base: Offset) throws(StorageError) -> Timestamp?
+    /// A human-readable path for the file.
     func path(_ base: Offset, kind: SegmentFileKind) -> String
 }
 
-/// The directory of a partition.
+/// A store backed by a local partition directory.
 struct LocalSegmentStore: SegmentStore {
     let directory: String
     let fileSystem: any FileSystem
 
-    func open(_ base: Offset, kind: SegmentFileKind, mayChange: Bool) throws(StorageError) -> any File {
-        try fileSystem.storage.open(path(base, kind: kind), mode: mayChange ? .update : .read)
+    func open(_ base: Offset, kind: SegmentFileKind, isWritable: Bool) throws(StorageError) -> any File {
+        try fileSystem.storage.open(path(base, kind: kind), mode: isWritable ? .update : .read)
     }
 
     func content(_ base: Offset, kind: SegmentFileKind) throws(StorageError) -> ByteSlice? {
         try CheckpointFile.content(path(base, kind: kind), fileSystem: fileSystem)
     }
 
-    func lastChange(_ base: Offset) throws(StorageError) -> Timestamp? {
+    func lastModified(_ base: Offset) throws(StorageError) -> Timestamp? {
         try fileSystem.storage.attributes(path(base, kind: .log)).map { Timestamp(milliseconds: $0.modified) }
     }
 

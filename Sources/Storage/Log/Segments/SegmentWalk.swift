@@ -1,9 +1,13 @@
-// A scan of a .log file that finds damaged batches and continues after them.
+// Scans a .log file, reporting damaged batches and continuing after them.
 //
-// The checksum does not cover base offset, length, leader epoch and magic of a batch. A wrong length or magic is
-// visible by itself. A wrong base offset does not fit between those of the neighbours and `bound`, unless compaction
-// left a gap there. A wrong leader epoch differs from the log's list of epochs; if those of the neighbours differ, too,
-// the list is wrong, and the batches are good. So a batch counts as good only after the next one was read.
+// A batch's checksum does not cover its base offset, length, leader epoch or magic byte:
+//
+// - A wrong length or magic byte is detectable from the batch alone.
+// - A wrong base offset conflicts with the neighboring batches or `bound`, unless compaction left a gap there.
+// - A wrong leader epoch conflicts with the log's epoch cache. If a neighbor conflicts too, the cache is assumed to be
+//   wrong and the batches valid.
+//
+// A batch is therefore reported as valid only after the next one has been read.
 
 package import Basics
 import Bytes
@@ -17,14 +21,15 @@ package struct SegmentWalk {
         /// No batch has an offset below this.
         package var nextOffset: Offset
         package var leaderEpoch: LeaderEpoch?
-        /// The base offset of the first batch was verified before.
-        package var isCertain = false
+        /// The first batch's base offset has already been verified.
+        package var isOffsetVerified = false
 
-        package init(position: Int, nextOffset: Offset, leaderEpoch: LeaderEpoch? = nil, isCertain: Bool = false) {
+        package init(position: Int, nextOffset: Offset, leaderEpoch: LeaderEpoch? = nil, isOffsetVerified: Bool = false)
+        {
             self.position = position
             self.nextOffset = nextOffset
             self.leaderEpoch = leaderEpoch
-            self.isCertain = isCertain
+            self.isOffsetVerified = isOffsetVerified
         }
     }
 
@@ -44,8 +49,8 @@ package struct SegmentWalk {
     private struct Candidate {
         var batch: RecordBatch
         var position: Int
-        /// It begins at the offset after the batch before.
-        var isCertain: Bool
+        /// The base offset is confirmed, because it directly follows the previous batch.
+        var isOffsetVerified: Bool
 
         var header: BatchHeader { batch.header }
         var bytes: Range<Int> { position..<position + batch.bytes.count }
@@ -56,35 +61,35 @@ package struct SegmentWalk {
     private let bound: Offset
     private let epochs: LeaderEpochs
     private let epochsEnd: Offset
-    private let readable: Int
-    private var blocks: SegmentBlocks
+    private let readableEnd: Int
+    private var blocks: BufferedBatchReader
     private var position: Int
     /// The offset after the last batch that `next` returned.
     private var nextOffset: Offset
     private var leaderEpoch: LeaderEpoch?
-    private var isFirstCertain: Bool
+    private var isFirstOffsetVerified: Bool
     private var candidate: Candidate?
-    /// Damage after the candidate.
-    private var open: (bytes: Range<Int>, cause: DamageCause)?
+    /// Damage after the candidate that has not been reported yet.
+    private var pendingDamage: (bytes: Range<Int>, cause: DamageCause)?
     private var ready: [Step] = []
 
-    /// Begins a walk to `end`. All offsets must be below `bound`. `epochs` counts only below `epochsEnd`. A walk that
-    /// needs bytes at `readable` or later throws `.wouldBlock`.
+    /// Starts a scan up to `end`. All offsets must be below `bound`. `epochs` is trusted only below `epochsEnd`.
+    /// Reading at or beyond `readableEnd` throws `.wouldBlock`.
     package init(
         _ file: any File, start: Start, end: Int, bound: Offset, epochs: LeaderEpochs, epochsEnd: Offset = Offset(.max),
-        readable: Int = .max
+        readableEnd: Int = .max
     ) {
         self.file = file
         self.end = end
         self.bound = bound
         self.epochs = epochs
         self.epochsEnd = epochsEnd
-        self.readable = min(readable, end)
-        blocks = SegmentBlocks(file, end: end, readable: readable)
+        self.readableEnd = min(readableEnd, end)
+        blocks = BufferedBatchReader(file, end: end, readableEnd: readableEnd)
         position = start.position
         nextOffset = start.nextOffset
         leaderEpoch = start.leaderEpoch
-        isFirstCertain = start.isCertain
+        isFirstOffsetVerified = start.isOffsetVerified
     }
 
     /// Returns the next good batch or the next damage; nil at the end.
@@ -106,19 +111,19 @@ package struct SegmentWalk {
             position += batch.bytes.count
             acceptCandidate(batch, at: start)
         case .failure(let cause):
-            position = try resumption(behind: start)
-            extend(start..<position, cause: cause)
+            position = try resumePosition(after: start)
+            extendDamage(start..<position, cause: cause)
         }
     }
 
     // MARK: Reading
 
-    /// Returns the position of the next good batch after the damage at `start`: after the length that the damaged batch
-    /// has, or else wherever one is found.
-    private func resumption(behind start: Int) throws(StorageError) -> Int {
-        guard readable == end else { throw .file(.wouldBlock) }
-        let least = candidate?.header.nextOffset ?? nextOffset
-        guard least < bound else { return end }
+    /// Returns the position of the next valid batch after the damage at `start`. Tries the damaged batch's length field
+    /// first, then searches byte by byte.
+    private func resumePosition(after start: Int) throws(StorageError) -> Int {
+        guard readableEnd == end else { throw .file(.wouldBlock) }
+        let minOffset = candidate?.header.nextOffset ?? nextOffset
+        guard minOffset < bound else { return end }
         let head = try file.storage.read(at: start, count: min(BatchHeader.size, end - start))
         if let header = BatchHeader(head), header.byteCount >= BatchHeader.size, header.byteCount <= end - start {
             let next = start + header.byteCount
@@ -129,13 +134,15 @@ package struct SegmentWalk {
                 if RecordBatch(bytes)?.hasValidChecksum ?? false { return next }
             }
         }
-        return try BatchSearch.goodBatch(in: file, range: start + 1..<end, offsets: least..<bound) ?? end
+        return try BatchSearch.firstValidBatch(in: file, range: start + 1..<end, offsets: minOffset..<bound) ?? end
     }
 
-    // MARK: Decisions
+    // MARK: Validation
 
-    private mutating func extend(_ bytes: Range<Int>, cause: DamageCause) {
-        open = ((open?.bytes.lowerBound ?? bytes.lowerBound)..<bytes.upperBound, open?.cause ?? cause)
+    private mutating func extendDamage(_ bytes: Range<Int>, cause: DamageCause) {
+        pendingDamage = (
+            (pendingDamage?.bytes.lowerBound ?? bytes.lowerBound)..<bytes.upperBound, pendingDamage?.cause ?? cause
+        )
     }
 
     private mutating func acceptCandidate(_ batch: RecordBatch, at start: Int) {
@@ -143,60 +150,62 @@ package struct SegmentWalk {
         if header.baseOffset < candidate?.header.nextOffset ?? nextOffset || header.lastOffset >= bound {
             let bytes = start..<start + batch.bytes.count
             let cause = DamageCause.badOffset(header.baseOffset)
-            guard let known = candidate, !known.isCertain, header.lastOffset < bound, header.baseOffset >= nextOffset
+            guard let previous = candidate, !previous.isOffsetVerified, header.lastOffset < bound,
+                header.baseOffset >= nextOffset
             else {
-                return extend(bytes, cause: cause)
+                return extendDamage(bytes, cause: cause)
             }
-            // The candidate is damaged. This batch is good if it fits after the batches before, with room for the
-            // candidate.
-            open = (
-                known.position..<(open?.bytes.upperBound ?? known.bytes.upperBound), .badOffset(known.header.baseOffset)
+            // The candidate's offset is corrupt. This batch is valid if it follows the earlier batches with a gap of
+            // exactly the candidate's offset count.
+            pendingDamage = (
+                previous.position..<(pendingDamage?.bytes.upperBound ?? previous.bytes.upperBound),
+                .badOffset(previous.header.baseOffset)
             )
             candidate = nil
-            guard header.baseOffset == nextOffset + Int64(known.header.lastOffsetDelta) + 1 else {
-                return extend(bytes, cause: cause)
+            guard header.baseOffset == nextOffset + Int64(previous.header.lastOffsetDelta) + 1 else {
+                return extendDamage(bytes, cause: cause)
             }
         }
-        let least = candidate?.header.nextOffset ?? nextOffset
-        let isCertain = isFirstCertain || (open == nil && header.baseOffset == least)
-        isFirstCertain = false
+        let minOffset = candidate?.header.nextOffset ?? nextOffset
+        let isOffsetVerified = isFirstOffsetVerified || (pendingDamage == nil && header.baseOffset == minOffset)
+        isFirstOffsetVerified = false
         emitCandidate(below: header.baseOffset, before: header)
-        candidate = Candidate(batch: batch, position: start, isCertain: isCertain)
+        candidate = Candidate(batch: batch, position: start, isOffsetVerified: isOffsetVerified)
     }
 
-    /// Whether the list of epochs has another one than `epoch` at `offset`. Very old batches have no epoch.
-    private func isDenied(_ epoch: LeaderEpoch, at offset: Offset) -> Bool {
-        guard epoch != .none, offset < epochsEnd, let known = epochs.epoch(at: offset) else { return false }
-        return known != epoch
+    /// Whether the epoch cache lists a different epoch at `offset`. Very old batches have no epoch.
+    private func conflictsWithEpochCache(_ epoch: LeaderEpoch, at offset: Offset) -> Bool {
+        guard epoch != .none, offset < epochsEnd, let previous = epochs.epoch(at: offset) else { return false }
+        return previous != epoch
     }
 
-    /// Whether the list of epochs contradicts `header`, but neither of its neighbours.
+    /// Whether the epoch cache contradicts `header` but neither of its neighbors.
     private func hasWrongEpoch(_ header: BatchHeader, before next: BatchHeader?) -> Bool {
-        guard isDenied(header.leaderEpoch, at: header.baseOffset) else { return false }
-        let isListWrong =
-            (leaderEpoch.map { isDenied($0, at: nextOffset + -1) } ?? false)
-            || (next.map { isDenied($0.leaderEpoch, at: $0.baseOffset) } ?? false)
-        return !isListWrong
+        guard conflictsWithEpochCache(header.leaderEpoch, at: header.baseOffset) else { return false }
+        let isCacheWrong =
+            (leaderEpoch.map { conflictsWithEpochCache($0, at: nextOffset + -1) } ?? false)
+            || (next.map { conflictsWithEpochCache($0.leaderEpoch, at: $0.baseOffset) } ?? false)
+        return !isCacheWrong
     }
 
     /// Adds the candidate to the results, and the damage after it. `offset` is the base offset of the following batch,
     /// `next`.
     private mutating func emitCandidate(below offset: Offset, before next: BatchHeader? = nil) {
-        if let known = candidate {
+        if let previous = candidate {
             candidate = nil
-            if hasWrongEpoch(known.header, before: next) {
-                let end = open?.bytes.upperBound ?? known.bytes.upperBound
-                open = (known.position..<end, .badEpoch(known.header.leaderEpoch))
+            if hasWrongEpoch(previous.header, before: next) {
+                let end = pendingDamage?.bytes.upperBound ?? previous.bytes.upperBound
+                pendingDamage = (previous.position..<end, .badEpoch(previous.header.leaderEpoch))
             } else {
-                ready.append(.batch(known.batch, position: known.position))
-                nextOffset = known.header.nextOffset
-                leaderEpoch = known.header.leaderEpoch
+                ready.append(.batch(previous.batch, position: previous.position))
+                nextOffset = previous.header.nextOffset
+                leaderEpoch = previous.header.leaderEpoch
             }
         }
-        if let found = open {
+        if let found = pendingDamage {
             ready.append(
                 .damage(Damage(bytes: found.bytes, offsets: nextOffset..<max(nextOffset, offset), cause: found.cause)))
-            open = nil
+            pendingDamage = nil
         }
     }
 }

@@ -1,22 +1,21 @@
-// The two sparse indexes of a segment, `OffsetIndex` and `TimeIndex`: a file of entries of one size, big-endian and
-// ascending.
+// The shared implementation of `OffsetIndex` and `TimeIndex`: a file of fixed-size, big-endian entries in ascending
+// order.
 //
-// The entries of the active segment are in memory; the file of a sealed segment is read through a window.
+// The active segment's entries are in memory. A sealed segment's index file is memory-mapped (`ReadWindow`).
 
 package import Bytes
 package import Environment
 
 /// An entry of a sparse index.
 package protocol SparseIndexEntry: Hashable, Sendable {
-    /// Its size in the file.
+    /// The encoded size of an entry.
     static var byteCount: Int { get }
     init(_ bytes: ByteSlice, at position: Int)
     init(_ window: StorageWindow, at position: Int) throws(StorageError)
     func write(to writer: inout ByteWriter)
     /// Whether no field is negative.
-    var isPossible: Bool { get }
-    /// Whether all fields are 0, as at the end of a file after a crash of Kafka, which allocates the whole file in
-    /// advance.
+    var isValid: Bool { get }
+    /// Whether all fields are 0. Kafka preallocates index files, so they end in zeros after a crash.
     var isZero: Bool { get }
     /// Whether the entry may follow `last`.
     func follows(_ last: Self) -> Bool
@@ -29,8 +28,9 @@ package struct SparseIndex<IndexEntry: SparseIndexEntry>: Sendable {
     package private(set) var entries: [Entry] = []
     private var window: (any ReadWindow)?
     private var windowEntryCount = 0
-    /// The number of entries that one call of `isResident` covers: the system call costs more than the range.
-    private static var askedAtOnce: Int { (128 << 10) / entrySize }
+    /// The number of entries covered by one `isResident` call. The system call overhead outweighs the cost of a larger
+    /// range.
+    private static var entriesPerResidencyCheck: Int { (128 << 10) / entrySize }
 
     /// An empty index, for an active segment.
     package init() {}
@@ -41,13 +41,13 @@ package struct SparseIndex<IndexEntry: SparseIndexEntry>: Sendable {
         windowEntryCount = window.count / Self.entrySize
     }
 
-    /// Loads an index into memory, to append to it. Ignores the rest from the first invalid or unordered entry on.
+    /// Loads an index into memory for appending. Stops at the first invalid or out-of-order entry.
     package init(decoding bytes: ByteSlice) {
         var position = 0
         while position + Self.entrySize <= bytes.count {
             let entry = Entry(bytes, at: position)
-            // A single entry of zeros is one: a first record with offset 0.
-            guard entry.isPossible, entries.last.map(entry.follows) ?? (!entry.isZero || bytes.count <= Self.entrySize)
+            // An all-zero entry is valid if it is the only one in the file: it describes a first record with offset 0.
+            guard entry.isValid, entries.last.map(entry.follows) ?? (!entry.isZero || bytes.count <= Self.entrySize)
             else {
                 break
             }
@@ -56,7 +56,7 @@ package struct SparseIndex<IndexEntry: SparseIndexEntry>: Sendable {
         }
     }
 
-    /// Whether entries are read through a window. Such an index does not grow, and a read may wait for the disk.
+    /// Whether the index is memory-mapped. A mapped index is immutable, and reading it may block on disk I/O.
     var isMapped: Bool { window != nil }
 
     package var count: Int { window == nil ? entries.count : windowEntryCount }
@@ -64,7 +64,7 @@ package struct SparseIndex<IndexEntry: SparseIndexEntry>: Sendable {
     /// Appends `entry`, unless the index ends with it or with a later one.
     package mutating func append(_ entry: Entry) {
         precondition(window == nil, "a sealed index does not grow")
-        guard entry.isPossible, entries.last.map(entry.follows) ?? true else { return }
+        guard entry.isValid, entries.last.map(entry.follows) ?? true else { return }
         entries.append(entry)
     }
 
@@ -89,11 +89,11 @@ package struct SparseIndex<IndexEntry: SparseIndexEntry>: Sendable {
         guard let window else { return entries[index] }
         let position = index * Self.entrySize
         if !mayWait, !resident.contains(index) {
-            let start = index / Self.askedAtOnce * Self.askedAtOnce
-            let asked = start..<min(count, start + Self.askedAtOnce)
-            let bytes = asked.lowerBound * Self.entrySize..<asked.upperBound * Self.entrySize
+            let start = index / Self.entriesPerResidencyCheck * Self.entriesPerResidencyCheck
+            let checked = start..<min(count, start + Self.entriesPerResidencyCheck)
+            let bytes = checked.lowerBound * Self.entrySize..<checked.upperBound * Self.entrySize
             if window.isResident(bytes) {
-                resident = asked
+                resident = checked
             } else if !window.isResident(position..<position + Self.entrySize) {
                 throw .file(.wouldBlock)
             }
@@ -106,7 +106,7 @@ package struct SparseIndex<IndexEntry: SparseIndexEntry>: Sendable {
         count == 0 ? nil : try entry(at: count - 1, mayWait: mayWait)
     }
 
-    /// The number of entries for which `isBelow` returns true. They stand before all others.
+    /// Counts the entries that satisfy `isBelow`, by binary search. They must precede all other entries.
     func count(
         _ mayWait: Bool, resident: inout Range<Int>, where isBelow: (Entry) -> Bool
     ) throws(StorageError) -> Int {

@@ -2,13 +2,13 @@
 //
 //     entry:  timestamp int64 | relative offset int32       12 bytes, timestamps and offsets ascending
 //
-// An entry says: of the records up to base + relative, the greatest timestamp is `timestamp`, and the batch that ends
-// at that offset has it.
+// An entry holds the maximum timestamp of all records up to base + relative. The batch that ends at that offset
+// contains the timestamp.
 
 package import Basics
 package import Bytes
 
-/// The greatest timestamps of a segment, with their offsets.
+/// A sparse map from a segment's running maximum timestamp to offsets.
 package typealias TimeIndex = SparseIndex<TimeIndexEntry>
 
 package struct TimeIndexEntry: SparseIndexEntry {
@@ -37,7 +37,7 @@ package struct TimeIndexEntry: SparseIndexEntry {
         writer.writeInteger(relativeOffset)
     }
 
-    package var isPossible: Bool { timestamp.milliseconds >= 0 && relativeOffset >= 0 }
+    package var isValid: Bool { timestamp.milliseconds >= 0 && relativeOffset >= 0 }
     package var isZero: Bool { timestamp.milliseconds == 0 && relativeOffset == 0 }
 
     package func follows(_ last: Self) -> Bool { timestamp > last.timestamp && relativeOffset >= last.relativeOffset }

@@ -1,7 +1,7 @@
-// The compression types of record batches, with compression and decompression.
+// Compresses and decompresses record batches.
 //
-// Compression takes and returns whole bytes. `Decompressor` fills blocks of the caller and limits the total, so that a
-// few kilobytes that expand to gigabytes cost one block. Each codec has one file, the only one that calls its library.
+// Compression works on whole buffers. `Decompressor` streams into caller-provided blocks and limits the total output,
+// so a decompression bomb uses only one block of memory. Each codec's library is called from a single file.
 
 package import Bytes
 
@@ -37,10 +37,10 @@ package enum CompressionError: Error, Hashable, Sendable {
 }
 
 extension CompressionType {
-    /// Compresses `bytes`. `level` is limited to `levels`; nil is the default of the codec. Throws `tooLarge` if a
-    /// batch cannot have as many bytes.
+    /// Compresses `bytes`. `level` is clamped to `levels`, and nil selects the codec's default. Throws `tooLarge` if
+    /// the input exceeds the maximum batch payload.
     package func compress(_ bytes: ByteSlice, level: Int? = nil) throws(CompressionError) -> ByteSlice {
-        guard bytes.count <= BatchHeader.maxPayload else { throw .tooLarge(limit: BatchHeader.maxPayload) }
+        guard bytes.count <= BatchHeader.maxPayloadBytes else { throw .tooLarge(limit: BatchHeader.maxPayloadBytes) }
         let level = levels.flatMap { levels in level.map { min(max($0, levels.lowerBound), levels.upperBound) } }
         switch self {
         case .none: return bytes
@@ -73,21 +73,22 @@ extension CompressionType {
 }
 
 extension CompressionType {
-    /// Frees what the libraries keep for the next batches, if there was none since the last call.
-    package static func freeUnneededContexts() {
-        Gzip.freeUnneeded()
-        Lz4.freeUnneeded()
-        Zstd.freeUnneeded()
+    /// Frees the cached codec contexts that have not been used since the previous call.
+    package static func freeIdleContexts() {
+        Gzip.freeIdleContexts()
+        Lz4.freeIdleContexts()
+        Zstd.freeIdleContexts()
     }
 }
 
 /// The decompression stream of one codec.
 protocol DecompressionStream: AnyObject {
-    /// Writes the next bytes to `memory` from `offset` on. Returns their number; 0 only at the end of the stream.
+    /// Decompresses into `memory` at `offset`. Returns the number of bytes written, which is 0 only at the end of the
+    /// stream.
     func read(into memory: Memory, at offset: Int) throws(CompressionError) -> Int
 }
 
-/// A stream of decompressed bytes, for one thread. It cannot be used after an error.
+/// A stream of decompressed bytes. Not thread-safe, and unusable after an error.
 package final class Decompressor {
     private let stream: any DecompressionStream
     private let limit: Int
@@ -106,7 +107,8 @@ package final class Decompressor {
         }
     }
 
-    /// Writes the next bytes to `memory` from `offset` on, as many as fit. Returns their number; 0 only at the end.
+    /// Decompresses as many bytes as fit into `memory` at `offset`. Returns the number written, which is 0 only at the
+    /// end of the stream.
     package func read(into memory: Memory, at offset: Int) throws(CompressionError) -> Int {
         precondition(offset >= 0 && offset < memory.capacity, "room for at least one byte")
         let added = try stream.read(into: memory, at: offset)
@@ -123,9 +125,9 @@ private final class Uncompressed: DecompressionStream {
     init(_ bytes: ByteSlice) { rest = bytes }
 
     func read(into memory: Memory, at offset: Int) -> Int {
-        let part = rest.prefix(memory.capacity - offset)
-        memory.copy(part, to: offset)
-        rest = rest.dropFirst(part.count)
-        return part.count
+        let chunk = rest.prefix(memory.capacity - offset)
+        memory.copy(chunk, to: offset)
+        rest = rest.dropFirst(chunk.count)
+        return chunk.count
     }
 }

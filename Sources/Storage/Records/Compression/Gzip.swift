@@ -1,4 +1,4 @@
-// gzip (RFC 1952) by zlib. Several members count as one stream, as in Java's reader.
+// The gzip codec (RFC 1952), using zlib. Concatenated members are read as one stream, as in Java.
 
 import Bytes
 import CZlib
@@ -8,18 +8,18 @@ import CZlib
 final class Gzip: DecompressionStream {
     /// gzip framing with the largest window.
     private static let windowBits: Int32 = 15 + 16
-    private static let idle = ContextStore()
+    private static let contextPool = CodecContextPool()
 
     private let input: ByteSlice
     private var consumed = 0
-    private var isEnded = false
+    private var isFinished = false
     // Safety: one initialised inflate stream at a fixed address, owned by this object from init to deinit.
     private let stream: UnsafeMutablePointer<z_stream>
 
     init(_ bytes: ByteSlice) throws(CompressionError) {
         input = bytes
-        if let kept = unsafe UnsafeMutablePointer<z_stream>(bitPattern: Gzip.idle.take()) {
-            unsafe stream = kept
+        if let pooled = unsafe UnsafeMutablePointer<z_stream>(bitPattern: Gzip.contextPool.acquire()) {
+            unsafe stream = pooled
             return
         }
         let created = UnsafeMutablePointer<z_stream>.allocate(capacity: 1)
@@ -34,9 +34,9 @@ final class Gzip: DecompressionStream {
     }
 
     deinit {
-        // Safety: the stream is given away or freed here and nowhere else.
+        // Safety: this is the only place where the stream is returned to the pool or freed.
         let isReset = unsafe inflateReset2(stream, Gzip.windowBits) == Z_OK
-        if isReset, Gzip.idle.keep(unsafe UInt(bitPattern: stream)) { return }
+        if isReset, Gzip.contextPool.recycle(unsafe UInt(bitPattern: stream)) { return }
         unsafe Gzip.free(stream)
     }
 
@@ -45,21 +45,21 @@ final class Gzip: DecompressionStream {
         unsafe stream.deallocate()
     }
 
-    /// Frees the streams that nobody has needed since the last call.
-    static func freeUnneeded() {
-        for address in idle.takeUnneeded() {
+    /// Frees the pooled streams that have been idle since the previous call.
+    static func freeIdleContexts() {
+        for address in contextPool.evictIdle() {
             if let stream = unsafe UnsafeMutablePointer<z_stream>(bitPattern: address) { unsafe free(stream) }
         }
     }
 
     func read(into memory: Memory, at offset: Int) throws(CompressionError) -> Int {
-        let room = min(memory.capacity - offset, Int(Int32.max))
-        // Safety: input and output are set to ranges that live during this call, and zlib keeps to them.
-        return try unsafe memory.withMutableBytes(in: offset..<offset + room) { target throws(CompressionError) in
+        let capacity = min(memory.capacity - offset, Int(Int32.max))
+        // Safety: the input and output ranges stay valid during this call, and zlib stays within them.
+        return try unsafe memory.withMutableBytes(in: offset..<offset + capacity) { target throws(CompressionError) in
             unsafe stream.pointee.next_out = unsafe target.baseAddress?.assumingMemoryBound(to: UInt8.self)
-            unsafe stream.pointee.avail_out = UInt32(truncatingIfNeeded: room)
-            while unsafe stream.pointee.avail_out == UInt32(truncatingIfNeeded: room), !isEnded { try step() }
-            return room - Int(unsafe stream.pointee.avail_out)
+            unsafe stream.pointee.avail_out = UInt32(truncatingIfNeeded: capacity)
+            while unsafe stream.pointee.avail_out == UInt32(truncatingIfNeeded: capacity), !isFinished { try step() }
+            return capacity - Int(unsafe stream.pointee.avail_out)
         }
     }
 
@@ -77,7 +77,7 @@ final class Gzip: DecompressionStream {
         switch result {
         case Z_OK: return
         case Z_STREAM_END:
-            if consumed == input.count { isEnded = true } else { unsafe inflateReset(stream) }
+            if consumed == input.count { isFinished = true } else { unsafe inflateReset(stream) }
         case Z_BUF_ERROR: throw .truncated(.gzip)
         case Z_MEM_ERROR: throw .failed(.gzip, "inflate has no memory")
         default: throw .malformed(.gzip, "inflate \(result)")
@@ -88,12 +88,11 @@ final class Gzip: DecompressionStream {
         var stream = unsafe z_stream()
         var result = unsafe deflateInit2_(
             &stream, Int32(truncatingIfNeeded: level ?? -1), Z_DEFLATED, windowBits, 8, Z_DEFAULT_STRATEGY,
-            zlibVersion(),
-            Int32(truncatingIfNeeded: MemoryLayout<z_stream>.size))
+            zlibVersion(), Int32(truncatingIfNeeded: MemoryLayout<z_stream>.size))
         guard result == Z_OK else { throw .failed(.gzip, "deflateInit2 \(result)") }
         defer { unsafe deflateEnd(&stream) }
         let memory = Memory(capacity: Int(unsafe deflateBound(&stream, UInt(bytes.count))))
-        // Safety: the output has the room that the library asked for; both ranges live during the call.
+        // Safety: the output has the size that `deflateBound` requires, and both ranges stay valid during the call.
         unsafe memory.withMutableBytes(in: 0..<memory.capacity) { target in
             unsafe bytes.withUnsafeBytes { source in
                 let start = unsafe source.baseAddress?.assumingMemoryBound(to: UInt8.self)

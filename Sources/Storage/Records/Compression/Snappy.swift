@@ -1,10 +1,11 @@
-// Snappy by libsnappy, in both forms that clients send.
+// The Snappy codec, using libsnappy. Kafka clients send two formats:
 //
 //     framed (Java):    82 53 4e 41 50 50 59 00 | version int32 | compatible int32 | { length int32, block } ...
 //     raw (librdkafka): one block
 //
-// All integers are big-endian. A frame header may be repeated between blocks (joined streams). A block begins with its
-// decompressed size. Three bytes of a block expand to at most 64. A larger size is an error before memory is allocated.
+// All integers are big-endian. In concatenated streams, the frame header may reappear between blocks. A block starts
+// with its decompressed size. Three compressed bytes expand to at most 64, so a larger claimed size is rejected before
+// any memory is allocated.
 
 import Bytes
 import CSnappy
@@ -13,7 +14,7 @@ import CSnappy
 final class Snappy: DecompressionStream {
     private static let magic: [UInt8] = [0x82, 0x53, 0x4e, 0x41, 0x50, 0x50, 0x59, 0]
     private static let headerSize = 16
-    /// The first four bytes of the frame header, in the place of a block's length.
+    /// The first four bytes of the frame header when read as a block length.
     private static let magicLength: Int32 = -2_108_469_695
     private static let blockSize = 32 * 1024
 
@@ -34,10 +35,10 @@ final class Snappy: DecompressionStream {
             block = isFramed ? try nextFramed() : try Snappy.decompress(rest, limit: limit)
             if !isFramed { rest = .empty }
         }
-        let part = block.prefix(memory.capacity - offset)
-        memory.copy(part, to: offset)
-        block = block.dropFirst(part.count)
-        return part.count
+        let chunk = block.prefix(memory.capacity - offset)
+        memory.copy(chunk, to: offset)
+        block = block.dropFirst(chunk.count)
+        return chunk.count
     }
 
     private func nextFramed() throws(CompressionError) -> ByteSlice {
@@ -57,13 +58,13 @@ final class Snappy: DecompressionStream {
     }
 
     private static func decompress(_ source: ByteSlice, limit: Int) throws(CompressionError) -> ByteSlice {
-        // Safety: the ranges live during the calls; the output is as long as the library says that it must be.
+        // Safety: the ranges stay valid during the calls, and the output has the size that the library requires.
         var length = 0
-        let known = unsafe source.withUnsafeBytes { bytes in
+        let lengthStatus = unsafe source.withUnsafeBytes { bytes in
             unsafe snappy_uncompressed_length(
                 bytes.baseAddress?.assumingMemoryBound(to: CChar.self), bytes.count, &length)
         }
-        guard known == SNAPPY_OK else { throw .malformed(.snappy, "block length") }
+        guard lengthStatus == SNAPPY_OK else { throw .malformed(.snappy, "block length") }
         guard length <= source.count * 22 else {
             throw .malformed(.snappy, "a block claims more decompressed bytes than it can have")
         }
@@ -80,7 +81,7 @@ final class Snappy: DecompressionStream {
         return ByteSlice(memory, offset: 0, count: length)
     }
 
-    /// The framed form, in blocks of 32 KiB.
+    /// Compresses to the framed format, in 32 KiB blocks.
     static func compress(_ bytes: ByteSlice) throws(CompressionError) -> ByteSlice {
         let blocks = (bytes.count + blockSize - 1) / blockSize
         let bound = blocks * (4 + snappy_max_compressed_length(blockSize))
@@ -98,11 +99,11 @@ final class Snappy: DecompressionStream {
         return writer.finishSlice()
     }
 
-    /// The raw form.
+    /// Compresses to the raw format.
     static func compressBlock(_ bytes: ByteSlice) throws(CompressionError) -> ByteSlice {
         var length = snappy_max_compressed_length(bytes.count)
         let memory = Memory(capacity: length)
-        // Safety: both ranges live during the call; the output has the room that the library asks for.
+        // Safety: both ranges stay valid during the call, and the output has the size that the library requires.
         let result = unsafe memory.withMutableBytes(in: 0..<length) { target in
             unsafe bytes.withUnsafeBytes { source in
                 unsafe snappy_compress(

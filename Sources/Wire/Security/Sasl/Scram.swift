@@ -135,8 +135,7 @@ struct ScramServer {
         // The GS2 header: "n" for no channel binding, then an optional authorization identity.
         let parts = message.split(separator: UInt8(ascii: ","), maxSplits: 2, omittingEmptySubsequences: false)
         guard parts.count == 3, parts[0].elementsEqual("n".utf8), let first = ScramMessage(parts[2]),
-            let escaped = first["n"],
-            let clientNonce = first["r"], !clientNonce.isEmpty
+            let escaped = first["n"], let clientNonce = first["r"], !clientNonce.isEmpty
         else { throw malformed }
         let user = try Principal(checked: SaslName.unescaped(escaped)).name
         guard parts[1].isEmpty || parts[1].elementsEqual("a=\(escaped)".utf8) else {
@@ -229,8 +228,7 @@ struct ScramClient {
             return nil
         }
         guard let combinedNonce = reply["r"], combinedNonce.hasPrefix(nonce), combinedNonce.count > nonce.count,
-            let salt = reply.decoded("s"),
-            let iterations = reply["i"].flatMap({ Int($0) })
+            let salt = reply.decoded("s"), let iterations = reply["i"].flatMap({ Int($0) })
         else { throw SecurityError("the server sent a malformed message") }
         let allowed = ScramMechanism.iterations.lowerBound...ScramClient.maxIterations
         guard allowed.contains(iterations) else {

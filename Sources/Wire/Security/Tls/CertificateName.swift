@@ -7,8 +7,7 @@ package enum CertificateName {
     /// Attributes that Java writes by name. All others are written as an OID with a hexadecimal value.
     private static let names = [
         "2.5.4.3": "CN", "2.5.4.6": "C", "2.5.4.7": "L", "2.5.4.8": "ST", "2.5.4.10": "O", "2.5.4.11": "OU",
-        "2.5.4.9": "STREET",
-        "0.9.2342.19200300.100.1.25": "DC", "0.9.2342.19200300.100.1.1": "UID",
+        "2.5.4.9": "STREET", "0.9.2342.19200300.100.1.25": "DC", "0.9.2342.19200300.100.1.1": "UID",
     ]
     /// The tags of UTF8String, PrintableString, T61String, IA5String, GeneralString and BMPString, whose bytes Java
     /// takes for UTF-8.

@@ -58,8 +58,7 @@ package struct JsonWebKey: Hashable, Sendable {
                 key: Der.sequence([Der.integer(modulus), Der.integer(exponent)]))
         case "EC":
             guard let curve = Der.curves[value["crv"]?.text ?? ""], let x = number("x"), let y = number("y"),
-                x.count == curve.size,
-                y.count == curve.size
+                x.count == curve.size, y.count == curve.size
             else { return nil }
             kind = .curve(size: curve.size)
             encoded = Der.publicKey([Der.curve, curve.name], key: [4] + x + y)
@@ -88,8 +87,7 @@ package struct JsonWebKey: Hashable, Sendable {
         let isPss = if case .pss = algorithm { true } else { false }
         let isValid = unsafe martlet_verify(
             algorithm.bits, isPss ? 1 : 0, encoded, encoded.count, token.signedBytes, token.signedBytes.count,
-            signature,
-            signature.count)
+            signature, signature.count)
         return isValid != 0
     }
 }

@@ -62,8 +62,7 @@ extension TokenSource {
         let isEncoded = first("sasl.oauthbearer.header.urlencode")?.lowercased() == "true"
         self.init(
             .issuer(request.forToken(client: id, secret: secret, scope: scope, isEncoded: isEncoded)),
-            extensions: extensions,
-            clock: clock)
+            extensions: extensions, clock: clock)
     }
 }
 

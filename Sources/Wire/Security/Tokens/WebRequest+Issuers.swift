@@ -22,7 +22,7 @@ extension WebRequest {
                 "\(store.source) has no certificates in PEM, which the issuer of tokens needs; `openssl pkcs12 -in \(path) -nokeys`"
                     + " prints those of a PKCS#12 file")
         }
-        trustedFile = path
+        caFile = path
     }
 
     /// Sends the request. `completion` runs on a thread of its own.

@@ -25,7 +25,7 @@ enum FuzzReplay {
 private let directory = "d/" + MetadataStore.partition.description + "/"
 
 private func fuzzQuorumState(_ bytes: [UInt8]) {
-    let files = MemoryFiles([directory + MetadataStore.stateName: bytes])
+    let files = MemoryFiles([directory + MetadataStore.stateFileName: bytes])
     let store = MetadataStore(logDirectory: "d", fileSystem: files)
     guard let state = try? store.readState(), (try? store.write(state)) != nil else { return }
     precondition((try? store.readState()) == state, "the quorum's state reads as written")
@@ -51,7 +51,7 @@ private func fuzzSnapshot(_ input: inout Input) {
     guard let batches = try? store.batches(of: found[0]) else { return }
     precondition(batches.reduce(0) { $0 + $1.bytes.count } == content.count, "a snapshot that is taken is taken whole")
     for batch in batches {
-        for record in (try? batch.plainRecords(expansionLimit: 1 << 20)) ?? [] {
+        for record in (try? batch.plainRecords(maxDecompressedBytes: 1 << 20)) ?? [] {
             _ = record.record.value.flatMap { try? MetadataRecord(decoding: ByteSlice($0)) }
         }
     }

@@ -41,7 +41,7 @@ struct DamagedDirectory {
         let logs = try LogDirectory(root, fileSystem: files)
         try logs.createPartitions([plain, compacted], topicId: Uuid(high: 1, low: 2))
         var checkpoints = LogDirectory.Checkpoints()
-        var shapes: [TopicPartition: LogShape] = [:]
+        var shapes: [TopicPartition: LogFingerprint] = [:]
         for partition in [plain, compacted] {
             let log = try open(partition, logs, LogDirectory.Checkpoints())
             for index in 0..<30 {
@@ -50,16 +50,16 @@ struct DamagedDirectory {
             }
             if partition == compacted { try compact(log) }
             try log.close()
-            shapes[partition] = log.shape
+            shapes[partition] = log.fingerprint
             checkpoints.recoveryPoints[partition] = log.endOffset
             checkpoints.highWatermarks[partition] = log.endOffset
-            checkpoints.cleanedOffsets[partition] = log.compaction.cleaned
+            checkpoints.cleanedOffsets[partition] = log.compaction.cleanedOffset
         }
         checkpoints.startOffsets[plain] = Offset(1)
         let known = checkpoints
         try logs.write { known }
-        try logs.writeCleaned { OffsetCheckpoint(known.cleanedOffsets) }
-        try logs.writeCleanShutdownMarker(brokerEpoch: 7, shapes: shapes)
+        try logs.writeCleanerCheckpoint { OffsetCheckpoint(known.cleanedOffsets) }
+        try logs.writeCleanShutdownMarker(brokerEpoch: 7, fingerprints: shapes)
         return files.all
     }
 
@@ -117,7 +117,8 @@ struct DamagedDirectory {
         let range = try log.cleanableRange(stable: log.endOffset, now: now)
         guard range.end > range.firstDirty else { return }
         let run = try CompactionRun(
-            log, range: range, table: CompactionRun.Table(bytes: 1 << 12, loadFactor: 0.9, seed: (3, 4)), now: now)
+            log, range: range, offsetMap: CompactionRun.OffsetMapOptions(bytes: 1 << 12, loadFactor: 0.9, seed: (3, 4)),
+            now: now)
         while true {
             guard let cleaned = try run.step().cleaned else { continue }
             return log.recordCompacted(below: cleaned)
@@ -128,7 +129,7 @@ struct DamagedDirectory {
     private static func read(_ log: PartitionLog) {
         var offset = log.startOffset
         while offset < log.endOffset {
-            guard let answer = try? log.read(from: offset, limit: log.endOffset, maxCount: 500, wholeFirst: true),
+            guard let answer = try? log.read(from: offset, limit: log.endOffset, maxBytes: 500, minOneBatch: true),
                 let region = answer.region, let file = region.source as? any File,
                 let bytes = try? file.read(at: region.position, count: region.count)
             else {
@@ -160,7 +161,7 @@ struct DamagedDirectory {
             _ = try? log.expiry(now: Timestamp(milliseconds: 1_000_000_000_000), highWatermark: log.endOffset)
             if partition == compacted { try? compact(log) }
             read(log)
-            _ = try? log.batches(from: log.startOffset, maxCount: 300)
+            _ = try? log.batches(from: log.startOffset, maxBytes: 300)
             _ = try? log.truncate(to: Offset((log.startOffset.rawValue + log.endOffset.rawValue) / 2))
             read(log)
             log.advanceStart(to: log.endOffset)
@@ -179,7 +180,7 @@ struct DamagedDirectory {
             var ends: [TopicPartition: Offset] = [:]
             for partition in try checked.partitions() {
                 let directory = checked.directory(of: partition)
-                try LogRepair.finishInterrupted(directory, fileSystem: memory)
+                try LogRepair.recoverInterruptedSwaps(directory, fileSystem: memory)
                 let report = try checked.check(partition)
                 var repair = LogRepair(
                     directory, fileSystem: memory, report: report, configuration: configuration(of: partition))

@@ -13,29 +13,29 @@ let expansionLimit = 1 << 20
 func fuzzBatch(_ bytes: [UInt8]) {
     guard let batch = RecordBatch(ByteSlice(bytes)) else { return }
     var rules = BatchRules()
-    rules.expansionLimit = expansionLimit
+    rules.maxDecompressedBytes = expansionLimit
     let found = try? batch.validate(rules)
     var records: [Record] = []
     do {
-        var reader = try RecordReader(batch, expansionLimit: expansionLimit)
+        var reader = try RecordReader(batch, maxDecompressedBytes: expansionLimit)
         while let record = try reader.next() {
             records.append(record)
             _ = record.headers
-            _ = try? RecordDelay.due(
+            _ = try? RecordDelay.dueTime(
                 of: record, sent: record.timestamp, now: Timestamp(milliseconds: 1_800_000_000_000))
         }
     } catch {
         precondition(found == nil, "what was validated does not read: \(error)")
         return
     }
-    for raw in RawRecords(batch.bytes, from: BatchHeader.size) { _ = raw.parts(in: batch.bytes) }
+    for raw in RawRecords(batch.bytes, from: BatchHeader.size) { _ = raw.keyAndValue(in: batch.bytes) }
     guard found != nil else { return }
     precondition(records.count == Int(batch.header.recordCount), "a validated batch has the records that it says")
     guard batch.header.baseOffset == .zero else { return }
     for type in CompressionType.allCases {
-        guard let bytes = try? batch.recompressed(type, level: nil, expansionLimit: expansionLimit),
+        guard let bytes = try? batch.recompressed(type, level: nil, maxDecompressedBytes: expansionLimit),
             let again = RecordBatch(bytes), (try? again.validate(rules)) != nil,
-            let reread = try? again.plainRecords(expansionLimit: expansionLimit)
+            let reread = try? again.plainRecords(maxDecompressedBytes: expansionLimit)
         else { preconditionFailure("a validated batch is one in \(type), too") }
         precondition(
             reread.map(\.record) == records.map { PlainRecord(key: $0.key?.array, value: $0.value?.array) },

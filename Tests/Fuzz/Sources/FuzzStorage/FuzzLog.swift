@@ -71,7 +71,7 @@ private func verify(
 private func read(_ log: PartitionLog) {
     var offset = log.startOffset
     while offset < log.endOffset {
-        guard let answer = try? log.read(from: offset, limit: log.endOffset, maxCount: 1 << 20, wholeFirst: true),
+        guard let answer = try? log.read(from: offset, limit: log.endOffset, maxBytes: 1 << 20, minOneBatch: true),
             let region = answer.region, let file = region.source as? any File,
             let bytes = try? file.read(at: region.position, count: region.count)
         else { return }

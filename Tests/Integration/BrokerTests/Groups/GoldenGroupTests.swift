@@ -1,4 +1,4 @@
-// Loads groups and offsets that Apache Kafka wrote.
+// Tests loading groups and committed offsets from log directories written by Apache Kafka.
 
 import Basics
 import Broker
@@ -34,11 +34,11 @@ import Testing
         var committedOffsetsRequireStable: [String: Offsets]
     }
 
-    /// Types of groups that are served.
-    private static let served = ["classic", "consumer"]
+    /// The group types that this test compares.
+    private static let comparedTypes = ["classic", "consumer"]
 
     @Test(arguments: ["clean", "crashed", "torn"])
-    func `groups and offsets of a folder of Kafka are as Kafka says`(_ kind: String) throws {
+    func `groups and offsets loaded from a Kafka log directory match Kafka's`(_ kind: String) throws {
         let suffix = kind == "clean" ? "" : "-" + kind
         let expected = try JSONDecoder().decode(
             Expected.self, from: Data(try Golden.bytes("expected-offsets\(suffix).json")))
@@ -51,29 +51,29 @@ import Testing
                 ])
             let peer = try Peer(port: broker.port)
             for (group, offsets) in expected.committedOffsets.sorted(by: { $0.key < $1.key }) {
-                #expect(try peer.committed(group) == Self.plain(offsets), "\(group)")
+                #expect(try peer.committed(group) == Self.formatted(offsets), "\(group)")
             }
             for (group, offsets) in expected.committedOffsetsRequireStable.sorted(by: { $0.key < $1.key }) {
-                #expect(try peer.committed(group, requireStable: true) == Self.plain(offsets), "\(group)")
+                #expect(try peer.committed(group, requireStable: true) == Self.formatted(offsets), "\(group)")
             }
             let listed = try peer.whenLoaded {
-                let answer = try peer.call(ListGroupsRequest(), version: 5)
-                return (answer.groups, answer.errorCode)
+                let response = try peer.call(ListGroupsRequest(), version: 5)
+                return (response.groups, response.errorCode)
             }
-            let known = listed.filter { Self.served.contains($0.groupType) }.map {
+            let known = listed.filter { Self.comparedTypes.contains($0.groupType) }.map {
                 "\($0.groupId) \($0.protocolType) \($0.groupState) \($0.groupType)"
             }
-            let wanted = expected.groups.filter { Self.served.contains($0.groupType) }.map {
+            let wanted = expected.groups.filter { Self.comparedTypes.contains($0.groupType) }.map {
                 "\($0.groupId) \($0.protocolType) \($0.groupState) \($0.groupType)"
             }
             for entry in wanted { #expect(known.contains(entry), "\(entry) is missing") }
             try Self.checkPending(peer)
-            if kind != "clean" { try Self.checkLivingMember(peer) }
+            if kind != "clean" { try Self.checkActiveMember(peer) }
             try broker.stop()
         }
     }
 
-    private static func plain(_ offsets: Expected.Offsets) -> [String: String] {
+    private static func formatted(_ offsets: Expected.Offsets) -> [String: String] {
         var found: [String: String] = [:]
         for entry in offsets.offsets {
             found["\(entry.topic)-\(entry.partition)"] = "\(entry.offset) \(entry.metadata)"
@@ -81,8 +81,8 @@ import Testing
         return found
     }
 
-    /// An offset of an open transaction. The timeout of the transaction is over by now, so that its coordinator aborts
-    /// it at the start: the offset stays unknown, and those who require stable offsets wait for the abort.
+    /// Checks an offset committed in an open transaction. The transaction has timed out, so its coordinator aborts it
+    /// at startup. The offset never becomes visible, and clients that require stable offsets must wait for the abort.
     private static func checkPending(_ peer: Peer) throws {
         for isStable in [false, true] {
             let request = OffsetFetchRequest {
@@ -101,30 +101,31 @@ import Testing
             }
             let partition = try peer.whenLoaded {
                 let partition = try peer.call(request, version: 9).groups[0].topics[0].partitions[0]
-                let isPassing = isStable && partition.errorCode == .unstableOffsetCommit
-                return (partition, isPassing ? .coordinatorLoadInProgress : partition.errorCode)
+                let isTransient = isStable && partition.errorCode == .unstableOffsetCommit
+                return (partition, isTransient ? .coordinatorLoadInProgress : partition.errorCode)
             }
             #expect(partition.committedOffset == -1 && partition.errorCode == .none)
         }
     }
 
-    /// The static member that was active when Kafka was killed continues with its generation.
-    private static func checkLivingMember(_ peer: Peer) throws {
+    /// Checks that the static member that was active when Kafka was killed is still in its group.
+    private static func checkActiveMember(_ peer: Peer) throws {
         let group = try peer.describeGroup("g-alive")
         #expect(group.groupState == "Stable" && group.members.count == 1)
         let member = try #require(group.members.first)
         #expect(member.groupInstanceId != nil && !member.memberAssignment.isEmpty)
         let join = Peer.join("g-alive", instance: member.groupInstanceId, sessionTimeout: 300_000)
-        // The group has another protocol.
+        // The protocol type does not match the group's.
         let refused = try peer.call(
             JoinGroupRequest {
                 $0 = join
                 $0.protocolType = "connect"
             }, version: 9)
         #expect(refused.errorCode == .inconsistentGroupProtocol)
-        var wide = join
-        wide.protocols += (0..<100).map { number in JoinGroupRequest.JoinGroupRequestProtocol { $0.name = "p\(number)" }
+        var tooManyProtocols = join
+        tooManyProtocols.protocols += (0..<100).map { number in
+            JoinGroupRequest.JoinGroupRequestProtocol { $0.name = "p\(number)" }
         }
-        #expect(try peer.call(wide, version: 9).errorCode == .invalidRequest)
+        #expect(try peer.call(tooManyProtocols, version: 9).errorCode == .invalidRequest)
     }
 }

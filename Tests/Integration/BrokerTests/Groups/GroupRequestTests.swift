@@ -1,4 +1,4 @@
-// Requests that name many groups.
+// Tests requests that list thousands of groups.
 
 import Basics
 import Broker

@@ -1,4 +1,4 @@
-// Groups from the socket to `__consumer_offsets` and back, with restarts.
+// End-to-end tests of classic consumer groups and committed offsets, including broker restarts.
 
 import Basics
 import Broker
@@ -25,7 +25,7 @@ import Testing
         }
     }
 
-    @Test func `transactional ids and share partitions have a coordinator, and invalid keys are rejected`() throws {
+    @Test func `FindCoordinator accepts transaction and share keys and rejects invalid ones`() throws {
         try withBroker(Self.settings) { broker in
             let peer = try Peer(port: broker.port)
             func code(_ type: Int8, _ key: String) throws -> ErrorCode {
@@ -55,16 +55,16 @@ import Testing
             #expect(try peer.commit("a", "t", 9) == .none)
             first.kill()
             let second = try TestBroker(directory: try TestBroker.copy(directory), Self.settings)
-            let again = try Peer(port: second.port)
+            let reconnected = try Peer(port: second.port)
             for group in ["b", "c", "d"] {
-                #expect(try again.committed(group) == ["t-0": "7 \(group)", "t-1": "8 "])
+                #expect(try reconnected.committed(group) == ["t-0": "7 \(group)", "t-1": "8 "])
             }
-            #expect(try again.committed("a") == ["t-0": "9 ", "t-1": "8 "])
+            #expect(try reconnected.committed("a") == ["t-0": "9 ", "t-1": "8 "])
             try second.stop()
         }
     }
 
-    @Test func `rejects commits for unknown partitions and with long metadata`() throws {
+    @Test func `rejects commits for unknown partitions or with oversized metadata`() throws {
         try withBroker(Self.settings) { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("t")
@@ -79,13 +79,13 @@ import Testing
         }
     }
 
-    @Test func `two members share a group, and one without heartbeats is replaced`() throws {
+    @Test func `a group rebalances when a second member joins and when the first leaves`() throws {
         try withBroker(Self.settings) { broker in
             let one = try Peer(port: broker.port)
             let two = try Peer(port: broker.port)
             try one.create("t")
             try one.findCoordinator("g")
-            let first = try one.joined("g")
+            let first = try one.joinGroup("g")
             #expect(first.leader == first.memberId && first.members.count == 1)
             let own = try one.call(
                 Peer.sync("g", first.memberId, first.generationId, [first.memberId: "all"]), version: 5)
@@ -94,16 +94,16 @@ import Testing
             let id = try two.call(Peer.join("g"), version: 9).memberId
             two.send(Peer.join("g", id), version: 9)
             while try one.heartbeat("g", first.memberId, first.generationId) != .rebalanceInProgress {}
-            // It sends no further request.
+            // The first member rejoins.
             let short = Peer.join("g", first.memberId, sessionTimeout: 6000)
             let rejoined = try one.call(short, version: 9)
-            let other = try two.answer(to: JoinGroupRequest.self, version: 9)
+            let other = try two.receiveResponse(to: JoinGroupRequest.self, version: 9)
             #expect(rejoined.generationId == 2 && other.generationId == 2 && rejoined.members.count == 2)
             two.send(Peer.sync("g", id, 2), version: 5)
             let half = try one.call(
                 Peer.sync("g", first.memberId, 2, [first.memberId: "left", id: "right"]), version: 5)
             #expect(half.assignment == text("left"))
-            #expect(try two.answer(to: SyncGroupRequest.self, version: 5).assignment == text("right"))
+            #expect(try two.receiveResponse(to: SyncGroupRequest.self, version: 5).assignment == text("right"))
             #expect(try one.commit("g", "t", 4, generation: 2, member: first.memberId) == .none)
             #expect(try one.commit("g", "t", 5, generation: 1, member: first.memberId) == .illegalGeneration)
             #expect(try one.leave("g", first.memberId) == .none)
@@ -128,26 +128,26 @@ import Testing
         }
     }
 
-    @Test func `a group keeps its members over a restart of its coordinator`() throws {
+    @Test func `a group keeps its members across a coordinator restart`() throws {
         try withDirectory { directory in
             let first = try TestBroker(directory: directory, Self.settings)
             let peer = try Peer(port: first.port)
             try peer.findCoordinator("g")
-            let member = try peer.joined("g")
+            let member = try peer.joinGroup("g")
             _ = try peer.call(Peer.sync("g", member.memberId, 1, [member.memberId: "all"]), version: 5)
             first.kill()
             let second = try TestBroker(directory: try TestBroker.copy(directory), Self.settings)
-            let again = try Peer(port: second.port)
-            let described = try again.describeGroup("g")
+            let reconnected = try Peer(port: second.port)
+            let described = try reconnected.describeGroup("g")
             #expect(described.groupState == "Stable" && described.members.map(\.memberAssignment) == [text("all")])
-            #expect(try again.heartbeat("g", member.memberId, 1) == .none)
-            #expect(try again.leave("g", member.memberId) == .none)
-            #expect(try again.describeGroup("g").groupState == "Empty")
+            #expect(try reconnected.heartbeat("g", member.memberId, 1) == .none)
+            #expect(try reconnected.leave("g", member.memberId) == .none)
+            #expect(try reconnected.describeGroup("g").groupState == "Empty")
             try second.stop()
         }
     }
 
-    @Test func `a stopping broker does not wait for a rebalance`() throws {
+    @Test func `shutdown does not wait for a rebalance`() throws {
         try withDirectory { directory in
             let broker = try TestBroker(
                 directory: directory, Self.settings.merging(["group.initial.rebalance.delay.ms": "60000"]) { $1 })
@@ -160,7 +160,7 @@ import Testing
             peer.send(Peer.join("g", id, rebalanceTimeout: 60000), version: 9)
             _ = try Peer(port: broker.port).describeGroup("g")
             try broker.stop()
-            #expect(try peer.answer(to: JoinGroupRequest.self, version: 9).errorCode == .notCoordinator)
+            #expect(try peer.receiveResponse(to: JoinGroupRequest.self, version: 9).errorCode == .notCoordinator)
         }
     }
 
@@ -172,15 +172,15 @@ import Testing
                 try peer.findCoordinator(group)
                 #expect(try peer.commit(group, "t", 1) == .none)
             }
-            let member = try peer.joined("three")
+            let member = try peer.joinGroup("three")
             func listed(_ states: [String], _ types: [String]) throws -> [String] {
                 let request = ListGroupsRequest {
                     $0.statesFilter = states
                     $0.typesFilter = types
                 }
                 return try peer.whenLoaded {
-                    let answer = try peer.call(request, version: 5)
-                    return (answer.groups.map(\.groupId), answer.errorCode)
+                    let response = try peer.call(request, version: 5)
+                    return (response.groups.map(\.groupId), response.errorCode)
                 }
             }
             #expect(try listed([], []) == ["one", "three", "two"])
@@ -196,7 +196,7 @@ import Testing
         }
     }
 
-    @Test func `offsets of a deleted topic are deleted, and a new topic of its name has none`() throws {
+    @Test func `deleting a topic deletes its offsets, and a recreated topic has none`() throws {
         try withBroker(Self.settings) { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("t")
@@ -205,7 +205,7 @@ import Testing
             #expect(try peer.commit("g", "t", 5) == .none)
             #expect(try peer.commit("g", "u", 6) == .none)
             _ = try peer.call(DeleteTopicsRequest { $0.topicNames = ["t"] }, version: 4)
-            // The removal may not be committed yet: a stable response waits for that.
+            // The offset deletion may not be committed yet. Requiring stable offsets waits for it.
             #expect(try peer.committed("g", requireStable: true) == ["u-0": "6 "])
             try peer.create("t")
             #expect(try peer.committed("g") == ["u-0": "6 "])

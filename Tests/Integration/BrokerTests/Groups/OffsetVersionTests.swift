@@ -1,4 +1,4 @@
-// Offsets in all versions of their requests: topics by name and by id, one group and several.
+// Tests every version of OffsetCommit and OffsetFetch: topics by name or ID, and one group or several.
 
 import Basics
 import Broker
@@ -31,7 +31,7 @@ import Testing
         }
     }
 
-    @Test func `topics are named by their ids since version 10`() throws {
+    @Test func `version 10 identifies topics by ID`() throws {
         try withBroker(Self.settings) { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("t")
@@ -40,7 +40,7 @@ import Testing
             let unknown = Uuid(high: 7, low: 7)
             #expect(try commit(peer, id) == .none)
             #expect(try commit(peer, unknown) == .unknownTopicId)
-            let asked = OffsetFetchRequest {
+            let request = OffsetFetchRequest {
                 $0.groups = [
                     OffsetFetchRequest.OffsetFetchRequestGroup {
                         $0.groupId = "g"
@@ -57,7 +57,7 @@ import Testing
                     },
                 ]
             }
-            let groups = try peer.call(asked, version: 10).groups
+            let groups = try peer.call(request, version: 10).groups
             #expect(groups.map(\.groupId) == ["g", "other"] && groups[1].topics.isEmpty)
             for topic in groups[0].topics {
                 #expect(topic.partitions[0].errorCode == (topic.topicId == id ? .none : .unknownTopicId))
@@ -67,7 +67,7 @@ import Testing
         }
     }
 
-    @Test func `old versions fetch the offsets of one group and get the same ones`() throws {
+    @Test func `older versions commit and fetch the same offsets`() throws {
         try withBroker(Self.settings) { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("t")
@@ -93,11 +93,11 @@ import Testing
         }
     }
 
-    @Test func `NOT_COORDINATOR is where each version of OffsetFetch expects it`() throws {
+    @Test func `each OffsetFetch version reports NOT_COORDINATOR in the expected field`() throws {
         try withBroker(Self.settings) { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("t")
-            // Without a FindCoordinator there is no topic, and so no coordinator.
+            // The offsets topic is created by the first FindCoordinator request, so there is no coordinator yet.
             for version in Int16(1)...7 {
                 let request = OffsetFetchRequest {
                     $0.groupId = "g"

@@ -1,4 +1,4 @@
-// Members of a share group against a whole broker: sessions, deliveries, acknowledgements, and the end of a connection.
+// Tests share consumers against a running broker: sessions, deliveries, acknowledgements, disconnects and dead letters.
 
 import Basics
 import Bytes
@@ -9,7 +9,7 @@ import Records
 import Testing
 
 @Suite struct ShareFetchTests {
-    @Test func `members share the records of a partition, and what one does not finish goes to others`() throws {
+    @Test func `members share a partition, and released records are redelivered`() throws {
         try withShareGroup { broker, producer, topicId in
             for _ in 0..<3 { _ = try producer.produce(try batch(count: 4), to: "jobs") }
             let ann = try ShareMember(broker, "ann", topicId)
@@ -17,7 +17,7 @@ import Testing
             #expect(try ann.fetch(wait: 10_000, max: 4) == ["0-3 x1"])
             #expect(try bob.fetch(wait: 10_000, max: 2, isExact: true) == ["4-5 x1"])
             #expect(try ann.acknowledge([1, 2, 3, 0], from: 0) == .none)
-            // The released record comes with its whole batch, but without the others of it.
+            // The whole batch is returned, but only the released record is acquired.
             #expect(try bob.fetch(max: 1) == ["1-1 x2"])
             #expect(try bob.fetch() == ["6-11 x1"])
             #expect(try ann.acknowledge([1], from: 4) == .invalidRecordState)
@@ -25,23 +25,27 @@ import Testing
         }
     }
 
-    @Test func `a waiting member gets new records, and those of a connection that ends`() throws {
+    @Test func `a waiting member gets new records and those released by a disconnect`() throws {
         try withShareGroup { broker, producer, topicId in
             let bob = try ShareMember(broker, "bob", topicId)
             var ann: ShareMember? = try ShareMember(broker, "ann", topicId)
             bob.peer.send(bob.request(wait: 60_000), version: 2)
             _ = try producer.produce(try batch(count: 2), to: "jobs")
-            #expect(ShareMember.acquired(try bob.peer.answer(to: ShareFetchRequest.self, version: 2)) == ["0-1 x1"])
+            #expect(
+                ShareMember.acquired(try bob.peer.receiveResponse(to: ShareFetchRequest.self, version: 2)) == ["0-1 x1"]
+            )
             _ = try producer.produce(try batch(count: 2), to: "jobs")
             #expect(try ann?.fetch(wait: 10_000) == ["2-3 x1"])
             bob.peer.send(bob.request(wait: 60_000), version: 2)
             ann = nil
-            #expect(ShareMember.acquired(try bob.peer.answer(to: ShareFetchRequest.self, version: 2)) == ["2-3 x2"])
+            #expect(
+                ShareMember.acquired(try bob.peer.receiveResponse(to: ShareFetchRequest.self, version: 2)) == ["2-3 x2"]
+            )
         }
     }
 
-    /// Some clients take 0 for a broker, and move the partition there.
-    @Test func `a response that names no leader has -1`() throws {
+    /// Some clients treat 0 as a broker ID and redirect the partition's requests to it.
+    @Test func `the current leader is -1 when a response has no leader hint`() throws {
         try withShareGroup { broker, producer, topicId in
             _ = try producer.produce(try batch(count: 1), to: "jobs")
             let ann = try ShareMember(broker, "ann", topicId)
@@ -49,13 +53,13 @@ import Testing
                 .currentLeader
             #expect(fetched.leaderId == -1 && fetched.leaderEpoch == -1)
             for offset in [Int64(0), 100] {
-                let leader = try ann.say([1], from: offset).responses[0].partitions[0].currentLeader
+                let leader = try ann.sendAcknowledgement([1], from: offset).responses[0].partitions[0].currentLeader
                 #expect(leader.leaderId == -1 && leader.leaderEpoch == -1)
             }
         }
     }
 
-    @Test func `requests that are out of order or contradict themselves are refused`() throws {
+    @Test func `out-of-order and inconsistent requests are rejected`() throws {
         try withShareGroup { broker, _, topicId in
             let ann = try ShareMember(broker, "ann", topicId)
             #expect(try ann.acknowledge([1], from: 0) == .invalidShareSessionEpoch)
@@ -72,7 +76,7 @@ import Testing
         }
     }
 
-    @Test func `the members of one group may have all sessions that the broker allows`() throws {
+    @Test func `one group can use all of the broker's share sessions`() throws {
         try withShareGroup(["group.share.max.share.sessions": "2"]) { broker, _, topicId in
             let ann = try ShareMember(broker, "ann", topicId)
             let eve = try ShareMember(broker, "eve", topicId)
@@ -90,24 +94,25 @@ import Testing
         }
     }
 
-    @Test func `a member beyond the limit of sessions gets its error when the node stops`() throws {
+    @Test func `a member over the session limit gets its error at shutdown`() throws {
         var refused: Peer?
         try withShareGroup(["group.share.max.share.sessions": "1"]) { broker, _, topicId in
             let ann = try ShareMember(broker, "ann", topicId)
             let eve = try ShareMember(broker, "eve", topicId)
             #expect(try ann.fetch() == [])
-            // One write, so that the response to the first request shows that the other has arrived.
+            // Send both requests in one write, so the first response proves that the second request has arrived.
             eve.peer.write(
                 Peer.bytes(ApiVersionsRequest(), version: 0) + Peer.bytes(eve.request(wait: 30_000), version: 2))
-            _ = try eve.peer.answer(to: ApiVersionsRequest.self, version: 0)
+            _ = try eve.peer.receiveResponse(to: ApiVersionsRequest.self, version: 0)
             refused = eve.peer
         }
-        #expect(try refused?.answer(to: ShareFetchRequest.self, version: 2).errorCode == .shareSessionLimitReached)
+        #expect(
+            try refused?.receiveResponse(to: ShareFetchRequest.self, version: 2).errorCode == .shareSessionLimitReached)
     }
 
-    /// A connection more moves the member to another loop, away from its group or to it.
+    /// Each extra connection shifts the member to the next event loop, which may or may not own its group.
     @Test(arguments: 0..<3)
-    func `a waiting member gets its response when the node stops, whichever loop has its group`(others: Int) throws {
+    func `a waiting fetch completes at shutdown, whichever event loop owns the group`(others: Int) throws {
         var waiting: Peer?
         try withShareGroup { broker, _, topicId in
             let idle = try (0..<others).map { _ in try Peer(port: broker.port) }
@@ -115,14 +120,14 @@ import Testing
             #expect(try ann.fetch() == [])
             ann.peer.write(
                 Peer.bytes(ApiVersionsRequest(), version: 0) + Peer.bytes(ann.request(wait: 60_000), version: 2))
-            _ = try ann.peer.answer(to: ApiVersionsRequest.self, version: 0)
+            _ = try ann.peer.receiveResponse(to: ApiVersionsRequest.self, version: 0)
             waiting = ann.peer
             _ = idle
         }
-        #expect(try waiting?.answer(to: ShareFetchRequest.self, version: 2).errorCode == ErrorCode.none)
+        #expect(try waiting?.receiveResponse(to: ShareFetchRequest.self, version: 2).errorCode == ErrorCode.none)
     }
 
-    @Test func `a member that wants many bytes gets them at once when they are there`() throws {
+    @Test func `a fetch returns immediately when minBytes are available`() throws {
         try withShareGroup { broker, producer, topicId in
             for _ in 0..<3 { _ = try producer.produce(try batch(count: 4), to: "jobs") }
             let ann = try ShareMember(broker, "ann", topicId)
@@ -131,7 +136,7 @@ import Testing
         }
     }
 
-    @Test func `bytes behind a record that another member has count, too`() throws {
+    @Test func `bytes after a record acquired by another member count toward minBytes`() throws {
         try withShareGroup { broker, producer, topicId in
             let records = try batch(count: 4)
             for _ in 0..<3 { _ = try producer.produce(records, to: "jobs") }
@@ -144,29 +149,29 @@ import Testing
         }
     }
 
-    /// Overwrites the format byte of the last of three equal batches.
-    private func damageThirdBatch(_ broker: TestBroker) throws {
+    /// Overwrites the magic byte of the last of three equally sized batches.
+    private func corruptThirdBatch(_ broker: TestBroker) throws {
         let file = try RealFileSystem().open(broker.directory + "/jobs-0/00000000000000000000.log", mode: .update)
         try file.write([ByteSlice([7])], at: try file.size() / 3 * 2 + 16)
     }
 
-    @Test func `records before damage are delivered, though the order of all is known`() throws {
+    @Test func `with key ordering, records before a newly corrupted batch are delivered`() throws {
         try withShareGroup { broker, producer, topicId in
             try producer.configure(32, "workers", "martlet.share.key.order.enable", "true")
             for _ in 0..<3 { _ = try producer.produce(try batch(count: 4, key: nil), to: "jobs") }
             let ann = try ShareMember(broker, "ann", topicId)
             #expect(try ann.fetch(wait: 10_000, max: 4, isExact: true) == ["0-3 x1"])
-            try damageThirdBatch(broker)
+            try corruptThirdBatch(broker)
             #expect(try ann.fetch(wait: 10_000) == ["4-7 x1"])
         }
     }
 
     @Test(arguments: [false, true])
-    func `a damaged batch stops a group only where the damage is`(isOrdered: Bool) throws {
+    func `a group consumes all records up to a corrupt batch`(isOrdered: Bool) throws {
         try withShareGroup { broker, producer, topicId in
             try producer.configure(32, "workers", "martlet.share.key.order.enable", "\(isOrdered)")
             for _ in 0..<3 { _ = try producer.produce(try batch(count: 4, key: nil), to: "jobs") }
-            try damageThirdBatch(broker)
+            try corruptThirdBatch(broker)
             let ann = try ShareMember(broker, "ann", topicId)
             #expect(try ann.fetch(wait: 10_000) == ["0-7 x1"])
             for _ in 0..<2 {
@@ -180,7 +185,7 @@ import Testing
 
     // MARK: Dead letters
 
-    /// A group whose records become dead letters, but with a topic that takes them only if `isReady`.
+    /// Runs `body` with a share group that has a dead-letter topic. The topic accepts dead letters only if `isReady`.
     private func withDeadLetters(
         _ settings: [String: String] = [:], isReady: Bool = true, _ body: (TestBroker, Peer, ShareMember) throws -> Void
     ) throws {
@@ -194,7 +199,7 @@ import Testing
     }
 
     @Test
-    func `a member that has rejected all that it may have gets the next records when the dead letters are written`()
+    func `delivery resumes once a full window of rejected records is dead-lettered`()
         throws
     {
         try withDeadLetters { _, _, ann in
@@ -205,7 +210,7 @@ import Testing
         }
     }
 
-    @Test func `clusters without dead letters drop a rejected record at once`() throws {
+    @Test func `with share.version 1, a rejected record is dropped immediately`() throws {
         try withDeadLetters(isReady: false) { _, producer, ann in
             let downgrade = UpdateFeaturesRequest {
                 $0.featureUpdates = [
@@ -224,23 +229,23 @@ import Testing
         }
     }
 
-    @Test func `the brokers' rules for names hold for each dead letter`() throws {
+    @Test func `the dead-letter topic name prefix is enforced on every write`() throws {
         try withDeadLetters { broker, producer, ann in
             #expect(try producer.configure(4, "", "errors.deadletterqueue.topic.name.prefix", "dead.") == .none)
             #expect(try ann.fetch(wait: 60_000) == ["0-99 x1"])
             #expect(try ann.acknowledge([3], from: 0) == .none)
             var lines: [String] = []
             while lines.isEmpty {
-                // The log has the line soon after the response.
+                // The message is logged shortly after the response.
                 _ = try producer.offset(of: -1, in: "jobs")
-                lines = broker.log.holding("cannot write dead letters")
+                lines = broker.log.containing("cannot write dead letters")
             }
             #expect(lines[0].contains("must begin with dead."), "\(lines)")
             #expect(try producer.records("dlq.jobs", from: 0).isEmpty)
         }
     }
 
-    @Test func `a dead letter has the content of a record as large as its topic allows`() throws {
+    @Test func `a dead letter copies record content up to the topic's size limit`() throws {
         let limits = ["max.message.bytes": "4000000"]
         try withShareGroup(topic: limits) { broker, producer, topicId in
             try producer.create("dlq.jobs", limits.merging(["errors.deadletterqueue.group.enable": "true"]) { $1 })
@@ -258,15 +263,17 @@ import Testing
             #expect(try ann.fetch(wait: 10_000) == ["0-2 x1"])
             #expect(try ann.acknowledge([3], from: 0) == .none)
             #expect(try ann.acknowledge([3, 3], from: 1) == .none)
-            var letters: [Int?] = []
-            while letters.count < 3 {
-                letters += try producer.records("dlq.jobs", from: Int64(letters.count)).map { $0.value?.count }
+            var deadLetterSizes: [Int?] = []
+            while deadLetterSizes.count < 3 {
+                deadLetterSizes += try producer.records("dlq.jobs", from: Int64(deadLetterSizes.count)).map {
+                    $0.value?.count
+                }
             }
-            #expect(letters == sizes)
+            #expect(deadLetterSizes == sizes)
         }
     }
 
-    @Test func `the log says why a topic for dead letters cannot be created`() throws {
+    @Test func `the broker logs why a dead-letter topic cannot be created`() throws {
         let settings = ["errors.deadletterqueue.auto.create.topics.enable": "true", "default.replication.factor": "3"]
         try withShareGroup(settings) { broker, producer, topicId in
             try producer.configure(32, "workers", "errors.deadletterqueue.topic.name", "dlq.jobs")
@@ -276,9 +283,9 @@ import Testing
             #expect(try ann.acknowledge([3], from: 0) == .none)
             var lines: [String] = []
             while lines.isEmpty {
-                // The log has the line soon after the response.
+                // The message is logged shortly after the response.
                 _ = try producer.offset(of: -1, in: "jobs")
-                lines = broker.log.holding("cannot write dead letters")
+                lines = broker.log.containing("cannot write dead letters")
             }
             #expect(lines[0].contains("dlq.jobs") && lines[0].contains("replication factor"), "\(lines)")
         }

@@ -1,4 +1,4 @@
-// A share group in a whole broker: its first assignment, its offsets and lag, and its end.
+// Tests the life cycle of a share group on a running broker: first assignment, offsets, lag and deletion.
 
 import Basics
 import KafkaProtocol
@@ -10,7 +10,9 @@ import Testing
         "group.share.heartbeat.interval.ms": "100", "group.share.assignment.interval.ms": "0",
     ]
 
-    private func beat(_ peer: Peer, _ epoch: Int32, _ topics: [String]? = nil) throws -> ShareGroupHeartbeatResponse {
+    private func heartbeat(_ peer: Peer, _ epoch: Int32, _ topics: [String]? = nil) throws
+        -> ShareGroupHeartbeatResponse
+    {
         let request = ShareGroupHeartbeatRequest {
             $0.groupId = "workers"
             $0.memberId = "one"
@@ -23,7 +25,7 @@ import Testing
     /// Joins, and sends heartbeats until the member has partitions.
     private func join(_ peer: Peer) throws -> [Int32] {
         while true {
-            let response = try beat(peer, 0, ["work"])
+            let response = try heartbeat(peer, 0, ["work"])
             if response.errorCode == .none, let topic = response.assignment?.topicPartitions.first {
                 return topic.partitions.sorted()
             }
@@ -64,7 +66,7 @@ import Testing
             ? response.errorCode : try #require(response.responses.first?.partitions.first).errorCode
     }
 
-    @Test func `a group has partitions, offsets and an end`() throws {
+    @Test func `a share group is assigned partitions, has its offsets altered and is deleted`() throws {
         try withBroker(ShareGroupRequestTests.settings) { broker in
             let peer = try Peer(port: broker.port)
             #expect(try peer.create("work") == .none)
@@ -73,7 +75,7 @@ import Testing
             #expect(try join(peer) == [0])
             #expect(try offsets(peer) == [[-1, -1]])
             #expect(try alter(peer, to: 1) == .nonEmptyGroup)
-            #expect(try beat(peer, -1).errorCode == .none)
+            #expect(try heartbeat(peer, -1).errorCode == .none)
             #expect(try alter(peer, to: 1) == .none)
             #expect(try offsets(peer) == [[1, 8]])
             let listed = try peer.call(ListGroupsRequest { $0.typesFilter = ["Share"] }, version: 5).groups
@@ -81,7 +83,7 @@ import Testing
             let delete = DeleteGroupsRequest { $0.groupsNames = ["workers"] }
             #expect(try peer.call(delete, version: 2).results.first?.errorCode == ErrorCode.none)
             #expect(try peer.call(delete, version: 2).results.first?.errorCode == .groupIdNotFound)
-            // The states are gone: the new group begins as the settings say.
+            // The share state was deleted, so the new group starts at the configured reset position.
             #expect(try join(peer) == [0])
             #expect(try offsets(peer) == [[-1, -1]])
         }

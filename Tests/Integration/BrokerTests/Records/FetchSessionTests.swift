@@ -1,23 +1,24 @@
-// Incremental fetch sessions (KIP-227), as a consumer sees them.
+// Tests incremental fetch sessions (KIP-227) from the client side.
 
 import Bytes
 import KafkaProtocol
 import Testing
 
 @Suite struct FetchSessionTests {
-    @Test func `returns only partitions with news after the first response`() throws {
+    @Test func `incremental responses contain only changed partitions`() throws {
         try withBroker { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("t")
             _ = try peer.produce(batch(), to: "t")
             let full = try peer.fetch("t", from: 3, epoch: 0)
             #expect(full.sessionId != 0 && full.responses[0].partitions[0].highWatermark == 3)
-            let nothing = try peer.fetch("t", from: 3, sessionId: full.sessionId, epoch: 1, names: false)
-            #expect(nothing.errorCode == .none && nothing.responses.isEmpty && nothing.sessionId == full.sessionId)
+            let unchanged = try peer.fetch("t", from: 3, sessionId: full.sessionId, epoch: 1, listsTopic: false)
+            #expect(
+                unchanged.errorCode == .none && unchanged.responses.isEmpty && unchanged.sessionId == full.sessionId)
             _ = try peer.produce(batch(), to: "t")
-            let news = try peer.fetch("t", from: 3, sessionId: full.sessionId, epoch: 2, names: false)
-            #expect(news.responses[0].partitions[0].highWatermark == 6)
-            #expect(news.responses[0].partitions[0].records.count > 0)
+            let changed = try peer.fetch("t", from: 3, sessionId: full.sessionId, epoch: 2, listsTopic: false)
+            #expect(changed.responses[0].partitions[0].highWatermark == 6)
+            #expect(changed.responses[0].partitions[0].records.count > 0)
         }
     }
 
@@ -28,8 +29,8 @@ import Testing
             let id = try peer.fetch("t", from: 0, epoch: 0).sessionId
             #expect(try peer.fetch("t", from: 0, sessionId: id, epoch: 5).errorCode == .invalidFetchSessionEpoch)
             #expect(try peer.fetch("t", from: 0, sessionId: id ^ 1, epoch: 1).errorCode == .fetchSessionIdNotFound)
-            // A session names topics either by name or by id.
-            let other = try peer.fetch("t", from: 0, sessionId: id, epoch: 1, names: false, version: 13)
+            // A session cannot switch between topic names and topic IDs.
+            let other = try peer.fetch("t", from: 0, sessionId: id, epoch: 1, listsTopic: false, version: 13)
             #expect(other.errorCode == .fetchSessionTopicIdError)
             #expect(try peer.fetch("t", from: 0, sessionId: id, epoch: 1).errorCode == .none)
             // The final epoch closes the session.
@@ -38,7 +39,7 @@ import Testing
         }
     }
 
-    @Test func `forgets partitions and applies new offsets as the consumer asks`() throws {
+    @Test func `incremental requests update fetch offsets and forget partitions`() throws {
         try withBroker { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("t")
@@ -46,18 +47,18 @@ import Testing
             let id = try peer.fetch("t", from: 3, epoch: 0).sessionId
             let moved = try peer.fetch("t", from: 0, sessionId: id, epoch: 1)
             #expect(moved.responses[0].partitions[0].records.count > 0)
-            let left = try peer.fetch("t", from: 0, sessionId: id, epoch: 2, names: false, forget: true)
+            let left = try peer.fetch("t", from: 0, sessionId: id, epoch: 2, listsTopic: false, forget: true)
             #expect(left.responses.isEmpty)
             _ = try peer.produce(batch(), to: "t")
-            #expect(try peer.fetch("t", from: 0, sessionId: id, epoch: 3, names: false).responses.isEmpty)
+            #expect(try peer.fetch("t", from: 0, sessionId: id, epoch: 3, listsTopic: false).responses.isEmpty)
         }
     }
 
-    @Test func `a follower's session replaces a consumer's in a full table, and a consumer's replaces none`() throws {
+    @Test func `when the cache is full, only a follower can evict a consumer's session`() throws {
         try withBroker(["max.incremental.fetch.session.cache.slots": "2"]) { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("t")
-            // Each of the two loops can have one session.
+            // Each of the two event loops gets one session slot.
             let first = try peer.fetch("t", from: 0, epoch: 0).sessionId
             #expect(first != 0)
             #expect(try peer.fetch("t", from: 0, epoch: 0).sessionId == 0)
@@ -67,17 +68,17 @@ import Testing
         }
     }
 
-    @Test func `does not wait for more bytes than it may have`() throws {
+    @Test func `minBytes is capped at maxBytes`() throws {
         try withBroker { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("t")
             _ = try peer.produce(batch(), to: "t")
-            let answer = try peer.fetch("t", from: 0, maxWait: 60_000, minBytes: .max, maxBytes: 10)
-            #expect(answer.responses[0].partitions[0].records.count > 0)
+            let response = try peer.fetch("t", from: 0, maxWait: 60_000, minBytes: .max, maxBytes: 10)
+            #expect(response.responses[0].partitions[0].records.count > 0)
         }
     }
 
-    @Test func `serves a client without a session if the table is full`() throws {
+    @Test func `falls back to a sessionless fetch when the cache is full`() throws {
         try withBroker(["max.incremental.fetch.session.cache.slots": "0"]) { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("t")

@@ -1,4 +1,5 @@
-// Sizes of fetch responses: whole batches within the limits, and at least one (KIP-74).
+// Tests fetch size limits: a response contains only whole batches, and at least one even if it exceeds the limit
+// (KIP-74).
 
 import Bytes
 import KafkaProtocol
@@ -6,7 +7,7 @@ import Testing
 
 @Suite struct FetchSizeTests {
     @Test(arguments: [1, 100, 150, 199, 200, 250])
-    func `the first partition with data gives a batch however large, the others what is left and holds a whole one`(
+    func `the first batch may exceed maxBytes, and later batches must fit completely`(
         percent: Int
     ) throws {
         try withBroker { broker in
@@ -14,7 +15,7 @@ import Testing
             try peer.create("t", partitions: 3)
             let records = try batch()
             for index: Int32 in 1...2 {
-                var request = Peer.production(records, to: "t")
+                var request = Peer.produceRequest(records, to: "t")
                 request.topicData[0].partitionData[0].index = index
                 let produced = try peer.call(request, version: 9)
                 #expect(produced.responses[0].partitionResponses[0].errorCode == .none)
@@ -22,7 +23,7 @@ import Testing
             let fetch = FetchRequest {
                 $0.replicaId = -1
                 $0.maxWaitMs = 60_000
-                // The limit allows fewer bytes than the client waits for, so bytes that do not fit count, too.
+                // The response can be smaller than the minimum, so bytes that do not fit must also count toward it.
                 $0.minBytes = Int32(records.count * min(percent, 200) / 100)
                 $0.maxBytes = Int32(records.count * percent / 100)
                 $0.topics = [
@@ -37,9 +38,9 @@ import Testing
                     }
                 ]
             }
-            let answer = try peer.call(fetch, version: 11)
-            let given = answer.responses[0].partitions.map(\.records.count)
-            #expect(given == [0, records.count, percent >= 200 ? records.count : 0])
+            let response = try peer.call(fetch, version: 11)
+            let sizes = response.responses[0].partitions.map(\.records.count)
+            #expect(sizes == [0, records.count, percent >= 200 ? records.count : 0])
         }
     }
 }

@@ -1,4 +1,4 @@
-// A fetch waits until all its partitions together have `min_bytes`.
+// Tests that a fetch waits until `min_bytes` are available across all its partitions.
 
 import Bytes
 import KafkaProtocol
@@ -27,29 +27,30 @@ import Testing
         }
     }
 
-    @Test func `a fetch returns when its partitions together have the minimum bytes`()
+    @Test func `a fetch completes when its partitions together reach minBytes`()
         throws
     {
         try withBroker { broker in
             let reader = try Peer(port: broker.port)
-            let witness = try Peer(port: broker.port)
+            let probe = try Peer(port: broker.port)
             let writer = try Peer(port: broker.port)
             try writer.create("t", partitions: 3)
             let records = try batch()
             reader.send(Self.fetch("t", Self.partitions, minBytes: 3 * records.count), version: 11)
             for index in Self.partitions {
-                // This fetch of one partition shows that the append has woken the other fetch, which still waits.
-                witness.send(Self.fetch("t", index..<index + 1, minBytes: 1), version: 11)
-                var request = Peer.production(records, to: "t")
+                // When this single-partition fetch completes, the append has also woken the main fetch, which must keep
+                // waiting.
+                probe.send(Self.fetch("t", index..<index + 1, minBytes: 1), version: 11)
+                var request = Peer.produceRequest(records, to: "t")
                 request.topicData[0].partitionData[0].index = index
                 let produced = try writer.call(request, version: 9)
                 #expect(produced.responses[0].partitionResponses[0].errorCode == .none)
-                let heard = try witness.answer(to: FetchRequest.self, version: 11)
-                #expect(heard.responses[0].partitions[0].records.count == records.count)
+                let probeResponse = try probe.receiveResponse(to: FetchRequest.self, version: 11)
+                #expect(probeResponse.responses[0].partitions[0].records.count == records.count)
             }
-            let answer = try reader.answer(to: FetchRequest.self, version: 11)
-            #expect(answer.responses[0].partitions.map(\.partitionIndex) == Array(Self.partitions))
-            #expect(answer.responses[0].partitions.map(\.records.count) == Self.partitions.map { _ in records.count })
+            let response = try reader.receiveResponse(to: FetchRequest.self, version: 11)
+            #expect(response.responses[0].partitions.map(\.partitionIndex) == Array(Self.partitions))
+            #expect(response.responses[0].partitions.map(\.records.count) == Self.partitions.map { _ in records.count })
         }
     }
 }

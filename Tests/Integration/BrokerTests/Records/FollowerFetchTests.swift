@@ -1,4 +1,5 @@
-// Responses of a leader to a follower, and the end of a leader that another process has replaced.
+// Tests how a leader responds to follower fetches, and that it stops leading when another process takes over its broker
+// ID.
 
 import Basics
 import Bytes
@@ -6,9 +7,9 @@ import KafkaProtocol
 import Testing
 
 @Suite struct FollowerFetchTests {
-    /// A fetch of broker 9, with a maximum wait of one minute.
+    /// A follower fetch from broker 9 that waits for up to one minute.
     private static func fetch(
-        _ topic: Uuid, from offset: Int64, behind lastEpoch: Int32 = -1, knowing mark: Int64, _ epoch: Int64,
+        _ topic: Uuid, from offset: Int64, behind lastEpoch: Int32 = -1, knowing highWatermark: Int64, _ epoch: Int64,
         session: (id: Int32, epoch: Int32) = (0, -1)
     ) -> FetchRequest {
         FetchRequest {
@@ -26,7 +27,7 @@ import Testing
                             $0.fetchOffset = offset
                             $0.lastFetchedEpoch = lastEpoch
                             $0.partitionMaxBytes = 1 << 20
-                            $0.highWatermark = mark
+                            $0.highWatermark = highWatermark
                         }
                     ]
                 }
@@ -34,61 +35,64 @@ import Testing
         }
     }
 
-    /// Runs `body` with a leader of three records, the id of their topic, and the epoch of the follower, broker 9,
-    /// which the test plays.
+    /// Runs `body` with a leader that has three records, the topic ID, and the broker epoch of the simulated follower
+    /// (broker 9).
     private func withFollower(_ body: (TestBroker, Uuid, Int64) throws -> Void) throws {
         try withBroker(Peer.controllerSettings) { broker in
             let controller = try Peer(port: broker.ports[0])
             let epoch = try controller.register(9).brokerEpoch
-            #expect(try !controller.beat(9, epoch: epoch).isFenced)
+            #expect(try !controller.brokerHeartbeat(9, epoch: epoch).isFenced)
             let peer = try Peer(port: broker.ports[1])
             let topic = try peer.create("t", on: [1, 9])
             #expect(try peer.produce(try batch(), to: "t", acks: 1).errorCode == .none)
             try body(broker, topic, epoch)
-            // If broker 9 served, the shutdown would wait until it knows the new leaders.
-            _ = try controller.beat(9, epoch: epoch, stopping: true)
+            // Stop broker 9. Otherwise shutdown would wait for it to learn the new leaders.
+            _ = try controller.brokerHeartbeat(9, epoch: epoch, stopping: true)
         }
     }
 
-    @Test func `a follower gets a new high watermark soon, and waits when it knows it`() throws {
+    @Test func `a follower fetch returns early for a new high watermark and waits otherwise`() throws {
         try withFollower { broker, topic, epoch in
             let peer = try Peer(port: broker.ports[1])
-            func answer() throws -> FetchResponse.PartitionData {
-                try peer.answer(to: FetchRequest.self, version: 18).responses[0].partitions[0]
+            func nextResponse() throws -> FetchResponse.PartitionData {
+                try peer.receiveResponse(to: FetchRequest.self, version: 18).responses[0].partitions[0]
             }
             peer.send(Self.fetch(topic, from: 0, knowing: 0, epoch), version: 18)
-            #expect(try answer().records.count > 0)
-            // Its offset says that it has all records, which commits them.
+            #expect(try nextResponse().records.count > 0)
+            // The fetch offset shows that the follower has all records, which commits them.
             peer.send(Self.fetch(topic, from: 3, knowing: 0, epoch), version: 18)
-            let news = try answer()
-            #expect(news.highWatermark == 3 && news.records.count == 0)
-            // A fetch without a wait gets its response before there are records.
+            let update = try nextResponse()
+            #expect(update.highWatermark == 3 && update.records.count == 0)
+            // If this fetch did not wait, it would return before the records are produced.
             peer.send(Self.fetch(topic, from: 3, knowing: 3, epoch), version: 18)
             let producer = try Peer(port: broker.ports[1])
             #expect(try producer.produce(try batch(), to: "t", acks: 1).errorCode == .none)
-            #expect(try answer().records.count > 0)
+            #expect(try nextResponse().records.count > 0)
         }
     }
 
-    @Test func `a follower gets a high watermark again that came while its log diverged`() throws {
+    @Test func `the high watermark is resent to a follower after a diverging epoch response`() throws {
         try withFollower { broker, topic, epoch in
             let peer = try Peer(port: broker.ports[1])
             peer.send(Self.fetch(topic, from: 3, knowing: 0, epoch), version: 18)
-            #expect(try peer.answer(to: FetchRequest.self, version: 18).responses[0].partitions[0].highWatermark == 3)
-            // No leader of this epoch was here, so that the follower has to look where its log agrees.
+            #expect(
+                try peer.receiveResponse(to: FetchRequest.self, version: 18).responses[0].partitions[0].highWatermark
+                    == 3)
+            // The leader never had epoch 7, so the follower must find where its log diverges.
             peer.send(Self.fetch(topic, from: 3, behind: 7, knowing: 0, epoch, session: (0, 0)), version: 18)
-            let first = try peer.answer(to: FetchRequest.self, version: 18)
+            let first = try peer.receiveResponse(to: FetchRequest.self, version: 18)
             #expect(first.responses[0].partitions[0].divergingEpoch.epoch >= 0)
             #expect(first.responses[0].partitions[0].highWatermark == 3)
             peer.send(
                 Self.fetch(topic, from: 3, behind: 0, knowing: 0, epoch, session: (first.sessionId, 1)), version: 18)
             #expect(
-                try peer.answer(to: FetchRequest.self, version: 18).responses.first?.partitions.first?.highWatermark
+                try peer.receiveResponse(to: FetchRequest.self, version: 18).responses.first?.partitions.first?
+                    .highWatermark
                     == 3)
         }
     }
 
-    @Test func `a process that another one has replaced leads no partition, whatever the metadata say`() throws {
+    @Test func `a replaced broker process stops leading, even if metadata lists it as leader`() throws {
         try withDirectory { directory in
             let port = try Peer.freePort()
             let common = Peer.controllerSettings.merging(["controller.quorum.voters": "1@127.0.0.1:\(port)"]) { $1 }
@@ -106,19 +110,20 @@ import Testing
             }
             let peer = try Peer(port: node.port)
             _ = try peer.create("t", on: [2])
-            // The node applies the new topic a little later than the controller.
-            let patience = now() + 30_000
-            while try peer.produce(try batch(), to: "t").errorCode != .none, now() < patience {}
-            // The process asks for its shutdown, so that the controller lets another process register.
+            // The broker learns of the new topic slightly after the controller creates it.
+            let setupDeadline = now() + 30_000
+            while try peer.produce(try batch(), to: "t").errorCode != .none, now() < setupDeadline {}
+            // Request shutdown on the broker's behalf, so that the controller lets another process register with its
+            // ID.
             let other = try Peer(port: controller.port)
-            var isTaken = false
-            while !isTaken, now() < patience {
-                _ = try other.beat(2, epoch: node.epoch, stopping: true)
+            var isReplaced = false
+            while !isReplaced, now() < setupDeadline {
+                _ = try other.brokerHeartbeat(2, epoch: node.epoch, stopping: true)
                 let registered = try other.register(2)
                 guard registered.errorCode == .none else { continue }
-                isTaken = try other.beat(2, epoch: registered.brokerEpoch).errorCode == .none
+                isReplaced = try other.brokerHeartbeat(2, epoch: registered.brokerEpoch).errorCode == .none
             }
-            // The metadata always name node 2 as the leader.
+            // The metadata still lists node 2 as the leader.
             var code = ErrorCode.none
             let deadline = now() + 30_000
             while code == .none, now() < deadline { code = try peer.produce(try batch(), to: "t").errorCode }

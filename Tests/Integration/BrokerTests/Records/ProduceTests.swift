@@ -1,4 +1,5 @@
-// Responses to Produce, compared with those of a real cluster (Tests/Support/RecordedData/README.md).
+// Tests Produce responses against the behavior recorded from a Kafka cluster (see
+// Tests/Support/RecordedData/README.md).
 
 import Basics
 import Bytes
@@ -19,9 +20,9 @@ import KafkaProtocol
             #expect(try code(nil) == .invalidRecord)
             #expect(try code(.empty) == .invalidRecord)
             #expect(try code(good.prefix(40)) == .invalidRecord)
-            #expect(try code(patched(good, Int8(3), at: 16, heals: false)) == .corruptMessage)
-            #expect(try code(patched(good, Int8(1), at: 16, heals: false)) == .invalidRecord)
-            #expect(try code(patched(good, UInt32(1), at: 17, heals: false)) == .corruptMessage)
+            #expect(try code(patched(good, Int8(3), at: 16, fixesChecksum: false)) == .corruptMessage)
+            #expect(try code(patched(good, Int8(1), at: 16, fixesChecksum: false)) == .invalidRecord)
+            #expect(try code(patched(good, UInt32(1), at: 17, fixesChecksum: false)) == .corruptMessage)
             #expect(try code(patched(good, Int64(4), at: 0)) == .invalidRecord)
             #expect(try code(patched(good, Int32(5), at: 57)) == .invalidRecord)
             #expect(try code(patched(good, Int32(9), at: 23)) == .invalidRecord)
@@ -36,17 +37,17 @@ import KafkaProtocol
         }
     }
 
-    @Test func `names the records with an invalid timestamp, with Kafka's message`() throws {
+    @Test func `reports each record with an invalid timestamp, using Kafka's message`() throws {
         try withBroker { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("t", ["message.timestamp.before.max.ms": "1000"])
             let old = now() - 60_000
-            let answer = try peer.produce(batch(from: old), to: "t")
-            #expect(answer.errorCode == .invalidTimestamp)
-            #expect(answer.errorMessage == "One or more records have been rejected due to invalid timestamp")
-            #expect(answer.logStartOffset == 0 && answer.baseOffset == -1)
-            #expect(answer.recordErrors.map(\.batchIndex) == [0, 1, 2])
-            let first = answer.recordErrors[0].batchIndexErrorMessage ?? ""
+            let result = try peer.produce(batch(from: old), to: "t")
+            #expect(result.errorCode == .invalidTimestamp)
+            #expect(result.errorMessage == "One or more records have been rejected due to invalid timestamp")
+            #expect(result.logStartOffset == 0 && result.baseOffset == -1)
+            #expect(result.recordErrors.map(\.batchIndex) == [0, 1, 2])
+            let first = result.recordErrors[0].batchIndexErrorMessage ?? ""
             #expect(first.hasPrefix("Timestamp \(old) of message with offset 0 is out of range."))
             #expect(try peer.produce(batch(from: now() + 7_200_000), to: "t").errorCode == .invalidTimestamp)
         }
@@ -56,20 +57,21 @@ import KafkaProtocol
         try withBroker { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("c", ["cleanup.policy": "compact"])
-            let answer = try peer.produce(batch(key: nil), to: "c")
-            let fault = "Compacted topic cannot accept message without key in topic partition c-0"
-            #expect(answer.errorCode == .invalidRecord)
-            #expect(answer.recordErrors.map(\.batchIndexErrorMessage) == [fault, fault, fault])
+            let result = try peer.produce(batch(key: nil), to: "c")
+            let message = "Compacted topic cannot accept message without key in topic partition c-0"
+            #expect(result.errorCode == .invalidRecord)
+            #expect(result.recordErrors.map(\.batchIndexErrorMessage) == [message, message, message])
             #expect(
-                answer.errorMessage
+                result.errorMessage
                     == "One or more records have been rejected due to 3 record errors in total, and only showing the"
-                    + " first three errors at most: [RecordError(batchIndex=0, message='\(fault)'),"
-                    + " RecordError(batchIndex=1, message='\(fault)'), RecordError(batchIndex=2, message='\(fault)')]")
+                    + " first three errors at most: [RecordError(batchIndex=0, message='\(message)'),"
+                    + " RecordError(batchIndex=1, message='\(message)'), RecordError(batchIndex=2, message='\(message)')]"
+            )
             #expect(try peer.produce(batch(), to: "c").errorCode == .none)
         }
     }
 
-    @Test func `rejects batches above the limits of the topic`() throws {
+    @Test func `rejects batches larger than max.message.bytes`() throws {
         try withBroker { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("small", ["max.message.bytes": "600"])
@@ -97,15 +99,15 @@ import KafkaProtocol
     }
 
     @Test(arguments: CompressionType.allCases)
-    func `stores batches as the topic's compression says`(sent: CompressionType) throws {
+    func `recompresses batches to the topic's compression.type`(sent: CompressionType) throws {
         try withBroker { broker in
             let peer = try Peer(port: broker.port)
             for (name, type) in [
                 ("uncompressed", CompressionType.none), ("gzip", .gzip), ("lz4", .lz4), ("zstd", .zstd),
             ] {
                 try peer.create(name, ["compression.type": name])
-                let answer = try peer.produce(batch(sent, count: 50), to: name)
-                #expect(answer.errorCode == .none)
+                let result = try peer.produce(batch(sent, count: 50), to: name)
+                #expect(result.errorCode == .none)
                 let bytes = try #require(try peer.fetch(name, from: 0).responses[0].partitions[0].records.slice)
                 let stored = try #require(RecordBatch(bytes))
                 #expect(stored.header.compressionId == type.rawValue && stored.hasValidChecksum)
@@ -114,18 +116,18 @@ import KafkaProtocol
         }
     }
 
-    @Test func `sets the append time if the topic asks for it`() throws {
+    @Test func `overwrites timestamps in a LogAppendTime topic`() throws {
         try withBroker { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("l", ["message.timestamp.type": "LogAppendTime"])
             let before = now()
-            let answer = try peer.produce(batch(from: 5), to: "l")
-            #expect(answer.errorCode == .none && answer.logAppendTimeMs >= before)
-            #expect(Set(try peer.records("l").map(\.timestamp.milliseconds)) == [answer.logAppendTimeMs])
+            let result = try peer.produce(batch(from: 5), to: "l")
+            #expect(result.errorCode == .none && result.logAppendTimeMs >= before)
+            #expect(Set(try peer.records("l").map(\.timestamp.milliseconds)) == [result.logAppendTimeMs])
         }
     }
 
-    @Test func `recognises duplicates of an idempotent producer and rejects gaps and old epochs`() throws {
+    @Test func `deduplicates idempotent batches and rejects sequence gaps and stale epochs`() throws {
         try withBroker { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("t")
@@ -141,8 +143,8 @@ import KafkaProtocol
             #expect(try send(17).errorCode == .none)
             let first = try send(20)
             #expect(first.errorCode == .none && first.baseOffset == 3)
-            let again = try send(20)
-            #expect(again.errorCode == .none && again.baseOffset == 3 && again.logAppendTimeMs >= 0)
+            let duplicate = try send(20)
+            #expect(duplicate.errorCode == .none && duplicate.baseOffset == 3 && duplicate.logAppendTimeMs >= 0)
             #expect(try send(30).errorCode == .outOfOrderSequenceNumber)
             #expect(try send(23, epoch: 2).errorCode == .invalidProducerEpoch)
             #expect(try send(5, epoch: 4).errorCode == .outOfOrderSequenceNumber)
@@ -152,7 +154,7 @@ import KafkaProtocol
     }
 
     @Test(arguments: CompressionType.allCases)
-    func `finds records by their own time`(type: CompressionType) throws {
+    func `ListOffsets finds individual records by timestamp`(type: CompressionType) throws {
         try withBroker { broker in
             let peer = try Peer(port: broker.port)
             try peer.create("t")
@@ -183,13 +185,13 @@ import KafkaProtocol
                 builder.baseSequence = sequence
                 let value = sequence % 2 == 0 ? noise : text("small")
                 builder.append(timestamp: Timestamp(milliseconds: now()), key: text("k"), value: value)
-                peer.send(Peer.production(try builder.finish(.gzip), to: "t"), version: 9)
+                peer.send(Peer.produceRequest(try builder.finish(.gzip), to: "t"), version: 9)
             }
             for round in Int32(0)..<5 {
                 for sequence in 4 * round..<4 * round + 4 { try send(sequence) }
                 for sequence in 4 * round..<4 * round + 4 {
-                    let answer = try peer.produced()
-                    #expect(answer.errorCode == .none && answer.baseOffset == Int64(sequence))
+                    let result = try peer.receiveProduceResult()
+                    #expect(result.errorCode == .none && result.baseOffset == Int64(sequence))
                 }
             }
         }

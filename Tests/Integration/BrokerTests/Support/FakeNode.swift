@@ -1,5 +1,5 @@
-// A broker of the cluster that the test plays: it registers, sends heartbeats and fetches as a follower when the test
-// says so.
+// Helpers for simulating other brokers in a cluster: registering them, sending their heartbeats and assigning replicas
+// to them.
 
 import Basics
 import Bytes
@@ -7,15 +7,15 @@ import KafkaProtocol
 
 extension Peer {
     static let cluster = "5L6g3nShT-eMCtK--X86sw"
-    /// Settings of a node that also has a listener for controllers, and keeps brokers without heartbeats for a minute.
+    /// Settings for a node with a controller listener and a one-minute broker session timeout.
     static let controllerSettings = [
         "cluster.id": cluster, "listeners": "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
         "controller.listener.names": "CONTROLLER", "broker.session.timeout.ms": "60000",
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
     ]
 
-    /// Registers broker `id` with the controller. Without `martletVersion` it has the features of Kafka 4.4, as the
-    /// first release of Martlet.
+    /// Registers broker `id` with the controller. Without `martletVersion`, it advertises the features of Kafka 4.4, as
+    /// the first Martlet release did.
     func register(
         _ id: Int32, in cluster: String = Peer.cluster, port: UInt16 = 1, martletVersion: Int16? = nil
     ) throws -> BrokerRegistrationResponse {
@@ -48,8 +48,8 @@ extension Peer {
         return try call(request, version: 4)
     }
 
-    /// Sends a heartbeat of a broker that has applied its own registration, and serves or is about to stop.
-    func beat(
+    /// Sends a heartbeat for a broker that has caught up to its own registration record.
+    func brokerHeartbeat(
         _ id: Int32, epoch: Int64, stopping: Bool = false, isFencing: Bool = false
     ) throws -> BrokerHeartbeatResponse {
         let request = BrokerHeartbeatRequest {
@@ -63,7 +63,8 @@ extension Peer {
     }
 
     /// Returns a request to create a topic whose partitions have these replicas.
-    static func creation(of topic: String, on brokers: [Int32], partitions: Int32 = 1) -> CreateTopicsRequest {
+    static func createTopicsRequest(of topic: String, on brokers: [Int32], partitions: Int32 = 1) -> CreateTopicsRequest
+    {
         CreateTopicsRequest {
             $0.timeoutMs = 60_000
             $0.topics = [
@@ -82,9 +83,9 @@ extension Peer {
         }
     }
 
-    /// Creates a topic whose partitions have these replicas, and returns its id.
+    /// Creates a topic whose partitions have the given replicas, and returns the topic ID.
     func create(_ topic: String, on brokers: [Int32], partitions: Int32 = 1) throws -> Uuid {
-        let request = Peer.creation(of: topic, on: brokers, partitions: partitions)
+        let request = Peer.createTopicsRequest(of: topic, on: brokers, partitions: partitions)
         let result = try call(request, version: 7).topics[0]
         guard result.errorCode == .none else { throw TestFailure("\(topic) was not made: \(result.errorCode)") }
         return result.topicId
@@ -105,7 +106,7 @@ extension Peer {
     }
 
     /// Elects the preferred leader of partition 0.
-    func elect(_ topic: String) throws {
+    func electPreferredLeader(_ topic: String) throws {
         let request = ElectLeadersRequest {
             $0.topicPartitions = [
                 ElectLeadersRequest.TopicPartitions {
@@ -133,21 +134,21 @@ extension Peer {
 }
 
 extension TestBroker {
-    /// Registers brokers that the test plays, and has them unfenced.
-    func registerOthers(_ ids: [Int32], port: UInt16 = 1, martletVersion: Int16? = nil) throws {
+    /// Registers and unfences simulated brokers.
+    func registerFakeBrokers(_ ids: [Int32], port: UInt16 = 1, martletVersion: Int16? = nil) throws {
         let controller = try Peer(port: self.port)
         connections.append(controller)
         for id in ids {
             let epoch = try controller.register(id, in: cluster, port: port, martletVersion: martletVersion).brokerEpoch
-            _ = try controller.beat(id, epoch: epoch)
-            others[id] = epoch
+            _ = try controller.brokerHeartbeat(id, epoch: epoch)
+            fakeBrokerEpochs[id] = epoch
         }
     }
 
-    /// Sends a heartbeat of a broker that the test plays.
-    func beat(_ id: Int32, isFencing: Bool = false) throws {
+    /// Sends a heartbeat for a simulated broker.
+    func brokerHeartbeat(_ id: Int32, isFencing: Bool = false) throws {
         let controller = try Peer(port: port)
         connections.append(controller)
-        _ = try controller.beat(id, epoch: others[id] ?? -1, isFencing: isFencing)
+        _ = try controller.brokerHeartbeat(id, epoch: fakeBrokerEpochs[id] ?? -1, isFencing: isFencing)
     }
 }

@@ -1,5 +1,5 @@
-// Another node that the test plays. It responds to ApiVersions as the test says, grants every vote, and has one result
-// for all markers of transactions. It does not respond to other requests.
+// A stub cluster node. It returns a fixed ApiVersions response, grants every vote, acknowledges quorum epoch changes
+// and returns a fixed result for all transaction markers. Other requests get no response.
 
 import Foundation
 import Glibc
@@ -9,7 +9,7 @@ final class FakeVoter {
     let port: UInt16
     private let socket: Int32
 
-    /// `versions` is its response to ApiVersions.
+    /// Starts listening on a free port. `versions` is the response to ApiVersions.
     init(_ versions: ApiVersionsResponse, markerResult: ErrorCode = .none) throws {
         (socket, port) = try Peer.listen()
         let socket = socket
@@ -33,21 +33,22 @@ final class FakeVoter {
             guard let header = try? readHeader(frame), let key = header.apiKey else { return }
             let version = header.requestApiVersion
             switch key {
-            case .apiVersions: peer.answer(versions, version: version, to: header.correlationId)
+            case .apiVersions: peer.respond(versions, version: version, to: header.correlationId)
             case .vote:
                 guard let request = try? readRequest(VoteRequest.self, frame) else { return }
-                peer.answer(granted(request), version: version, to: header.correlationId)
+                peer.respond(voteResponse(request), version: version, to: header.correlationId)
             case .writeTxnMarkers:
                 guard let request = try? readRequest(WriteTxnMarkersRequest.self, frame) else { return }
-                peer.answer(written(request, markerResult), version: version, to: header.correlationId)
-            case .beginQuorumEpoch: peer.answer(BeginQuorumEpochResponse(), version: version, to: header.correlationId)
-            case .endQuorumEpoch: peer.answer(EndQuorumEpochResponse(), version: version, to: header.correlationId)
+                peer.respond(markersResponse(request, markerResult), version: version, to: header.correlationId)
+            case .beginQuorumEpoch: peer.respond(BeginQuorumEpochResponse(), version: version, to: header.correlationId)
+            case .endQuorumEpoch: peer.respond(EndQuorumEpochResponse(), version: version, to: header.correlationId)
             default: break
             }
         }
     }
 
-    private static func written(_ request: WriteTxnMarkersRequest, _ code: ErrorCode) -> WriteTxnMarkersResponse {
+    private static func markersResponse(_ request: WriteTxnMarkersRequest, _ code: ErrorCode) -> WriteTxnMarkersResponse
+    {
         WriteTxnMarkersResponse {
             $0.markers = request.markers.map { marker in
                 WriteTxnMarkersResponse.WritableTxnMarkerResult {
@@ -68,16 +69,16 @@ final class FakeVoter {
         }
     }
 
-    private static func granted(_ request: VoteRequest) -> VoteResponse {
+    private static func voteResponse(_ request: VoteRequest) -> VoteResponse {
         VoteResponse {
             $0.topics = request.topics.map { topic in
                 VoteResponse.TopicData {
                     $0.topicName = topic.topicName
-                    $0.partitions = topic.partitions.map { asked in
+                    $0.partitions = topic.partitions.map { requested in
                         VoteResponse.PartitionData {
-                            $0.partitionIndex = asked.partitionIndex
+                            $0.partitionIndex = requested.partitionIndex
                             $0.leaderId = -1
-                            $0.leaderEpoch = asked.replicaEpoch
+                            $0.leaderEpoch = requested.replicaEpoch
                             $0.voteGranted = true
                         }
                     }
@@ -88,7 +89,7 @@ final class FakeVoter {
 }
 
 extension ApiVersionsResponse {
-    /// The response of a node with these APIs, in all versions.
+    /// Creates a response that advertises all versions of the given APIs.
     init(serving keys: [ApiKey]) {
         self.init {
             $0.apiKeys = keys.map { key in

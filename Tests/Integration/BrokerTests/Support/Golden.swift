@@ -1,4 +1,4 @@
-// The recorded frames and conversations of a real cluster.
+// Loads and decodes the frames and sessions recorded from an Apache Kafka cluster.
 
 import Bytes
 import Foundation
@@ -19,14 +19,14 @@ enum Golden {
 
     static func bytes(_ name: String) throws -> [UInt8] { try Recorded.bytes(name) }
 
-    /// A line of the index of recorded frames.
+    /// An entry in the index of recorded frames.
     struct Frame {
         var file: String
         var key: Int16
         var version: Int16
         var isRequest: Bool
         var peer: String
-        /// `yes`, `no`, or `no (acks=0)`.
+        /// Whether Kafka responded: `yes`, `no`, or `no (acks=0)`.
         var answered: String
     }
 
@@ -42,8 +42,8 @@ enum Golden {
         }
     }
 
-    /// One frame of a recorded conversation.
-    struct Turn: Decodable {
+    /// One request or response frame of a recorded session.
+    struct SessionFrame: Decodable {
         var session: Int
         var peer: String
         var exchange: Int
@@ -54,7 +54,7 @@ enum Golden {
         var correlationId: Int32
         var frame: Data
 
-        /// A frame that was recorded without a conversation.
+        /// Wraps a standalone frame, which gets session number 0.
         init(_ recorded: Frame) throws {
             session = 0
             peer = recorded.peer
@@ -69,15 +69,15 @@ enum Golden {
         }
     }
 
-    static func turns() throws -> [Turn] {
+    static func sessionFrames() throws -> [SessionFrame] {
         let decoder = JSONDecoder()
         return try text("sessions.ndjson").split(separator: "\n").map { line in
-            try decoder.decode(Turn.self, from: Data(line.utf8))
+            try decoder.decode(SessionFrame.self, from: Data(line.utf8))
         }
     }
 }
 
-/// A decoded response frame: the correlation id and all fields.
+/// Decodes a response frame into its correlation ID and fields.
 func readResponse(_ frame: ByteSlice, _ key: ApiKey, _ version: Int16) throws -> (id: Int32, fields: FieldDump) {
     var reader = ByteReader(frame)
     let header = try ResponseHeader(from: &reader, version: key.responseHeaderVersion(version))
@@ -97,7 +97,7 @@ func readRequest<Request: RequestMessage>(_: Request.Type, _ frame: ByteSlice) t
     return try Request(checking: &reader, version: header.requestApiVersion)
 }
 
-/// The fields of a request frame.
+/// Decodes the fields of a request frame.
 func readRequest(_ frame: ByteSlice, _ key: ApiKey, _ version: Int16) throws -> FieldDump {
     var reader = ByteReader(frame)
     _ = try RequestHeader(from: &reader)

@@ -3,7 +3,7 @@
 import Foundation
 import RecordedData
 
-/// Unpacks `archive` of the recorded data and runs `body` with the path of the directory in it.
+/// Unpacks a recorded log directory archive and runs `body` with its path.
 func withGoldenDirectory(_ archive: String, _ body: (String) throws -> Void) throws {
     try withDirectory { directory in
         let parent = URL(fileURLWithPath: directory).deletingLastPathComponent()

@@ -1,4 +1,4 @@
-// Requests of a group's members, in the newest versions that name topics.
+// Helpers that send consumer group requests, using the newest versions that identify topics by name.
 
 import Bytes
 import KafkaProtocol
@@ -10,7 +10,7 @@ extension Peer {
         try call(FindCoordinatorRequest { $0.coordinatorKeys = [group] }, version: 6).coordinators[0]
     }
 
-    /// Repeats `body` while the coordinator is being loaded.
+    /// Retries `body` for up to 30 seconds while it returns COORDINATOR_LOAD_IN_PROGRESS.
     func whenLoaded<Result>(_ body: () throws -> (Result, ErrorCode)) throws -> Result {
         let deadline = ContinuousClock.now + .seconds(30)
         while true {
@@ -20,7 +20,7 @@ extension Peer {
         }
     }
 
-    /// Commits `offset` for partition 0 of `topic`; the generation -1 commits without a member.
+    /// Commits `offset` for one partition of `topic`. Generation -1 commits without group membership.
     func commit(
         _ group: String, _ topic: String, _ offset: Int64, metadata: String? = nil, generation: Int32 = -1,
         member: String = "", partition: Int32 = 0, version: Int16 = 9
@@ -95,8 +95,8 @@ extension Peer {
         }
     }
 
-    /// Joins with the member id that the coordinator returns first.
-    func joined(_ group: String) throws -> JoinGroupResponse {
+    /// Joins in two steps: obtains a member ID from the coordinator, then joins with it.
+    func joinGroup(_ group: String) throws -> JoinGroupResponse {
         let first = try whenLoaded {
             let response = try call(Peer.join(group), version: 9)
             return (response, response.errorCode)

@@ -1,4 +1,4 @@
-// A blocking client that sends exactly the bytes that the test gives it.
+// A blocking Kafka protocol connection for tests. It sends typed requests or arbitrary raw bytes.
 
 import Bytes
 import Glibc
@@ -26,7 +26,7 @@ final class Peer {
             unsafe connect(socket, bytes.baseAddress?.assumingMemoryBound(to: sockaddr.self), 16)
         }
         guard result == 0 else { throw TestFailure("cannot connect to \(port)") }
-        patience(milliseconds: seconds * 1000)
+        setReceiveTimeout(milliseconds: seconds * 1000)
     }
 
     /// The accepted side of a connection, without a timeout.
@@ -34,14 +34,14 @@ final class Peer {
 
     deinit { Glibc.close(socket) }
 
-    /// A port that nobody listens on.
+    /// Returns a currently unused port.
     static func freePort() throws -> UInt16 {
         let (socket, port) = try bound()
         Glibc.close(socket)
         return port
     }
 
-    /// A socket that listens, and its port.
+    /// Opens a listening socket on a free port.
     static func listen() throws -> (socket: Int32, port: UInt16) {
         let (socket, port) = try bound()
         guard Glibc.listen(socket, 16) == 0 else { throw TestFailure("cannot listen on \(port)") }
@@ -63,12 +63,12 @@ final class Peer {
         return (socket, UInt16(bigEndian: address.sin_port))
     }
 
-    func patience(milliseconds: Int) {
+    func setReceiveTimeout(milliseconds: Int) {
         var time = timeval(tv_sec: milliseconds / 1000, tv_usec: milliseconds % 1000 * 1000)
         _ = unsafe setsockopt(socket, SOL_SOCKET, SO_RCVTIMEO, &time, socklen_t(MemoryLayout<timeval>.size))
     }
 
-    /// Sends bytes as they are.
+    /// Sends raw bytes without a length prefix.
     func write(_ bytes: [UInt8]) {
         var done = 0
         while done < bytes.count {
@@ -80,21 +80,21 @@ final class Peer {
         }
     }
 
-    func endSending() { shutdown(socket, Int32(SHUT_WR)) }
+    func halfClose() { shutdown(socket, Int32(SHUT_WR)) }
 
-    /// Sends `frame` behind its length.
+    /// Sends `frame` with a length prefix.
     func send(_ frame: [UInt8]) {
         let count = UInt32(frame.count)
         write([24, 16, 8, 0].map { UInt8(truncatingIfNeeded: count >> $0) } + frame)
     }
 
-    private enum Part {
+    private enum ReadResult {
         case bytes([UInt8])
         case end
         case silence
     }
 
-    private func read(_ count: Int) -> Part {
+    private func read(_ count: Int) -> ReadResult {
         var bytes = [UInt8](repeating: 0, count: count)
         var done = 0
         while done < count {
@@ -135,25 +135,25 @@ final class Peer {
         _ request: Request, version: Int16, clientId: String = "test"
     ) throws -> Request.Response {
         send(request, version: version, clientId: clientId)
-        return try answer(to: Request.self, version: version)
+        return try receiveResponse(to: Request.self, version: version)
     }
 
     /// Sends a request without waiting for its response.
     func send<Request: RequestMessage>(_ request: Request, version: Int16, clientId: String = "test") {
-        // One write for all bytes: the kernel would delay a second small one until the first is acknowledged.
+        // Use a single write, because Nagle's algorithm would delay a second small one until the first is acknowledged.
         write(Peer.bytes(request, version: version, clientId: clientId))
     }
 
-    /// Returns the frame of a request with its length.
+    /// Encodes a request, including its length prefix.
     static func bytes<Request: RequestMessage>(_ request: Request, version: Int16, clientId: String = "test") -> [UInt8]
     {
-        request.frame(version: version, correlationId: 7, clientId: clientId).flatMap { piece in
-            if case .bytes(let slice) = piece { slice.array } else { [UInt8]() }
+        request.frame(version: version, correlationId: 7, clientId: clientId).flatMap { chunk in
+            if case .bytes(let slice) = chunk { slice.array } else { [UInt8]() }
         }
     }
 
     /// Returns the next response, which must belong to a request of this API.
-    func answer<Request: RequestMessage>(to _: Request.Type, version: Int16) throws -> Request.Response {
+    func receiveResponse<Request: RequestMessage>(to _: Request.Type, version: Int16) throws -> Request.Response {
         guard case .frame(let frame) = receive() else { throw TestFailure("no answer to \(Request.apiKey)") }
         var reader = ByteReader(frame)
         let header = try ResponseHeader(from: &reader, version: Request.apiKey.responseHeaderVersion(version))
@@ -161,8 +161,8 @@ final class Peer {
         return try Request.Response(checking: &reader, version: version)
     }
 
-    func answer<Response: ResponseMessage>(_ response: Response, version: Int16, to correlationId: Int32) {
-        let pieces = response.frame(version: version, correlationId: correlationId)
-        write(pieces.flatMap { piece in if case .bytes(let slice) = piece { slice.array } else { [UInt8]() } })
+    func respond<Response: ResponseMessage>(_ response: Response, version: Int16, to correlationId: Int32) {
+        let chunks = response.frame(version: version, correlationId: correlationId)
+        write(chunks.flatMap { chunk in if case .bytes(let slice) = chunk { slice.array } else { [UInt8]() } })
     }
 }

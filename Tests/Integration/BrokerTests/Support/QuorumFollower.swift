@@ -1,5 +1,4 @@
-// A replica of the metadata log that the test plays: it fetches from its log end offset and keeps the offsets of what
-// it gets.
+// A simulated metadata log replica. It fetches from the leader and tracks offsets and epochs, but stores no records.
 
 import Basics
 import Bytes
@@ -15,17 +14,17 @@ final class QuorumFollower {
     private(set) var highWatermark: Int64 = -1
     /// The leader epoch in the last response.
     private(set) var epoch: Int32 = 0
-    /// The snapshot that the leader named instead of records.
+    /// The end offset of the snapshot that the leader offered instead of records, or -1.
     private(set) var snapshotEnd: Int64 = -1
     private(set) var snapshotEpoch: Int32 = -1
-    var hasTakenSnapshot: Bool { snapshotEnd >= 0 }
+    var hasSnapshot: Bool { snapshotEnd >= 0 }
 
     init(_ key: ReplicaKey, _ peer: Peer) {
         self.key = key
         self.peer = peer
     }
 
-    /// Fetches once on the follower's connection; returns whether it has all records of the leader.
+    /// Fetches once and returns whether the replica is caught up.
     @discardableResult
     func fetch() throws -> Bool {
         var request = FetchRequest {
@@ -38,23 +37,23 @@ final class QuorumFollower {
                 }
             ]
         }
-        stand(in: &request)
+        setFetchPosition(in: &request)
         let before = offset
         let response = try peer.call(request, version: 18)
-        take(response)
+        apply(response)
         return offset == before && response.responses.first?.partitions.first?.errorCode == ErrorCode.none
     }
 
-    /// A new leader has another epoch.
-    func hear(of epoch: Int32) { self.epoch = max(self.epoch, epoch) }
+    /// Advances to a new leader epoch.
+    func learn(of epoch: Int32) { self.epoch = max(self.epoch, epoch) }
 
-    /// Fetches until it has all records of the leader.
-    func fetchAll() throws {
+    /// Fetches until the replica is caught up.
+    func catchUp() throws {
         while try !fetch() {}
     }
 
     /// Writes the position of this replica into a request.
-    func stand(in request: inout FetchRequest) {
+    func setFetchPosition(in request: inout FetchRequest) {
         guard !request.topics.isEmpty, !request.topics[0].partitions.isEmpty else { return }
         request.topics[0].partitions[0].currentLeaderEpoch = epoch
         request.topics[0].partitions[0].fetchOffset = offset
@@ -63,7 +62,7 @@ final class QuorumFollower {
         request.topics[0].partitions[0].replicaDirectoryId = key.directory
     }
 
-    func take(_ response: FetchResponse) {
+    func apply(_ response: FetchResponse) {
         guard let partition = response.responses.first?.partitions.first else { return }
         epoch = max(epoch, partition.currentLeader.leaderEpoch)
         guard partition.errorCode == .none else { return }

@@ -1,4 +1,4 @@
-// Replays a recorded conversation with this broker.
+// Replays one recorded client session against a test broker and compares the responses.
 
 import Broker
 import Bytes
@@ -6,28 +6,28 @@ import KafkaAdminApi
 import KafkaProtocol
 
 struct Replay {
-    private let turns: [Golden.Turn]
-    private var ground: Groundwork
+    private let sessionFrames: [Golden.SessionFrame]
+    private var fixture: ReplayFixture
     private var peer: Peer
-    private var isSingle: Bool { turns.first?.session == 0 }
+    private var isStandalone: Bool { sessionFrames.first?.session == 0 }
 
-    init(_ turns: [Golden.Turn], _ ground: Groundwork) throws {
-        self.turns = turns
-        self.ground = ground
-        peer = try Peer(port: ground.broker.clientPort)
+    init(_ sessionFrames: [Golden.SessionFrame], _ fixture: ReplayFixture) throws {
+        self.sessionFrames = sessionFrames
+        self.fixture = fixture
+        peer = try Peer(port: fixture.broker.clientPort)
     }
 
     mutating func run(_ summary: inout ReplaySummary) throws {
-        summary.conversations += 1
-        var exchanges: [Exchange] = []
-        for turn in turns where turn.direction == "req" {
-            guard ProtocolSupport.served[turn.apiKey]?.contains(turn.version) ?? false else {
-                summary.leaveOut(isSingle ? "not served" : turn.name)
+        summary.sessions += 1
+        var exchanges: [RecordedExchange] = []
+        for requestFrame in sessionFrames where requestFrame.direction == "req" {
+            guard ProtocolSupport.served[requestFrame.apiKey]?.contains(requestFrame.version) ?? false else {
+                summary.skip(isStandalone ? "not served" : requestFrame.name)
                 continue
             }
-            let answer = turns.first { $0.direction == "res" && $0.exchange == turn.exchange }
-            guard let answer, let exchange = try Exchange(turn, answer) else {
-                summary.leaveOut("without an answer")
+            let responseFrame = sessionFrames.first { $0.direction == "res" && $0.exchange == requestFrame.exchange }
+            guard let responseFrame, let exchange = try RecordedExchange(requestFrame, responseFrame) else {
+                summary.skip("without an answer")
                 continue
             }
             exchanges.append(exchange)
@@ -36,51 +36,55 @@ struct Replay {
         do {
             try prepare(exchanges)
         } catch {
-            return summary.fail(exchanges[0].turn, "cannot be prepared: \(error)")
+            return summary.fail(exchanges[0].requestFrame, "cannot be prepared: \(error)")
         }
-        // The tool describes groups that other clients created.
-        let isOfTool = !isSingle && !exchanges.contains { $0.key == .joinGroup || $0.key == .consumerGroupHeartbeat }
+        // An admin tool's session refers to groups that other clients created, so create them first.
+        let isAdminSession =
+            !isStandalone && !exchanges.contains { $0.key == .joinGroup || $0.key == .consumerGroupHeartbeat }
         for exchange in exchanges {
-            if isOfTool, Exchange.ofGroups.contains(exchange.key) { try ground.bringGroups(for: exchange) }
-            try hold(exchange, &summary)
+            if isAdminSession, RecordedExchange.groupApis.contains(exchange.key) {
+                try fixture.prepareGroupState(for: exchange)
+            }
+            try replay(exchange, &summary)
         }
     }
 
-    private mutating func prepare(_ exchanges: [Exchange]) throws {
-        try ground.prepare(exchanges)
-        if isSingle, Exchange.ofGroups.contains(exchanges[0].key) {
-            try ground.makeGroups(for: exchanges[0])
-        } else if isSingle {
-            try ground.makeTransaction(for: exchanges[0])
-            try ground.makeState(for: exchanges[0], asking: peer)
+    private mutating func prepare(_ exchanges: [RecordedExchange]) throws {
+        try fixture.prepare(exchanges)
+        if isStandalone, RecordedExchange.groupApis.contains(exchanges[0].key) {
+            try fixture.makeGroups(for: exchanges[0])
+        } else if isStandalone {
+            try fixture.makeTransaction(for: exchanges[0])
+            try fixture.makeState(for: exchanges[0], connection: peer)
         } else {
-            try ground.makeProducers(exchanges)
+            try fixture.makeProducers(exchanges)
             for exchange in exchanges where exchange.key == .describeClientQuotas {
-                try ground.makeQuotas(try exchange.response(DescribeClientQuotasResponse.self).entries ?? [])
+                try fixture.makeQuotas(try exchange.response(DescribeClientQuotasResponse.self).entries ?? [])
             }
-            try ground.peer.findCoordinator("none")
-            _ = try ground.peer.describeGroup("none")
+            try fixture.peer.findCoordinator("none")
+            _ = try fixture.peer.describeGroup("none")
             if !exchanges.contains(where: { $0.key == .addOffsetsToTxn }) {
                 for exchange in exchanges where exchange.key == .txnOffsetCommit {
-                    try ground.openTransaction(for: exchange)
+                    try fixture.openTransaction(for: exchange)
                 }
             }
         }
     }
 
-    private mutating func hold(_ exchange: Exchange, _ summary: inout ReplaySummary) throws {
-        peer.send(try ground.rewriting.request(exchange))
+    private mutating func replay(_ exchange: RecordedExchange, _ summary: inout ReplaySummary) throws {
+        peer.send(try fixture.rewriter.request(exchange))
         guard case .frame(let frame) = peer.receive() else {
-            summary.fail(exchange.turn, "no answer")
-            peer = try Peer(port: ground.broker.clientPort)
+            summary.fail(exchange.requestFrame, "no answer")
+            peer = try Peer(port: fixture.broker.clientPort)
             return
         }
-        try ground.rewriting.learn(exchange.turn, there: exchange.answer, here: frame)
-        if exchange.key == .initProducerId { try ground.rewriting.learnProducer(exchange, here: frame) }
-        let here = try readResponse(frame, exchange.key, exchange.turn.version)
-        guard here.id == exchange.turn.correlationId else {
-            return summary.fail(exchange.turn, "an answer to something else")
+        try fixture.rewriter.learn(exchange.requestFrame, recorded: exchange.responseFrame, actual: frame)
+        if exchange.key == .initProducerId { try fixture.rewriter.learnProducer(exchange, actual: frame) }
+        let actual = try readResponse(frame, exchange.key, exchange.requestFrame.version)
+        guard actual.id == exchange.requestFrame.correlationId else {
+            return summary.fail(exchange.requestFrame, "an answer to something else")
         }
-        summary.take(exchange, here.fields, Reason.known + (isSingle ? Reason.ofSingles : []))
+        summary.compare(
+            exchange, actual.fields, AllowedDifference.common + (isStandalone ? AllowedDifference.standalone : []))
     }
 }

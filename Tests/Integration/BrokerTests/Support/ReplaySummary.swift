@@ -1,51 +1,58 @@
-// Results of replayed conversations: the exchanges that went as with Kafka, and a reason for each difference.
+// Tallies replayed exchanges: those that matched Kafka, differed for an allowed reason, were skipped, or failed.
 
 import Bytes
 import KafkaProtocol
 import Testing
 
 struct ReplaySummary {
-    var conversations = 0
-    private(set) var same = 0
-    private var leftOut: [String: Int] = [:]
+    var sessions = 0
+    private(set) var matching = 0
+    private var skipped: [String: Int] = [:]
     private var explained: [String: Int] = [:]
     private var unexplained: [String] = []
 
-    mutating func leaveOut(_ why: String) { leftOut[why, default: 0] += 1 }
+    mutating func skip(_ reason: String) { skipped[reason, default: 0] += 1 }
 
-    mutating func fail(_ turn: Golden.Turn, _ what: String) {
-        unexplained.append("session \(turn.session) exchange \(turn.exchange) \(turn.name) v\(turn.version) \(what)")
+    mutating func fail(_ requestFrame: Golden.SessionFrame, _ message: String) {
+        unexplained.append(
+            "session \(requestFrame.session) exchange \(requestFrame.exchange) \(requestFrame.name) v\(requestFrame.version) \(message)"
+        )
     }
 
     /// Compares the response with the recorded one.
-    mutating func take(_ exchange: Exchange, _ here: FieldDump, _ reasons: [Reason]) {
-        take(exchange.turn, exchange.apiName, there: exchange.fields, here: here, reasons)
+    mutating func compare(_ exchange: RecordedExchange, _ actual: FieldDump, _ reasons: [AllowedDifference]) {
+        compare(exchange.requestFrame, exchange.apiName, recorded: exchange.fields, actual: actual, reasons)
     }
 
-    mutating func take(_ turn: Golden.Turn, _ api: String, there: FieldDump, here: FieldDump, _ reasons: [Reason]) {
-        let found = Comparison(there, here).differences
-        if found.isEmpty { same += 1 }
-        // Differences beside or below a different error follow from it.
-        let errors = found.filter(\.isOfError)
-        let rest = found.filter { difference in !difference.isOfError && !errors.contains { difference.follows($0) } }
+    mutating func compare(
+        _ requestFrame: Golden.SessionFrame, _ api: String, recorded: FieldDump, actual: FieldDump,
+        _ reasons: [AllowedDifference]
+    ) {
+        let found = ResponseComparison(recorded, actual).differences
+        if found.isEmpty { matching += 1 }
+        // Ignore differences that result from a different error code in the same or an enclosing struct.
+        let errors = found.filter(\.isErrorCode)
+        let rest = found.filter { difference in
+            !difference.isErrorCode && !errors.contains { difference.isConsequence($0) }
+        }
         var isCounted = false
         for difference in errors + rest {
             guard let reason = reasons.first(where: { $0.covers(api, difference) }) else {
-                fail(turn, "\(api) \(difference.path): \(difference.text)")
+                fail(requestFrame, "\(api) \(difference.path): \(difference.text)")
                 continue
             }
             guard !isCounted else { continue }
             isCounted = true
-            explained["\(api): \(reason.why)", default: 0] += 1
+            explained["\(api): \(reason.reason)", default: 0] += 1
         }
     }
 
-    /// Prints the summary, and records an issue for each difference without a reason.
+    /// Prints the summary and records a test issue for each unexplained difference.
     func report() {
-        let left = leftOut.sorted { ($1.value, $0.key) < ($0.value, $1.key) }.map { "\($0.key) \($0.value)" }
+        let left = skipped.sorted { ($1.value, $0.key) < ($0.value, $1.key) }.map { "\($0.key) \($0.value)" }
         print(
-            "replay: \(conversations) conversations, \(same) exchanges as Kafka's,"
-                + " \(explained.values.reduce(0, +)) that differ with a reason, \(leftOut.values.reduce(0, +)) left out:"
+            "replay: \(sessions) conversations, \(matching) exchanges as Kafka's,"
+                + " \(explained.values.reduce(0, +)) that differ with a reason, \(skipped.values.reduce(0, +)) left out:"
                 + " \(left.joined(separator: ", "))")
         for (difference, count) in explained.sorted(by: { $0.key < $1.key }) { print("  \(count) × \(difference)") }
         for failure in unexplained { Issue.record("\(failure)") }

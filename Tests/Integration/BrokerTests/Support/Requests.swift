@@ -1,4 +1,4 @@
-// Requests that many tests need.
+// Helpers that build record batches and send common requests.
 
 import Basics
 import Bytes
@@ -8,7 +8,7 @@ import Records
 
 func text(_ string: String) -> ByteSlice { ByteSlice(Array(string.utf8)) }
 
-/// Returns a batch as producers send it.
+/// Builds a record batch as a producer would.
 func batch(
     _ compression: CompressionType = .none, count: Int = 3, key: String? = "k", from time: Int64 = now(),
     change: (inout RecordBatchBuilder) -> Void = { _ in }
@@ -25,13 +25,13 @@ func batch(
 
 func now() -> Int64 { SystemClock().wallClock.milliseconds }
 
-/// Returns the batch with `value` at `position`. `heals` says whether the checksum is corrected.
+/// Returns a copy of the batch with `value` written at `position`. If `fixesChecksum` is true, the CRC is recomputed.
 func patched<Value: FixedWidthInteger & BitwiseCopyable>(
-    _ bytes: ByteSlice, _ value: Value, at position: Int, heals: Bool = true
+    _ bytes: ByteSlice, _ value: Value, at position: Int, fixesChecksum: Bool = true
 ) -> ByteSlice {
     let copy = ByteSlice(bytes.array)
     copy.patch(value, at: position)
-    if heals { copy.patch(copy.dropFirst(21).crc32c(), at: 17) }
+    if fixesChecksum { copy.patch(copy.dropFirst(21).crc32c(), at: 17) }
     return copy
 }
 
@@ -57,7 +57,8 @@ extension Peer {
         return try call(request, version: 5).topics[0].errorCode
     }
 
-    /// Sets a key of a resource, or removes its value. The type is 2 for topics, 4 for brokers, 32 for groups.
+    /// Sets one setting of a resource, or deletes it if `value` is nil. The type is 2 for topics, 4 for brokers and 32
+    /// for groups.
     @discardableResult
     func configure(_ type: Int8, _ name: String, _ key: String, _ value: String?) throws -> ErrorCode {
         let request = IncrementalAlterConfigsRequest {
@@ -82,12 +83,12 @@ extension Peer {
     func produce(
         _ records: ByteSlice?, to topic: String, version: Int16 = 9, acks: Int16 = -1
     ) throws -> ProduceResponse.PartitionProduceResponse {
-        send(Peer.production(records, to: topic, acks: acks), version: version)
-        return try produced(version: version)
+        send(Peer.produceRequest(records, to: topic, acks: acks), version: version)
+        return try receiveProduceResult(version: version)
     }
 
     /// Returns a request that produces one batch to partition 0 of `topic`.
-    static func production(_ records: ByteSlice?, to topic: String, acks: Int16 = -1) -> ProduceRequest {
+    static func produceRequest(_ records: ByteSlice?, to topic: String, acks: Int16 = -1) -> ProduceRequest {
         ProduceRequest {
             $0.acks = acks
             $0.timeoutMs = 60_000
@@ -105,15 +106,15 @@ extension Peer {
     }
 
     /// Returns the result in the next Produce response.
-    func produced(version: Int16 = 9) throws -> ProduceResponse.PartitionProduceResponse {
-        let response = try answer(to: ProduceRequest.self, version: version)
+    func receiveProduceResult(version: Int16 = 9) throws -> ProduceResponse.PartitionProduceResponse {
+        let response = try receiveResponse(to: ProduceRequest.self, version: version)
         guard let partition = response.responses.first?.partitionResponses.first else {
             throw TestFailure("an empty answer to a produce")
         }
         return partition
     }
 
-    /// Returns the offset for a timestamp, or for a special value, in partition 0.
+    /// Sends ListOffsets for partition 0. `timestamp` may be a sentinel such as -1 (latest) or -2 (earliest).
     func offset(
         of timestamp: Int64, in topic: String
     ) throws -> ListOffsetsResponse.ListOffsetsPartitionResponse {
@@ -130,7 +131,7 @@ extension Peer {
     }
 
     func fetch(
-        _ topic: String, from offset: Int64, sessionId: Int32 = 0, epoch: Int32 = -1, names: Bool = true,
+        _ topic: String, from offset: Int64, sessionId: Int32 = 0, epoch: Int32 = -1, listsTopic: Bool = true,
         maxWait: Int32 = 0, minBytes: Int32 = 1, maxBytes: Int32 = 1 << 20, forget: Bool = false, replica: Int32 = -1,
         version: Int16 = 11
     ) throws -> FetchResponse {
@@ -141,7 +142,7 @@ extension Peer {
             $0.maxBytes = maxBytes
             $0.sessionId = sessionId
             $0.sessionEpoch = epoch
-            if names {
+            if listsTopic {
                 $0.topics = [
                     FetchRequest.FetchTopic {
                         $0.topic = topic
@@ -172,7 +173,7 @@ extension Peer {
         guard let bytes = response.responses.first?.partitions.first?.records.slice else { return [] }
         var records: [Record] = []
         for batch in RecordBatchSequence(bytes) {
-            var reader = try RecordReader(batch, expansionLimit: 1 << 26)
+            var reader = try RecordReader(batch, maxDecompressedBytes: 1 << 26)
             while let record = try reader.next() { records.append(record) }
         }
         return records.filter { $0.offset.rawValue >= offset }

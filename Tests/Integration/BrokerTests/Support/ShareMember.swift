@@ -1,10 +1,10 @@
-// A member of a share group, and a broker with such a group.
+// A minimal share consumer for tests, and a fixture that starts a broker with a share group.
 
 import Basics
 import KafkaProtocol
 import Testing
 
-/// A member of the group `workers` with a connection of its own.
+/// A member of the share group `workers`, with its own connection.
 final class ShareMember {
     let peer: Peer
     let name: String
@@ -41,7 +41,7 @@ final class ShareMember {
         }
     }
 
-    /// Returns the records that the member gets, as `first-last x count`.
+    /// Fetches and returns the acquired offset ranges with their delivery counts, such as "0-3 x1".
     func fetch(wait: Int32 = 0, max count: Int32 = 500, isExact: Bool = false) throws -> [String] {
         ShareMember.acquired(try peer.call(request(wait: wait, max: count, isExact: isExact), version: 2))
     }
@@ -53,11 +53,11 @@ final class ShareMember {
     }
 
     func acknowledge(_ types: [Int8], from first: Int64) throws -> ErrorCode {
-        let response = try say(types, from: first)
+        let response = try sendAcknowledgement(types, from: first)
         return response.errorCode.isError ? response.errorCode : response.responses[0].partitions[0].errorCode
     }
 
-    func say(_ types: [Int8], from first: Int64) throws -> ShareAcknowledgeResponse {
+    func sendAcknowledgement(_ types: [Int8], from first: Int64) throws -> ShareAcknowledgeResponse {
         defer { epoch += 1 }
         let request = ShareAcknowledgeRequest {
             $0.groupId = "workers"
@@ -84,7 +84,7 @@ final class ShareMember {
     }
 }
 
-/// Runs `body` with a topic of which the group has a state, and returns the id of the topic.
+/// Runs `body` with a broker, a client and the ID of the topic "jobs", whose share state is already initialized.
 func withShareGroup(
     _ settings: [String: String] = [:], topic: [String: String] = [:], _ body: (TestBroker, Peer, Uuid) throws -> Void
 ) throws {

@@ -10,34 +10,34 @@ import Reactor
 import Synchronization
 import TestKit
 
-/// The log lines of a broker.
+/// Captures a broker's log output.
 final class LogLines: Sendable {
     private let lines = Mutex<[String]>([])
 
     func add(_ line: String) { lines.withLock { $0.append(line) } }
 
     /// Returns the lines that contain `text`.
-    func holding(_ text: String) -> [String] { lines.withLock { $0.filter { $0.contains(text) } } }
+    func containing(_ text: String) -> [String] { lines.withLock { $0.filter { $0.contains(text) } } }
 }
 
-/// A running broker. Its log directory exists until the test ends. The lock on the directory lasts as long as the
-/// process, so a second broker needs a copy.
+/// A running broker. Its log directory exists until the test ends. The directory lock is held until the process exits,
+/// so a restarted broker needs a copy.
 final class TestBroker {
     private let real: RealEnvironment
     private let broker: Broker
     let directory: String
     let log = LogLines()
-    /// The cluster id, if the test sets one.
+    /// The cluster ID, if the test sets one.
     let cluster: String
     let port: UInt16
-    /// Broker epochs of the brokers that the test plays.
-    var others: [Int32: Int64] = [:]
-    /// Connections with heartbeats of these brokers. Nobody listens at their addresses, so that they would count as
-    /// dead without them.
+    /// The broker epoch of each simulated broker.
+    var fakeBrokerEpochs: [Int32: Int64] = [:]
+    /// The heartbeat connections of the simulated brokers. Nothing listens at their advertised addresses, so they would
+    /// be considered dead if these connections closed.
     var connections: [Peer] = []
     /// The broker epoch.
     var epoch: Int64 { broker.brokerEpoch }
-    /// The ports of all listeners, those for controllers first.
+    /// The ports of all listeners, with controller listeners first.
     var ports: [UInt16] { broker.addresses.map(\.port) }
     /// The port for clients.
     var clientPort: UInt16 { ports.last ?? port }
@@ -53,7 +53,7 @@ final class TestBroker {
         self.directory = directory
         cluster = settings["cluster.id"] ?? ""
         let node = try NodeConfiguration(values)
-        // The brokers of all tests share this process, and exceed the usual limit of 1,024 open files.
+        // All test brokers share this process and together exceed the default limit of 1,024 open files.
         _ = Reactor.Process.raiseOpenFileLimit()
         real = try RealEnvironment.make(loopCount: 2, poolThreads: 2)
         real.start()
@@ -72,14 +72,14 @@ final class TestBroker {
         port = address.port
     }
 
-    /// Copies a log directory as another process would find it.
+    /// Copies a log directory so that another broker can start from its current contents.
     static func copy(_ directory: String) throws -> String {
         let target = directory + "+"
         try FileManager.default.copyItem(atPath: directory, toPath: target)
         return target
     }
 
-    /// Stops the threads of the broker as a crash would, without a clean shutdown.
+    /// Simulates a crash by stopping the broker's threads without a clean shutdown.
     func kill() {
         real.stop()
         real.join()
@@ -111,9 +111,9 @@ func withBroker(_ settings: [String: String] = [:], _ body: (TestBroker) throws 
 /// Runs `body` with the path of an empty directory, then removes the directory and all copies of it.
 func withDirectory(_ body: (String) throws -> Void) throws {
     let files = FileManager.default
-    // The directory is in memory if possible, since syncs of a disk would take most of the time.
-    let place = files.isWritableFile(atPath: "/dev/shm") ? "/dev/shm" : NSTemporaryDirectory()
-    let root = place + "/martlet-broker-\(ProcessInfo.processInfo.processIdentifier)-\(UUID())"
+    // Prefer an in-memory file system, because disk syncs would dominate the test time.
+    let parent = files.isWritableFile(atPath: "/dev/shm") ? "/dev/shm" : NSTemporaryDirectory()
+    let root = parent + "/martlet-broker-\(ProcessInfo.processInfo.processIdentifier)-\(UUID())"
     try files.createDirectory(atPath: root + "/data", withIntermediateDirectories: true)
     defer { try? files.removeItem(atPath: root) }
     try body(root + "/data")

@@ -53,7 +53,7 @@ final class AmqpLink: TransportHandler {
     private var onEvent: ((AmqpLink, Event) -> Void)?
     private var transport: (any Transport)?
     private var unread: [UInt8] = []
-    private var calls: [(response: Int, then: () -> Void)] = []
+    private var calls: [(response: Int, completion: () -> Void)] = []
     /// Makes the event of the method whose body comes next. Each body is one frame.
     private var withBody: ((String) -> Event)?
 
@@ -169,7 +169,7 @@ final class AmqpLink: TransportHandler {
             onEvent?(self, .confirmed(tag: tag, isMultiple: fields[8] & 1 == 1, isStored: isStored))
         default:
             precondition(calls.first?.response == id, "a method that nobody waits for: \(id)")
-            calls.removeFirst().then()
+            calls.removeFirst().completion()
         }
     }
 }

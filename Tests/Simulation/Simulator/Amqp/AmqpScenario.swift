@@ -165,12 +165,11 @@ package final class AmqpScenario {
 
     private func readLog(of queue: String, at broker: Machine) {
         guard !broker.hasExited, let replica = broker.broker?.replicas.view.topic("queue.\(queue)")?.replicas[0],
-            replica.leader != nil,
-            case let start = logEnds[queue] ?? .zero, start < replica.lastStableOffset
+            replica.leader != nil, case let start = logEnds[queue] ?? .zero, start < replica.lastStableOffset
         else { return }
-        for batch in (try? replica.log.batches(from: start, maxCount: 1 << 20)) ?? [] {
+        for batch in (try? replica.log.batches(from: start, maxBytes: 1 << 20)) ?? [] {
             guard batch.header.nextOffset <= replica.lastStableOffset,
-                var reader = try? RecordReader(batch, expansionLimit: .max)
+                var reader = try? RecordReader(batch, maxDecompressedBytes: .max)
             else { return }
             while let record = try? reader.next() {
                 oracle.log(AmqpMessageKey(queue: queue, body: record.value?.string ?? ""))

@@ -89,9 +89,9 @@ package final class AmqpStream {
         let topic = "queue.\(queues[index])"
         let log = cluster.leader(of: topic)?.broker?.replicas.view.topic(topic)?.replicas[0]?.log
         var bodies: [Int?] = []
-        for batch in (try? log?.batches(from: .zero, maxCount: 1 << 30)) ?? [] {
+        for batch in (try? log?.batches(from: .zero, maxBytes: 1 << 30)) ?? [] {
             outcome.batchCount += 1
-            var reader = try? RecordReader(batch, expansionLimit: .max)
+            var reader = try? RecordReader(batch, maxDecompressedBytes: .max)
             while let record = try? reader?.next() { bodies.append(Int(record.value?.string ?? "")) }
         }
         if bodies != Array(stride(from: index, to: outcome.sentCount, by: queues.count)) { outcome.isInOrder = false }

@@ -64,7 +64,7 @@ final class BalanceProducers {
         builder.append(
             timestamp: VirtualClock(simulator: simulator).wallClock, key: ByteSlice("\(number)".utf8),
             value: ByteSlice([UInt8](repeating: 0, count: padding)), headers: [])
-        attempt(builder.finishPlain().bytes.array, index: index, thread: thread) { [self] offset in
+        attempt(builder.finishUncompressed().bytes.array, index: index, thread: thread) { [self] offset in
             acknowledged[index, default: [:]][offset] = number
             latencies.append(simulator.now - begun)
             waitingCount -= 1
@@ -119,8 +119,9 @@ final class BalanceProducers {
                 let log = owner.machines[Int(id.rawValue) - 1].broker?.replicas.view.topic(BalanceScenario.topic)?
                     .replicas[index]?.log
                 var found: [Int64: Int] = [:]
-                for batch in (try? log?.batches(from: .zero, maxCount: 16 << 20)) ?? [] {
-                    guard var reader = try? RecordReader(batch, expansionLimit: .max), let record = try? reader.next()
+                for batch in (try? log?.batches(from: .zero, maxBytes: 16 << 20)) ?? [] {
+                    guard var reader = try? RecordReader(batch, maxDecompressedBytes: .max),
+                        let record = try? reader.next()
                     else {
                         continue
                     }

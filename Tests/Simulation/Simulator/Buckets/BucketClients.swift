@@ -57,7 +57,9 @@ final class BucketClients {
                 headers: [])
         }
         let acks = acks
-        sendRequest(DelayScenario.request(builder.finishPlain(), to: BucketScenario.topic, acks: acks), version: 9) {
+        sendRequest(
+            DelayScenario.request(builder.finishUncompressed(), to: BucketScenario.topic, acks: acks), version: 9
+        ) {
             [self] response, _ in
             if let result = response?.responses.first?.partitionResponses.first, !result.errorCode.isError, acks == -1 {
                 for (offset, value) in zip(result.baseOffset..., values) { oracle.acknowledged[offset] = value }

@@ -123,7 +123,7 @@ final class BucketOracle {
                     "a reader gets \(header.baseOffset) of epoch \(header.leaderEpoch), and the leader has \(epoch) there"
                 )
             }
-            guard var reader = try? RecordReader(batch, expansionLimit: .max) else { break }
+            guard var reader = try? RecordReader(batch, maxDecompressedBytes: .max) else { break }
             while let record = try? reader.next() {
                 guard let known = acknowledged[record.offset.rawValue], known != record.value?.string else { continue }
                 recordViolation(
@@ -141,7 +141,8 @@ final class BucketOracle {
             guard let other = BucketOracle.replica(on: machine),
                 case let start = max(leader.log.startOffset, other.log.startOffset),
                 case let range = start..<max(start, min(leader.highWatermark, other.log.endOffset)),
-                case let end = leader.log.epochs.agreement(with: other.log.epochs, in: range), end < range.upperBound
+                case let end = leader.log.epochs.commonPrefixEnd(with: other.log.epochs, in: range),
+                end < range.upperBound
             else { continue }
             recordViolation("\(machine.name) is in sync, and has another history than its leader from \(end) on")
         }

@@ -27,8 +27,7 @@ package final class BucketScenario {
                 ("martlet.remote.purge.delay.ms", "2000"), ("remote.log.manager.task.retry.backoff.ms", "100"),
                 ("remote.log.manager.task.retry.backoff.max.ms", "1000"), ("replica.lag.time.max.ms", "3000"),
                 ("replica.fetch.max.bytes", "500"), ("follower.replication.throttled.rate", "1"),
-                ("broker.session.timeout.ms", "4000"),
-                ("broker.heartbeat.interval.ms", "1000"),
+                ("broker.session.timeout.ms", "4000"), ("broker.heartbeat.interval.ms", "1000"),
                 ("follower.fetch.last.tiered.offset.enable", "\(seed.isMultiple(of: 3))"),
                 // The segments of the replicas end at different offsets.
                 ("log.roll.ms", node == "n\(2 + seed % 4)" ? "700" : "4000"),

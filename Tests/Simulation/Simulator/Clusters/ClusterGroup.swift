@@ -75,8 +75,7 @@ private final class ClusterMember: ClusterClientProcess {
 
     init(
         _ name: String, internet: VirtualInternet, oracle: ClusterOracle, commits: CommitOracle,
-        bootstrap: [SocketAddress],
-        groupProtocol: GroupProtocol, assignors: [ClassicAssignor]
+        bootstrap: [SocketAddress], groupProtocol: GroupProtocol, assignors: [ClassicAssignor]
     ) {
         self.internet = internet
         self.commits = commits

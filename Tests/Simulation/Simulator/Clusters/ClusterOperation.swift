@@ -10,14 +10,14 @@ enum ClusterOperation: CustomStringConvertible {
     case addPartitions(String, Int32)
     case move(TopicPartition, [NodeId]?)
     /// To another log folder of the same broker.
-    case relocate(TopicPartition, NodeId, folder: String)
+    case relocate(TopicPartition, NodeId, directory: String)
     case elect
-    case configure(String, key: String, value: String?, then: (() -> Void)? = nil)
+    case configure(String, key: String, value: String?, completion: (() -> Void)? = nil)
     /// Throttles a topic's out-of-sync replicas, in bytes per second. Nil removes the throttle.
     case throttle(String, Int?)
     /// Deletes the records before an offset, or all committed records if it is nil.
     case deleteRecords(TopicPartition, before: Int64?)
-    case unregister(NodeId, then: () -> Void)
+    case unregister(NodeId, completion: () -> Void)
     case removeVoter(NodeId)
 
     var description: String {

@@ -46,7 +46,7 @@ extension ClusterScenario {
         guard node.plan.isBroker, node.isSteady, mayCrash(node, loses: false), plan.replicationFactor > 1 else {
             return
         }
-        administrator.begin(.unregister(NodeId(node.plan.id), then: node.unregister()))
+        administrator.begin(.unregister(NodeId(node.plan.id), completion: node.unregister()))
     }
 
     // MARK: Operations drawn from the secondary random stream
@@ -87,7 +87,7 @@ extension ClusterScenario {
         let value = secondaryRandom.chance(20) ? nil : "\(secondaryRandom.number(in: plan.minInSync...most))"
         changedMinimums[topic] = .max
         let settle = { self.changedMinimums[topic] = self.simulator.now + 10_000_000_000 }
-        administrator.begin(.configure(topic, key: "min.insync.replicas", value: value, then: settle))
+        administrator.begin(.configure(topic, key: "min.insync.replicas", value: value, completion: settle))
     }
 
     /// Forgets changes of the minimum that are known, and whose topics have enough in sync.
@@ -121,6 +121,6 @@ extension ClusterScenario {
         else { return }
         node.moves = true
         let directory = node.plan.directories[secondaryRandom.number(in: 0...node.plan.directories.count - 1)]
-        administrator.begin(.relocate(partition, id, folder: directory))
+        administrator.begin(.relocate(partition, id, directory: directory))
     }
 }

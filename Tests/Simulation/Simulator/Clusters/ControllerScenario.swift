@@ -57,8 +57,7 @@ package final class ControllerScenario {
         let simulator = scenario.simulator
         return ProduceAndFetch.SimulationOutcome(
             violations: scenario.violations, trace: simulator.trace, traceHash: simulator.traceHash,
-            events: simulator.eventCount,
-            simulatedSeconds: Double(simulator.now) / 1e9)
+            events: simulator.eventCount, simulatedSeconds: Double(simulator.now) / 1e9)
     }
 
     // MARK: Steps

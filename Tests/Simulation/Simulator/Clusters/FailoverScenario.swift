@@ -77,8 +77,7 @@ package final class FailoverScenario {
         let simulator = scenario.simulator
         return ProduceAndFetch.SimulationOutcome(
             violations: scenario.oracle.violations, trace: simulator.trace, traceHash: simulator.traceHash,
-            events: simulator.eventCount,
-            simulatedSeconds: Double(simulator.now) / 1e9)
+            events: simulator.eventCount, simulatedSeconds: Double(simulator.now) / 1e9)
     }
 
     private func run() {

@@ -47,8 +47,7 @@ final class TopicIncarnation {
 
     init(
         _ topic: TopicImage, number: Int, policy: Policy, plan: ClusterPlan, client: ClusterClient,
-        oracle: ClusterOracle,
-        chance: RandomStream, newest: @escaping () -> ClusterImage?
+        oracle: ClusterOracle, chance: RandomStream, newest: @escaping () -> ClusterImage?
     ) {
         name = topic.name
         id = topic.id
@@ -156,8 +155,7 @@ final class TopicIncarnation {
         let rewindsAtRequest = rewinds
         client.request(request(index), to: .node(leader), deadline: client.loop.now + .seconds(4)) { [self] result in
             if case .success(let response) = result, rewindsAtRequest == rewinds, let topic = response.responses.first,
-                topic.topicId == id,
-                let partition = topic.partitions.first
+                topic.topicId == id, let partition = topic.partitions.first
             {
                 if partition.errorCode == .offsetOutOfRange { return findStart(index, leader: leader) }
                 read(partition, index: index)

@@ -36,8 +36,7 @@ final class TopicRecreator: ClusterClientProcess {
 
     init(
         _ simulator: Simulator, internet: VirtualInternet, oracle: ClusterOracle, plan: ClusterPlan,
-        nodes: [ClusterNode],
-        newest: @escaping () -> ClusterImage?
+        nodes: [ClusterNode], newest: @escaping () -> ClusterImage?
     ) {
         self.plan = plan
         self.nodes = nodes

@@ -81,8 +81,7 @@ final class AmqpScript {
     /// Publishes `count` messages whose names begin with `prefix`, and waits up to `seconds` for their confirms.
     func publish(
         _ prefix: String, count: Int, to key: String, exchange: String = "", headers: AmqpFields? = nil,
-        padding: Int = 0,
-        seconds: Int64 = 40
+        padding: Int = 0, seconds: Int64 = 40
     ) {
         let names = (0..<count).map { "\(prefix)\($0)" }
         for name in names {

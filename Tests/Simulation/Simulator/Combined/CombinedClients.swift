@@ -90,7 +90,7 @@ final class CombinedClients {
         builder.append(
             timestamp: VirtualClock(simulator: simulator, lifetime: ProcessLifetime("producer")).wallClock, key: nil,
             value: ByteSlice(value.utf8), headers: headers.map { RecordHeader(key: $0, value: ByteSlice($1.utf8)) })
-        return DelayScenario.request(builder.finishPlain(), to: "queue.\(queue)")
+        return DelayScenario.request(builder.finishUncompressed(), to: "queue.\(queue)")
     }
 
     /// Sends each record until it has been acknowledged twice, without idempotence. Half of the records are delayed.
@@ -163,7 +163,7 @@ final class CombinedClients {
             guard let data = response?.responses.first?.partitions.first, !data.acquiredRecords.isEmpty,
                 case .bytes(var rest) = data.records
             else { return completion() }
-            while let batch = RecordBatch(rest), var reader = try? RecordReader(batch, expansionLimit: .max) {
+            while let batch = RecordBatch(rest), var reader = try? RecordReader(batch, maxDecompressedBytes: .max) {
                 while let record = try? reader.next() {
                     let isAcquired = data.acquiredRecords.contains {
                         ($0.firstOffset...$0.lastOffset).contains(record.offset.rawValue)

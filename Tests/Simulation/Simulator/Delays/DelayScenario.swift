@@ -178,7 +178,7 @@ package final class DelayScenario {
     private func send(_ value: String, to topic: String, due: Int64?, acks: Int16 = -1) -> Bool {
         var builder = RecordBatchBuilder()
         append(value, due: due, to: &builder)
-        let request = DelayScenario.request(builder.finishPlain(), to: topic, acks: acks)
+        let request = DelayScenario.request(builder.finishUncompressed(), to: topic, acks: acks)
         let response = cluster.leader(of: topic).flatMap { cluster.sendRequest(request, version: 9, at: $0) }
         guard response?.responses.first?.partitionResponses.first?.errorCode == ErrorCode.none else { return false }
         if acks == -1 { acknowledged.insert(value) }
@@ -196,9 +196,9 @@ package final class DelayScenario {
             return []
         }
         var found: [(value: String, time: Int64)] = []
-        for batch in (try? replica.log.batches(from: .zero, maxCount: 16 << 20)) ?? []
+        for batch in (try? replica.log.batches(from: .zero, maxBytes: 16 << 20)) ?? []
         where batch.header.nextOffset <= replica.highWatermark {
-            guard var reader = try? RecordReader(batch, expansionLimit: .max) else { continue }
+            guard var reader = try? RecordReader(batch, maxDecompressedBytes: .max) else { continue }
             while let record = try? reader.next() {
                 found.append((record.value?.string ?? "", record.timestamp.milliseconds))
             }

@@ -40,7 +40,7 @@ final class DelayProducer {
                 + (simulator.chance(50) ? 0 : Int64(simulator.number(in: 0...499)))
             owner.append(value, due: simulator.chance(topic == "once" ? 30 : 80) ? due : nil, to: &builder)
         }
-        send(builder.finishPlain(), values: values)
+        send(builder.finishUncompressed(), values: values)
     }
 
     private func send(_ batch: RecordBatch, values: [String]) {

@@ -81,7 +81,7 @@ final class GroupLog: DiskObserver {
         var found: [GroupRecord] = []
         for batch in RecordBatchSequence(ByteSlice(bytes)) {
             guard batch.hasValidChecksum else { break }
-            guard !batch.header.isControl, var reader = try? RecordReader(batch, expansionLimit: 1 << 20) else {
+            guard !batch.header.isControl, var reader = try? RecordReader(batch, maxDecompressedBytes: 1 << 20) else {
                 continue
             }
             while let record = try? reader.next() {

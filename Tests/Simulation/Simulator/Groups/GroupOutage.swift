@@ -59,8 +59,7 @@ package final class GroupOutage {
         let simulator = scenario.simulator
         return ProduceAndFetch.SimulationOutcome(
             violations: scenario.oracle.violations, trace: simulator.trace, traceHash: simulator.traceHash,
-            events: simulator.eventCount,
-            simulatedSeconds: Double(simulator.now) / 1e9)
+            events: simulator.eventCount, simulatedSeconds: Double(simulator.now) / 1e9)
     }
 
     // MARK: Phases

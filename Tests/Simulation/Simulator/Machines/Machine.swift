@@ -109,7 +109,7 @@ final class Machine {
         let clusterId = configuration["cluster.id"] ?? ""
         _ = try Storage.format(
             environment, node: configuration, clusterId: clusterId,
-            formation: formatOptions ?? FormatOptions(voters: .none),
+            options: formatOptions ?? FormatOptions(voters: .none),
             ignoresFormatted: !isNew)
         hasNewDirectory = false
         disk.releaseLocks()

@@ -55,7 +55,7 @@ final class VirtualDisk: FileSystem, @unchecked Sendable {
     }
 
     /// Splits a path into its parent directory and last component.
-    private func place(_ path: String, operation: String) throws(FileError) -> (folder: Directory, name: String) {
+    private func place(_ path: String, operation: String) throws(FileError) -> (directory: Directory, name: String) {
         let parts = VirtualDisk.parts(path)
         guard let name = parts.last, case .directory(let directory)? = node(parts.dropLast()) else {
             throw FileError(.notFound, operation: operation, path: path)
@@ -132,8 +132,8 @@ final class VirtualDisk: FileSystem, @unchecked Sendable {
 
     private func put(_ node: Directory.Node?, at path: String) {
         guard let place = try? place(path, operation: "put") else { return }
-        place.folder.change([(place.name, node)])
-        place.folder.sync()
+        place.directory.change([(place.name, node)])
+        place.directory.sync()
     }
 
     /// Free bytes on the volume of `path`, or nil if unlimited.
@@ -206,12 +206,12 @@ final class VirtualDisk: FileSystem, @unchecked Sendable {
     func rename(_ source: String, to target: String) throws(FileError) {
         let from = try place(source, operation: "rename")
         let to = try place(target, operation: "rename")
-        guard let node = from.folder.nodes[from.name] else {
+        guard let node = from.directory.nodes[from.name] else {
             throw FileError(.notFound, operation: "rename", path: source)
         }
-        precondition(from.folder === to.folder, "names move inside their folder only")
+        precondition(from.directory === to.directory, "names move inside their folder only")
         try faults.change("rename", path: source)
-        from.folder.change([(from.name, nil), (to.name, node)])
+        from.directory.change([(from.name, nil), (to.name, node)])
     }
 
     func remove(_ path: String) throws(FileError) {

@@ -102,7 +102,7 @@ struct QuorumReplica {
         syncedCount -= count
         let id = OffsetAndEpoch(end: offset, epoch: baseEpoch)
         snapshot = id
-        quorum?.snapshotted(id, start: base, startEpoch: baseEpoch)
+        quorum?.recordSnapshot(id, start: base, startEpoch: baseEpoch)
     }
 
     mutating func install(_ id: OffsetAndEpoch, voters: VoterSet) {

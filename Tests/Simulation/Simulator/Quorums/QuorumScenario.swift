@@ -176,7 +176,7 @@ package struct QuorumScenario {
             if let violation { recordViolation(violation) }
         case .timeout(let index, let incarnation, let id):
             guard completed.insert(UInt64(index) << 48 | UInt64(incarnation) << 32 | id).inserted else { return }
-            step(index, incarnation: incarnation) { quorum, now in quorum.failed(id, now: now) }
+            step(index, incarnation: incarnation) { quorum, now in quorum.requestFailed(id, now: now) }
         case .propose: propose()
         case .injectFault: injectFault()
         case .restart(let index): if replicas[index].quorum == nil { start(index) }
@@ -277,7 +277,7 @@ package struct QuorumScenario {
         if !replicas[index].pendingDiskEffects.isEmpty {
             after(randomDelay(faults.maxSync), event: .diskWorkDone(index, incarnation: incarnation))
         }
-        step(index, incarnation: incarnation) { quorum, now in quorum.workFinished(now: now) }
+        step(index, incarnation: incarnation) { quorum, now in quorum.diskOperationFinished(now: now) }
     }
 
     private mutating func sync(_ index: Int) {

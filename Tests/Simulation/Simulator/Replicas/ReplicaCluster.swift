@@ -134,7 +134,7 @@ final class ReplicaCluster: @unchecked Sendable {
             $0.inControlledShutdown = 1
         }
         commit([VersionedRecord(.brokerRegistrationChange(change), version: 1)])
-        commit(controller.partitionsMovedFrom(node))
+        commit(controller.partitionChangesOnShutdown(node))
     }
 
     func alter(_ request: AlterPartitionRequest) -> AlterPartitionResponse {
@@ -146,7 +146,7 @@ final class ReplicaCluster: @unchecked Sendable {
             violations.append(
                 "node \(id) joins the in-sync set while it \(broker.isFenced ? "is fenced" : "shuts down")")
         }
-        return decision.reply
+        return decision.response
     }
 
     /// Changes `min.insync.replicas` in the metadata. The nodes do not apply it.
@@ -174,7 +174,7 @@ final class ReplicaCluster: @unchecked Sendable {
         commit(decision.records)
     }
 
-    func balance() { commit(controller.balanceLeaders()) }
+    func balance() { commit(controller.electPreferredLeaders()) }
 
     private func watchSessions() {
         simulator.after(20_000_000) {
@@ -188,7 +188,7 @@ final class ReplicaCluster: @unchecked Sendable {
                     $0.fenced = 1
                 }
                 self.commit(
-                    self.controller.partitionsFenced(from: node) + [
+                    self.controller.partitionChangesOnFence(from: node) + [
                         VersionedRecord(.brokerRegistrationChange(change), version: 0)
                     ])
             }

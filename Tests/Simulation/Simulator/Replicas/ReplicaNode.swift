@@ -74,8 +74,7 @@ final class ReplicaNode: @unchecked Sendable {
         let syncs = SyncQueue(pool: pool, disk: nil) { _, _ in }
         let made = Partition(
             id: ReplicaNode.id, topicId: cluster.topic, log: log, directory: DirectoryHealth("/data"),
-            highWatermark: .zero,
-            onRoll: { log in pool.run { try? log.syncSealed() } }, onSyncDue: { syncs.add($0) })
+            highWatermark: .zero, onRoll: { log in pool.run { try? log.syncSealed() } }, onSyncDue: { syncs.add($0) })
         made.setSyncPolicy(syncPolicy)
         partition = made
         simulator.addTrace("node \(id) starts with \(log.startOffset)..<\(log.endOffset) \(log.epochs.entries)")
@@ -177,14 +176,14 @@ final class ReplicaNode: @unchecked Sendable {
             let image = seen.image.topics[cluster.topic]?.partitions[0]
         else { return }
         if image.leader == id {
-            replica.lead(
+            replica.becomeLeader(
                 as: id, epoch: image.leaderEpoch,
                 image: LeaderState(
                     partitionEpoch: image.partitionEpoch, replicas: image.replicas, inSync: image.inSync,
                     isRecovering: image.isRecovering),
                 minimumInSync: min(cluster.minimumInSync, image.replicas.count), at: loop.now, on: loop)
         } else if image.leader != .none, image.replicas.contains(id) {
-            replica.follow(image.leader, epoch: image.leaderEpoch, on: loop)
+            replica.becomeFollower(image.leader, epoch: image.leaderEpoch, on: loop)
         } else {
             replica.resign()
         }
@@ -218,14 +217,14 @@ final class ReplicaNode: @unchecked Sendable {
         sendRequest({ $0.alter(request) }) { response in
             isAnswered = true
             let result = InSyncResponse(response)
-            if case .again(let proposal) = replica.handleResponse(result, to: proposal) {
+            if case .retry(let proposal) = replica.handleResponse(result, to: proposal) {
                 self.proposeLater(proposal, replica: replica)
             }
         }
         loop.enter(after: 120_000_000) {
             guard !isAnswered else { return }
             isAnswered = true
-            if case .again(let proposal) = replica.handleResponse(.unknown, to: proposal) {
+            if case .retry(let proposal) = replica.handleResponse(.unknown, to: proposal) {
                 self.propose(proposal, replica: replica)
             }
         }
@@ -250,7 +249,7 @@ final class ReplicaNode: @unchecked Sendable {
         guard !isFetching, let replica = partition, let follower = replica.follower,
             let position = replica.position(in: follower.epoch), let leader = peers[follower.leader]
         else { return }
-        if syncPolicy.isStrict, position.offset > replica.log.recoveryPoint {
+        if syncPolicy.syncsEveryRecord, position.offset > replica.log.recoveryPoint {
             violations.append(
                 "node \(id) fetches from \(position.offset), and has synced below \(replica.log.recoveryPoint)")
         }
@@ -355,8 +354,8 @@ final class ReplicaNode: @unchecked Sendable {
         guard replica.leaderEpoch == position.leaderEpoch else { return ReplicaResponse(isRefused: true) }
         do {
             let read = try replica.log.read(
-                from: position.offset, limit: replica.log.endOffset, maxCount: simulator.number(in: 60...3000),
-                wholeFirst: true)
+                from: position.offset, limit: replica.log.endOffset, maxBytes: simulator.number(in: 60...3000),
+                minOneBatch: true)
             return ReplicaResponse(
                 bytes: try ReplicaNode.bytes(read), highWatermark: replica.highWatermark, startOffset: read.startOffset)
         } catch {

@@ -212,7 +212,7 @@ final class ReplicaOracle {
         let log = replica.log
         let end = log.endOffset
         while replica.next < end {
-            guard let read = try? log.read(from: replica.next, limit: end, maxCount: 1 << 20, wholeFirst: true),
+            guard let read = try? log.read(from: replica.next, limit: end, maxBytes: 1 << 20, minOneBatch: true),
                 let bytes = try? ReplicaNode.bytes(read), !bytes.isEmpty
             else { return }
             for batch in RecordBatchSequence(bytes) where batch.header.nextOffset > replica.next {

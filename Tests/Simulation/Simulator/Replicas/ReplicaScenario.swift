@@ -28,8 +28,7 @@ package enum ReplicaScenario {
     static func outcome(_ simulator: Simulator, violations: [String]) -> ProduceAndFetch.SimulationOutcome {
         ProduceAndFetch.SimulationOutcome(
             violations: violations, trace: simulator.trace, traceHash: simulator.traceHash,
-            events: simulator.eventCount,
-            simulatedSeconds: Double(simulator.now) / 1e9)
+            events: simulator.eventCount, simulatedSeconds: Double(simulator.now) / 1e9)
     }
 }
 
@@ -251,7 +250,7 @@ private final class ReplicaRun: @unchecked Sendable {
         var found: [(Offset, String)] = []
         var next = max(range.lowerBound, log.startOffset)
         while next < range.upperBound {
-            guard let read = try? log.read(from: next, limit: range.upperBound, maxCount: 1 << 20, wholeFirst: true),
+            guard let read = try? log.read(from: next, limit: range.upperBound, maxBytes: 1 << 20, minOneBatch: true),
                 let bytes = try? ReplicaNode.bytes(read), !bytes.isEmpty
             else { break }
             for batch in RecordBatchSequence(bytes) where batch.header.nextOffset > next {

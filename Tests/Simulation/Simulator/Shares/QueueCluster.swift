@@ -113,8 +113,7 @@ final class QueueCluster {
     func outcome(_ violations: [String]) -> ProduceAndFetch.SimulationOutcome {
         ProduceAndFetch.SimulationOutcome(
             violations: violations, trace: simulator.trace, traceHash: simulator.traceHash,
-            events: simulator.eventCount,
-            simulatedSeconds: Double(simulator.now) / 1e9)
+            events: simulator.eventCount, simulatedSeconds: Double(simulator.now) / 1e9)
     }
 }
 

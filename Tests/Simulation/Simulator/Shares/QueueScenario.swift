@@ -119,8 +119,7 @@ package final class QueueScenario {
         guard cluster.start() else { return false }
         let settings = [
             "martlet.queue": "true", "martlet.queue.groups": groups.joined(separator: ","),
-            "martlet.queue.keep.ms": "500",
-            "martlet.queue.max.records": "\(QueueScenario.limit)",
+            "martlet.queue.keep.ms": "500", "martlet.queue.max.records": "\(QueueScenario.limit)",
             "martlet.queue.overflow": rejects ? "reject" : "drop-oldest",
             "martlet.record.ttl.ms": "\(ttl ?? -1)",
         ]
@@ -191,8 +190,8 @@ package final class QueueScenario {
             return []
         }
         var offsets: Set<Int64> = []
-        for batch in (try? log.batches(from: .zero, maxCount: 1 << 20)) ?? [] {
-            guard var reader = try? RecordReader(batch, expansionLimit: .max) else { continue }
+        for batch in (try? log.batches(from: .zero, maxBytes: 1 << 20)) ?? [] {
+            guard var reader = try? RecordReader(batch, maxDecompressedBytes: .max) else { continue }
             while let record = try? reader.next() {
                 let offset = record.headers.first { $0.key == "__dlq.errors.offset" }?.value.flatMap {
                     Int64($0.string)

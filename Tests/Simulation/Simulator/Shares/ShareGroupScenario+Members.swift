@@ -134,8 +134,7 @@ extension ShareGroupScenario {
                 guard chance(40) else { continue }
                 let change = ShareStateChange(
                     stateEpoch: state.stateEpoch, leaderEpoch: 0, startOffset: (state.startOffset ?? 100) + 1,
-                    completeCount: 0,
-                    batches: [])
+                    completeCount: 0, batches: [])
                 let reply = states.write(change, key: key, topicExists: true, token: token(), moment: moment).reply
                 if reply != .done { recordViolation("the leader of \(key) cannot store: \(String(describing: reply))") }
                 placed.insert(key)

@@ -82,8 +82,7 @@ package final class ShareGroupScenario {
         scenario.run()
         let outcome = ProduceAndFetch.SimulationOutcome(
             violations: scenario.violations, trace: scenario.trace, traceHash: scenario.hash,
-            events: scenario.trace.count,
-            simulatedSeconds: Double(scenario.now.nanoseconds) / 1e9)
+            events: scenario.trace.count, simulatedSeconds: Double(scenario.now.nanoseconds) / 1e9)
         return (outcome, scenario.resetCount)
     }
 

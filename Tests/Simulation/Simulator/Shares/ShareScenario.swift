@@ -72,8 +72,7 @@ package final class ShareScenario {
         scenario.run()
         return ProduceAndFetch.SimulationOutcome(
             violations: scenario.oracle.violations, trace: scenario.trace, traceHash: scenario.hash,
-            events: scenario.steps,
-            simulatedSeconds: Double(scenario.now.nanoseconds) / 1e9)
+            events: scenario.steps, simulatedSeconds: Double(scenario.now.nanoseconds) / 1e9)
     }
 
     var moment: Moment {

@@ -290,7 +290,6 @@ package enum ShareStates {
         violations += states.flatMap(\.violations)
         return ProduceAndFetch.SimulationOutcome(
             violations: violations, trace: simulator.trace, traceHash: simulator.traceHash,
-            events: simulator.eventCount,
-            simulatedSeconds: Double(simulator.now) / 1e9)
+            events: simulator.eventCount, simulatedSeconds: Double(simulator.now) / 1e9)
     }
 }

@@ -59,8 +59,7 @@ package final class StreamsScenario {
         if scenario.violations.isEmpty { scenario.finish() }
         return ProduceAndFetch.SimulationOutcome(
             violations: scenario.violations, trace: scenario.trace, traceHash: scenario.hash,
-            events: scenario.trace.count,
-            simulatedSeconds: Double(scenario.now.nanoseconds) / 1e9)
+            events: scenario.trace.count, simulatedSeconds: Double(scenario.now.nanoseconds) / 1e9)
     }
 
     var moment: Moment {
@@ -107,8 +106,7 @@ package final class StreamsScenario {
         memberCount += 1
         let member = StreamsThread(
             "m\(memberCount)", process: process, instance: instance ?? (chance(30) ? "i\(memberCount)" : nil),
-            hangs: chance(10),
-            now: now)
+            hangs: chance(10), now: now)
         members.append(member)
         record("\(member.id) starts in \(process)")
     }

@@ -78,11 +78,11 @@ final class TransactionStateOracle {
         let end = partition.highWatermark
         var offset = next[partition.id] ?? .zero
         while offset < end {
-            guard let read = try? log.read(from: offset, limit: end, maxCount: 1 << 20, wholeFirst: true),
+            guard let read = try? log.read(from: offset, limit: end, maxBytes: 1 << 20, minOneBatch: true),
                 let bytes = try? ReplicaNode.bytes(read), !bytes.isEmpty
             else { break }
             for batch in RecordBatchSequence(bytes) where batch.header.nextOffset > offset {
-                if let reader = try? RecordReader(batch, expansionLimit: 1 << 20) {
+                if let reader = try? RecordReader(batch, maxDecompressedBytes: 1 << 20) {
                     apply(reader, from: offset, in: partition.id, epoch: batch.header.leaderEpoch)
                 }
                 offset = batch.header.nextOffset

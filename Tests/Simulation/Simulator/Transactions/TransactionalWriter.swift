@@ -19,8 +19,7 @@ class TransactionalProcess: ClusterClientProcess {
 
     init(
         _ name: String, of transactionalId: String, _ internet: VirtualInternet, _ oracle: ClusterOracle,
-        _ plan: ClusterPlan,
-        _ chance: RandomStream
+        _ plan: ClusterPlan, _ chance: RandomStream
     ) {
         self.internet = internet
         self.chance = chance
@@ -85,8 +84,7 @@ final class TransactionalWriter: TransactionalProcess {
 
     init(
         _ name: String, of transactionalId: String, internet: VirtualInternet, oracle: ClusterOracle,
-        transactionOracle: TransactionOracle,
-        plan: ClusterPlan, chance: RandomStream, partitionCount: Int
+        transactionOracle: TransactionOracle, plan: ClusterPlan, chance: RandomStream, partitionCount: Int
     ) {
         self.transactionOracle = transactionOracle
         self.partitionCount = partitionCount

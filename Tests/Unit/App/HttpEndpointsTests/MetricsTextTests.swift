@@ -1,4 +1,4 @@
-// The formats of the page for Prometheus.
+// Tests the Prometheus and OpenMetrics text exposition formats.
 
 import Monitoring
 import Testing
@@ -12,7 +12,7 @@ import Testing
             name: "martlet_connections", kind: .gauge, help: "Open connections.", samples: [MetricSample(value: "2")]),
     ]
 
-    @Test func `Prometheus gets its text format`() {
+    @Test func `renders the Prometheus text format`() {
         #expect(
             MetricsText.page(families, format: .prometheus) == """
                 # HELP martlet_requests_total Requests by API.
@@ -25,7 +25,7 @@ import Testing
                 """)
     }
 
-    @Test func `in OpenMetrics the name of a counter lacks its end, and the page has a mark at its own`() {
+    @Test func `OpenMetrics omits _total from counter family names and ends with EOF`() {
         let lines = MetricsText.page(families, format: .openMetrics).split(separator: "\n")
         #expect(
             lines.contains("# TYPE martlet_requests counter")
@@ -33,13 +33,13 @@ import Testing
         #expect(lines.last == "# EOF")
     }
 
-    @Test func `a value ends at its own quotation mark, whatever stands behind those of the text`() {
+    @Test func `label values are escaped even before a combining character`() {
         let labels = MetricSample.text(["group", "topic"], values: ["a\"\u{301}b\r\nc\\\u{301}", "orders"])
-        // Bytes, since a character of the text has several scalars.
+        // Compare bytes, because some characters consist of several Unicode scalars.
         #expect(Array(labels.utf8) == Array("group=\"a\\\"\u{301}b\r\\nc\\\\\u{301}\",topic=\"orders\"".utf8))
     }
 
-    @Test func `OpenMetrics has no counter whose samples lack its end`() {
+    @Test func `OpenMetrics types a counter without the _total suffix as unknown`() {
         let count = MetricFamily(
             name: "requests_count", kind: .counter, help: "Requests.", samples: [MetricSample(value: "1")])
         #expect(
@@ -55,7 +55,7 @@ import Testing
             ("application/openmetrics-text; version=0.0.1", .prometheus),
             ("application/openmetrics-text;q=0.2, text/plain;q=0.9", .prometheus),
         ] as [(String?, MetricsText.Format)])
-    func `OpenMetrics is for those who ask for it`(accept: String?, format: MetricsText.Format) {
+    func `the Accept header selects the format`(accept: String?, format: MetricsText.Format) {
         #expect(MetricsText.Format(accept: accept) == format)
     }
 }

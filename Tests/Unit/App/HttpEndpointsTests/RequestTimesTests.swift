@@ -1,4 +1,4 @@
-// Times of requests, as an event loop counts them.
+// Tests the request latency histograms that each event loop keeps.
 
 import Basics
 import KafkaAdminApi
@@ -10,18 +10,17 @@ import Testing
 @Suite struct RequestTimesTests {
     private let start = Instant(nanoseconds: 1_000)
 
-    @Test func `requests of all kinds of groups, and those of other brokers, count together`() {
+    @Test func `group, commit and inter-broker APIs are aggregated by request kind`() {
         func kind(_ key: ApiKey) -> RequestKind? { ApiTable.complete[key]?.traits.kind }
         #expect(kind(.shareGroupHeartbeat) == .group && kind(.txnOffsetCommit) == .commit)
         let nodes: [ApiKey] = [
             .writeTxnMarkers, .initializeShareGroupState, .readShareGroupState, .writeShareGroupState,
-            .deleteShareGroupState,
-            .readShareGroupStateSummary,
+            .deleteShareGroupState, .readShareGroupStateSummary,
         ]
         #expect(nodes.allSatisfy { kind($0) == .node })
     }
 
-    @Test func `a request of a short turn took no time`() {
+    @Test func `a request in a short loop iteration is recorded with zero latency`() {
         var times = RequestTimes()
         times.finishedImmediately(.produce, at: start)
         times.iterationEnded(start, end: start + .microseconds(900))
@@ -29,7 +28,7 @@ import Testing
         #expect(times.histogram(.fetch).count == 0)
     }
 
-    @Test func `the requests of a long turn took as long as the turn`() {
+    @Test func `requests in a long loop iteration are recorded with its duration`() {
         var times = RequestTimes()
         times.finishedImmediately(.produce, at: start)
         times.iterationEnded(start, end: start)
@@ -42,7 +41,7 @@ import Testing
         #expect(local.counts == whole.counts && times.histogram(.produce, phase: .remote).counts[0] == 4)
     }
 
-    @Test func `a sample in the middle of a turn has no count that could fall`() {
+    @Test func `bucket counts sampled in mid-iteration never decrease later`() {
         var times = RequestTimes()
         times.finishedImmediately(.fetch, at: start)
         let before = times.excludingIteration(from: start).histogram(.fetch)
@@ -51,7 +50,7 @@ import Testing
         #expect(zip(before.counts, after.counts).allSatisfy { $0 <= $1 } && after.count == 1)
     }
 
-    @Test func `the phases of a request add up to its time`() {
+    @Test func `a request's phases add up to its total latency`() {
         var times = RequestTimes()
         times.finished(
             .produce, queue: .milliseconds(1), local: .milliseconds(2), remote: .milliseconds(40),
@@ -63,7 +62,7 @@ import Testing
             ])
     }
 
-    @Test func `a quantile lies between the bounds of its durations`() throws {
+    @Test func `quantiles stay within the bucket bounds`() throws {
         var histogram = Histogram()
         #expect(histogram.seconds(ofQuantile: 0.5) == nil)
         histogram.add(.milliseconds(1), count: 99)

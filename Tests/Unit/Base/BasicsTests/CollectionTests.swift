@@ -15,7 +15,7 @@ import Testing
                 heap.insert(element)
             } else {
                 model.sort(by: >)
-                #expect(heap.popMin() == model.popLast())
+                #expect(heap.minPop() == model.popLast())
             }
             #expect(heap.count == model.count)
         }

@@ -1,10 +1,11 @@
 import Basics
 import Testing
 
+/// Tests the JAAS configuration parser.
 @Suite struct JaasEntryTests {
     private static let module = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 
-    @Test func `an entry is read as people copy it`() throws {
+    @Test func `parses an entry with a BOM, comments, escapes and mixed line endings`() throws {
         let entry = try JaasEntry(
             "\u{feff}\(Self.module)\r\n   username=\"admin\" // the node\r\n  password='a \"b\" \\\\ \\\"c\\\" \\101\\n' /* all\n others */\n"
                 + "   user_alice=\"\u{301}x;y={z}\u{c}\u{2028}\"\n   serviceName=kafka;\r\n")
@@ -20,7 +21,7 @@ import Testing
         ("\(module) username=\"a;", "not closed"), ("Module username=a;", "required"),
         ("\(module) a=b; \(module) a=b;", "one module"),
     ])
-    func `a mistake is explained`(text: String, reason: String) {
+    func `syntax errors have descriptive messages`(text: String, reason: String) {
         do throws(JaasEntry.Failure) {
             _ = try JaasEntry(text)
             Issue.record("\(text) was accepted")
@@ -29,11 +30,11 @@ import Testing
         }
     }
 
-    /// A password without quotation marks falls apart into words.
+    /// An unquoted password splits into several tokens, which an error message must not quote.
     @Test(arguments: [
         "a b=secret", "a secret", "a;secret", "a; secret b=c", "'secret", "a secret=", "secret, b", "a; secret {",
     ])
-    func `no part of a password is in an explanation`(password: String) {
+    func `error messages never contain part of a password`(password: String) {
         for text in ["\(Self.module) password=\(password);", "A { \(Self.module) password=\(password); };"] {
             do throws(JaasEntry.Failure) {
                 _ = text.hasPrefix("A") ? try JaasEntry.sections(text).count : try JaasEntry(text).options.count
@@ -43,7 +44,7 @@ import Testing
         }
     }
 
-    @Test func `a file has sections with one or more modules`() throws {
+    @Test func `parses file sections with one or more login modules`() throws {
         let sections = try JaasEntry.sections(
             """
             /** for the brokers */

@@ -1,12 +1,13 @@
 import Basics
 import Testing
 
+/// Tests the equality and ordering of principals.
 @Suite struct PrincipalTests {
-    @Test func `of two spellings of an accent one comes first`() {
+    @Test func `canonically equivalent Unicode names are distinct and ordered`() {
         let composed = Principal(user: "Ren\u{e9}")
-        let combined = Principal(user: "Rene\u{301}")
-        #expect(composed != combined)
-        #expect(combined < composed && !(composed < combined))
+        let decomposed = Principal(user: "Rene\u{301}")
+        #expect(composed != decomposed)
+        #expect(decomposed < composed && !(composed < decomposed))
         #expect(Principal(type: "Group", name: "z") < Principal(user: "a"))
         #expect(!(composed < composed))
     }

@@ -1,10 +1,10 @@
-// The dictionary whose copies share memory, beside a plain one.
+// Compares `SharedDictionary`, whose copies share storage, with a standard dictionary.
 
 import Basics
 import Testing
 
 @Suite struct SharedDictionaryTests {
-    @Test func `it holds what a plain dictionary holds, and copies keep what they had`() {
+    @Test func `behaves like Dictionary, and mutations do not affect copies`() {
         var generator = SeededRandom(seed: 7)
         var plain: [Int: [Int]] = [:]
         var shared = SharedDictionary<Int, [Int]>()
@@ -33,7 +33,7 @@ import Testing
         }
     }
 
-    @Test func `two are equal whatever way they came to their elements`() {
+    @Test func `equality does not depend on mutation history`() {
         var grown = SharedDictionary<Int, Int>()
         var small = SharedDictionary<Int, Int>()
         for number in 0..<1000 { grown[number] = number }

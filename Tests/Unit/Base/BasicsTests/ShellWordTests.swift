@@ -1,22 +1,21 @@
-// Names in commands that people copy into a shell.
+// Tests the quoting of names in suggested commands that users paste into a shell.
 
 import Basics
 import Foundation
 import Testing
 
 @Suite struct ShellWordTests {
-    /// Clients choose the names of groups.
+    /// Group names are chosen by clients, so they are untrusted.
     @Test(arguments: [
         "billing", "", "two words", "a;echo", "$(echo)", "it's", "'", "`x`", "a\\b", "a\nb'\\", "x\u{1b}[2J",
-        "a'\u{301}b", "~",
-        "\u{202e}x",
+        "a'\u{301}b", "~", "\u{202e}x",
         "käse-øl",
     ])
-    func `a shell reads a name as one word`(name: String) throws {
+    func `the shell reads a quoted name as one literal argument`(name: String) throws {
         let shell = Process()
         let output = Pipe()
         shell.executableURL = URL(fileURLWithPath: "/bin/bash")
-        shell.arguments = ["-c", "printf '%s|' \(name.shellWord)"]
+        shell.arguments = ["-c", "printf '%s|' \(name.shellQuoted)"]
         shell.standardOutput = output
         try shell.run()
         let printed = output.fileHandleForReading.readDataToEndOfFile()
@@ -24,8 +23,8 @@ import Testing
         #expect(printed == Data("\(name)|".utf8))
     }
 
-    @Test func `plain names stay as they are, and no control character reaches a terminal`() {
-        #expect("orders.dlq-1".shellWord == "orders.dlq-1" && "--to-offset".shellWord == "--to-offset")
-        #expect("x\u{1b}[2J\u{202e}".shellWord.unicodeScalars.allSatisfy { $0.value >= 0x20 && $0.value < 0x7f })
+    @Test func `plain names are not quoted, and control characters are escaped`() {
+        #expect("orders.dlq-1".shellQuoted == "orders.dlq-1" && "--to-offset".shellQuoted == "--to-offset")
+        #expect("x\u{1b}[2J\u{202e}".shellQuoted.unicodeScalars.allSatisfy { $0.value >= 0x20 && $0.value < 0x7f })
     }
 }

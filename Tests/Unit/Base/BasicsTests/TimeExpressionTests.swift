@@ -1,6 +1,7 @@
 import Basics
 import Testing
 
+/// Tests the parsing of dates and times.
 @Suite struct TimeExpressionTests {
     private static let now = Timestamp(milliseconds: 1_800_000_000_000)
 
@@ -13,14 +14,13 @@ import Testing
         ("2000-02-29", "2000-02-29T00:00:00.000Z"), ("2026-12-31T23:59:59.5+01:00", "2026-12-31T22:59:59.500Z"),
         ("2026-04-30 10:00", "2026-04-30T10:00:00.000Z"),
     ])
-    func `a date of the calendar is read`(text: String, expected: String) { #expect(time(text) == expected) }
+    func `parses valid calendar dates`(text: String, expected: String) { #expect(time(text) == expected) }
 
-    /// A command that deletes what is older must not take another day than its user wrote.
+    /// An invalid date must not roll over to another day, because commands delete records by date.
     @Test(arguments: [
         "2026-02-29", "2026-02-31", "2100-02-29", "2026-04-31", "2026-11-31", "2026-00-10", "2026-13-01", "2026-01-00",
-        "2026-01-32",
-        "2026-01-01T24:00", "2026-01-01T10:60", "2026-01-01T10:00+24:00", "2026-01-01T10:00+01:60",
+        "2026-01-32", "2026-01-01T24:00", "2026-01-01T10:60", "2026-01-01T10:00+24:00", "2026-01-01T10:00+01:60",
         "2026-01-01T10:00:00.123½",
     ])
-    func `a date or time that does not exist is invalid`(text: String) { #expect(time(text) == nil) }
+    func `rejects nonexistent dates and times`(text: String) { #expect(time(text) == nil) }
 }

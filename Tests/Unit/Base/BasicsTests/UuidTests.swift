@@ -1,8 +1,9 @@
 import Basics
 import Testing
 
+/// Tests Kafka's Base64 text form of UUIDs.
 @Suite struct UuidTests {
-    @Test func `text and bits are two forms of one id`() {
+    @Test func `a UUID round-trips through its text form`() {
         var random = SeededRandom(seed: 1)
         for _ in 0..<1000 {
             let uuid = Uuid.random(using: &random)
@@ -12,7 +13,7 @@ import Testing
         }
     }
 
-    @Test func `reads the ids that Kafka prints`() {
+    @Test func `parses UUIDs in Kafka's format`() {
         #expect(Uuid("AAAAAAAAAAAAAAAAAAAAAQ") == .metadataTopic)
         #expect(Uuid.zero.description == "AAAAAAAAAAAAAAAAAAAAAA")
         #expect(Uuid("_____________________w") == Uuid(high: .max, low: .max))

@@ -37,8 +37,7 @@ import Testing
     @Test func `a misspelled or removed setting in a variable is reported`() {
         let told = ignoredVariables([
             ("KAFKA_MIN_INSYNC_REPLICA", "2"), ("KAFKA_CFG_LOG_DIRS", "/d"), ("KAFKA_ZOOKEEPER_CONNECT", "z:2181"),
-            ("KAFKA_LOG_DIRS", "/d"),
-            ("PATH", "/bin"),
+            ("KAFKA_LOG_DIRS", "/d"), ("PATH", "/bin"),
         ])
         #expect(told.count == 3)
         #expect(told.first == "KAFKA_MIN_INSYNC_REPLICA is ignored; did you mean KAFKA_MIN_INSYNC_REPLICAS?")

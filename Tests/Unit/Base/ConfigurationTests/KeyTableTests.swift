@@ -70,8 +70,7 @@ import Testing
         let key = try #require(KeyTable.group["share.auto.offset.reset"])
         let ages: [(String, Duration)] = [
             ("PT1H", .seconds(3600)), ("P1DT2H30M", .seconds(95_400)), ("pt0.5s", .milliseconds(500)),
-            ("PT2H-30M", .seconds(5400)),
-            ("P0D", .zero),
+            ("PT2H-30M", .seconds(5400)), ("P0D", .zero),
         ]
         for (text, age) in ages {
             let value = "by_duration:" + text

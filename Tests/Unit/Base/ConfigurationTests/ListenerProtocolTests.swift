@@ -50,8 +50,7 @@ import Testing
         ],
         [
             "listeners": "PLAINTEXT://:9092", "process.roles": "broker", "node.id": "7",
-            "controller.quorum.voters": "1@a:9093",
-            map: "PLAINTEXT:PLAINTEXT",
+            "controller.quorum.voters": "1@a:9093", map: "PLAINTEXT:PLAINTEXT",
         ],
     ])
     func `a controller listener without a protocol fails startup`(settings: [String: String]) {

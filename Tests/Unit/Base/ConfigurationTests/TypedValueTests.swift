@@ -21,8 +21,7 @@ private func problems(_ text: String) -> [String] {
 @Suite struct TypedValueTests {
     @Test(arguments: [
         "num.partitions=3", "num.partitions =\t 3  ", "num.partitions=3\u{a0}", "\u{feff}num.partitions=3",
-        "num.partitions: 3",
-        "num.partitions 3", "\u{200b}num.partitions\u{a0}=\u{a0}3", "num.partitions=+3",
+        "num.partitions: 3", "num.partitions 3", "\u{200b}num.partitions\u{a0}=\u{a0}3", "num.partitions=+3",
         "num.partitions=7\nnum.partitions=3",
     ])
     func `white space and the form of a line do not matter`(_ text: String) throws {
@@ -115,8 +114,7 @@ private func problems(_ text: String) -> [String] {
 
     private static let suspiciousPaths = [
         "/data # the large disk", "\"/data\"", "'/data'", "~/data", "${HOME}/data", "$HOME/data", "%TEMP%/data",
-        "/a;/b", "/a:/b",
-        "/a /b",
+        "/a;/b", "/a:/b", "/a /b",
         "C:\\\\data", "file:///data", "/data\\", "{{ data }}", "<path>", "/a\\tb",
     ]
 

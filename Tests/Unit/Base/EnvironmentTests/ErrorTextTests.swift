@@ -14,8 +14,7 @@ import Testing
     @Test func `file errors are readable with or without an errno`() {
         let kinds: [FileError.Kind] = [
             .notFound, .exists, .noSpace, .inputOutput, .notSynced, .offline, .closed, .notPermitted, .readOnly,
-            .tooManyOpenFiles,
-            .locked, .notEmpty, .wouldBlock, .other,
+            .tooManyOpenFiles, .locked, .notEmpty, .wouldBlock, .other,
         ]
         for kind in kinds {
             for number in Int32(0)...133 {
@@ -30,8 +29,7 @@ import Testing
     @Test func `connection errors are readable with or without an errno`() {
         let kinds: [NetworkError.Kind] = [
             .refused, .reset, .timedOut, .unreachable, .addressInUse, .notPermitted, .unknownHost, .tooManyOpenFiles,
-            .shortFile,
-            .other,
+            .shortFile, .other,
         ]
         for kind in kinds {
             for number in Int32(0)...133 {
@@ -46,8 +44,7 @@ import Testing
     @Test func `decoding errors are readable`() {
         let reasons: [DecodeError.Reason] = [
             .truncated(needed: 4, remaining: 2), .truncated(needed: 1, remaining: 0), .negativeLength(-5),
-            .lengthTooLarge(9),
-            .varintTooLong,
+            .lengthTooLarge(9), .varintTooLong,
             .invalidText, .unexpectedNull, .tagOutOfOrder(3), .unsupportedVersion(7), .invalidValue("record type 5"),
         ]
         for reason in reasons { expectReadable(DecodeError(reason, position: 17, path: "key").description) }

@@ -27,8 +27,7 @@ import Testing
         let all = (0..<partitions).map { number in
             PartitionInfo(
                 partition: number, leader: NodeId(leader), leaderEpoch: LeaderEpoch(1),
-                replicas: [1, 2, 3].map { NodeId($0) },
-                inSync: inSync.map { NodeId($0) })
+                replicas: [1, 2, 3].map { NodeId($0) }, inSync: inSync.map { NodeId($0) })
         }
         return TopicInfo(name: "t", id: .zero, partitions: all)
     }

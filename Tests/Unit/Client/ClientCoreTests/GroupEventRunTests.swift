@@ -11,8 +11,7 @@ import Testing
         history.events = events.enumerated().map { index, event in
             GroupHistoryEvent(
                 number: Int64(index), time: Timestamp(milliseconds: Int64(index)), kind: event.kind,
-                member: "m\(index)",
-                reason: event.reason)
+                member: "m\(index)", reason: event.reason)
         }
         return history
     }

@@ -15,8 +15,7 @@ import Testing
         history.events = events.enumerated().map { index, event in
             GroupHistoryEvent(
                 number: Int64(index), time: Timestamp(milliseconds: event.second * 1000), kind: event.kind,
-                member: event.member,
-                reason: "")
+                member: event.member, reason: "")
         }
         let unread = UnreadPartition(partition: partition, next: Offset(7), age: .seconds(90), reader: nil)
         return GroupStall.all([unread], history: history, now: Timestamp(milliseconds: 100_000)).map(\.cause)

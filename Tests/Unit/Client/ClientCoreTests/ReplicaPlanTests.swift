@@ -18,8 +18,7 @@ import Testing
         let partitions = replicas.enumerated().map { index, ids in
             PartitionInfo(
                 partition: Int32(index), leader: NodeId(ids[0]), leaderEpoch: LeaderEpoch(0),
-                replicas: ids.map(NodeId.init),
-                inSync: (inSync?[index] ?? ids).map(NodeId.init), offline: [])
+                replicas: ids.map(NodeId.init), inSync: (inSync?[index] ?? ids).map(NodeId.init), offline: [])
         }
         return TopicInfo(name: "t", id: .zero, error: .none, isInternal: false, partitions: partitions)
     }

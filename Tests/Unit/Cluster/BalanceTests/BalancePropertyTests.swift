@@ -1,4 +1,5 @@
-// What holds in any cluster. `ModelCluster` checks each step, too: replicas, racks, room, and how many move at a time.
+// Property tests of the balancer on random clusters. `ModelCluster` also checks every step for replica counts, rack
+// placement, disk capacity and the number of concurrent moves.
 
 import Balance
 import Basics
@@ -7,13 +8,13 @@ import Testing
 @Suite struct BalancePropertyTests {
     private static let seeds: ClosedRange<UInt64> = 1...40
 
-    @Test(arguments: seeds) func `it ends, moves nothing twice, and evens out the disks`(seed: UInt64) {
+    @Test(arguments: seeds) func `balancing terminates, moves nothing twice and evens out disk usage`(seed: UInt64) {
         var model = ModelCluster(seed: seed)
         model.run()
         model.expectNoRepetition()
         #expect(model.report.state == .balanced)
         let hasRacks = model[broker: 1].rack != nil
-        // Racks of different size must hold the same.
+        // Racks of different sizes must store the same amount of data, so disk usage can stay uneven.
         #expect(hasRacks || model.spread <= 10)
         let first = model.moves.count
         model.addBroker(1000, rack: hasRacks ? "r0" : nil)
@@ -24,7 +25,9 @@ import Testing
             model.replicaCount(on: added) > 0 && model.leaderCount(on: added) > 0 && (hasRacks || model.spread <= 10))
     }
 
-    @Test(arguments: seeds) func `it ends and moves nothing twice while sizes and traffic jump`(seed: UInt64) {
+    @Test(arguments: seeds) func `balancing terminates and moves nothing twice while sizes and traffic fluctuate`(
+        seed: UInt64
+    ) {
         var model = ModelCluster(seed: seed)
         var random = SeededRandom(seed: seed)
         for _ in 0..<3 {
@@ -38,7 +41,7 @@ import Testing
     }
 
     @Test(arguments: seeds)
-    func `a lost broker is replaced, a drained one empties, and each partition keeps its replicas`(
+    func `lost and drained brokers are emptied, and replication factors are preserved`(
         seed: UInt64
     ) {
         var model = ModelCluster(seed: seed)
@@ -61,16 +64,16 @@ import Testing
         #expect(model.moves.drop { $0.reason == .lost }.allSatisfy { $0.reason != .lost })
     }
 
-    @Test(arguments: seeds) func `nothing begins while the cluster is not well`(seed: UInt64) {
-        var well = ModelCluster(seed: seed)
-        well.addBroker(1000, rack: well[broker: 1].rack)
-        #expect(!BalanceStep(well.cluster).starts.isEmpty)
-        let index = well.cluster.partitions.firstIndex { $0.replicas.count > 1 } ?? 0
-        let illnesses: [(reason: String, cause: (inout ModelCluster) -> Void)] = [
+    @Test(arguments: seeds) func `no move starts while the cluster is unhealthy`(seed: UInt64) {
+        var healthy = ModelCluster(seed: seed)
+        healthy.addBroker(1000, rack: healthy[broker: 1].rack)
+        #expect(!BalanceStep(healthy.cluster).movesToStart.isEmpty)
+        let index = healthy.cluster.partitions.firstIndex { $0.replicas.count > 1 } ?? 0
+        let faults: [(reason: String, cause: (inout ModelCluster) -> Void)] = [
             ("broker 2 is down", { $0.stop(2, for: .seconds(599)) }),
             ("broker 3 stops", { $0[broker: 3].state = .stopping }),
             ("broker 4 has not reported", { $0[broker: 4].capacity = 0 }),
-            ("until node 9 is upgraded", { $0.cluster.awaitedNodes = "node 9 is upgraded" }),
+            ("until node 9 is upgraded", { $0.cluster.pendingUpgradeCondition = "node 9 is upgraded" }),
             ("t-\(index) has no leader", { $0.cluster.partitions[index].leader = .none }),
             ("t-\(index) lacks the replica", { $0.cluster.partitions[index].inSync.removeLast() }),
             (
@@ -78,25 +81,25 @@ import Testing
                 { $0.cluster.partitions[index].removing = [$0.cluster.partitions[index].leader] }
             ),
         ]
-        for (reason, cause) in illnesses {
-            var model = well
+        for (reason, cause) in faults {
+            var model = healthy
             cause(&model)
             let step = BalanceStep(model.cluster)
-            #expect(step.starts.isEmpty && step.cancellations.isEmpty && step.report.state == .paused)
+            #expect(step.movesToStart.isEmpty && step.cancellations.isEmpty && step.report.state == .paused)
             #expect(step.report.reason.contains(reason))
         }
     }
 
-    @Test(arguments: seeds) func `a suggestion is the plan that begins, and reaches a client as it is`(seed: UInt64) {
+    @Test(arguments: seeds) func `suggest mode reports the same plan, and the report round-trips`(seed: UInt64) {
         var model = ModelCluster(seed: seed)
         model.addBroker(1000, rack: model[broker: 1].rack)
-        let carriedOut = BalanceStep(model.cluster)
+        let executed = BalanceStep(model.cluster)
         model.cluster.settings.mode = .suggest
         let suggested = BalanceStep(model.cluster)
         #expect(
-            suggested.starts.isEmpty && suggested.report.state == .suggesting
-                && suggested.report.moves == carriedOut.report.moves)
-        #expect(carriedOut.starts.first?.move == suggested.report.moves.first)
+            suggested.movesToStart.isEmpty && suggested.report.state == .suggesting
+                && suggested.report.moves == executed.report.moves)
+        #expect(executed.movesToStart.first?.move == suggested.report.moves.first)
         #expect(BalanceReport(suggested.report.entries.reversed()) == suggested.report)
     }
 }

@@ -1,4 +1,4 @@
-// A cluster in which the steps of the balance take effect, and which checks each of them against the rules.
+// An in-memory cluster model that applies the balancer's steps and checks invariants on each one.
 
 import Balance
 import Basics
@@ -8,7 +8,7 @@ struct ModelCluster {
     static let gigabyte = 1 << 30
 
     var cluster: BalanceCluster
-    /// All moves that have begun.
+    /// All moves started so far.
     private(set) var moves: [BalanceMove] = []
 
     /// Brokers 1, 2, 3 and so on, with capacities in GiB.
@@ -22,8 +22,8 @@ struct ModelCluster {
         }
     }
 
-    /// Four to nine brokers of different size, with racks or without, and partitions of very different size and traffic
-    /// anywhere.
+    /// Creates four to nine brokers of varying capacity, with or without racks, and randomly placed partitions of
+    /// widely varying size and traffic.
     init(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         let count = Int.random(in: 4...9, using: &random)
@@ -45,7 +45,7 @@ struct ModelCluster {
     mutating func addBroker(_ capacity: Int, rack: String? = nil) {
         var broker = BalanceBroker(NodeId(Int32(cluster.brokers.count + 1)))
         broker.capacity = capacity * ModelCluster.gigabyte
-        broker.usable = capacity * ModelCluster.gigabyte
+        broker.usableBytes = capacity * ModelCluster.gigabyte
         broker.rack = rack
         cluster.brokers.append(broker)
     }
@@ -67,7 +67,7 @@ struct ModelCluster {
         set { cluster.brokers[Int(id) - 1] = newValue }
     }
 
-    /// The broker has been down for this time, and others lead.
+    /// Marks a broker as having been down for `time` and fails over its partitions.
     mutating func stop(_ id: Int32, for time: Duration) {
         self[broker: id].state = .down(time)
         for index in cluster.partitions.indices {
@@ -86,35 +86,35 @@ struct ModelCluster {
         cluster.partitions.reduce(0) { $0 + ($1.replicas.contains(id) ? $1.bytes : 0) }
     }
 
-    /// The percentage points between the fullest and the emptiest of the brokers that serve.
+    /// The difference in disk usage between the fullest and the emptiest active broker, in percentage points.
     var spread: Double {
-        let uses = cluster.brokers.filter { $0.state == .serving }.map {
+        let usages = cluster.brokers.filter { $0.state == .serving }.map {
             100 * Double(bytes(on: $0.id)) / Double($0.capacity)
         }
-        return (uses.max() ?? 0) - (uses.min() ?? 0)
+        return (usages.max() ?? 0) - (usages.min() ?? 0)
     }
 
-    /// The pairs of replicas that share a rack.
-    func crowding(_ replicas: [NodeId]) -> Int {
+    /// Returns the number of replica pairs that share a rack.
+    func rackConflicts(_ replicas: [NodeId]) -> Int {
         let racks = replicas.map { self[broker: $0.rawValue].rack }
         return racks.indices.reduce(0) { sum, index in sum + racks[..<index].count { $0 == racks[index] } }
     }
 
     // MARK: Steps
 
-    /// Makes a step, as a new controller would: it has only the text of the ledger.
+    /// Runs one balancer step. Only the serialized ledger carries over between steps, as after a controller failover.
     @discardableResult
     mutating func step() -> BalanceStep {
         let step = BalanceStep(cluster)
-        #expect(step.starts.count <= cluster.settings.maxMoves)
+        #expect(step.movesToStart.count <= cluster.settings.maxMoves)
         for planned in step.cancellations { place(Int(planned.id.partition), on: planned.replicas) }
-        for planned in step.starts { begin(planned) }
+        for planned in step.movesToStart { begin(planned) }
         cluster.ledger = BalanceLedger(step.ledger.entries)
         cluster.now.milliseconds += 1000
-        let copies = cluster.partitions.filter(\.isReassigned)
-        #expect(step.starts.isEmpty || copies.count <= cluster.settings.maxMoves)
+        let copies = cluster.partitions.filter(\.isReassigning)
+        #expect(step.movesToStart.isEmpty || copies.count <= cluster.settings.maxMoves)
         #expect(
-            step.starts.isEmpty
+            step.movesToStart.isEmpty
                 || Dictionary(grouping: copies, by: \.leader).values.allSatisfy { Set($0.map(\.adding)).count == 1 }
         )
         return step
@@ -125,7 +125,7 @@ struct ModelCluster {
         let index = Int(planned.id.partition)
         let before = cluster.partitions[index]
         moves.append(move)
-        #expect(!before.isReassigned && Set(planned.replicas).count == before.replicas.count, "\(move)")
+        #expect(!before.isReassigning && Set(planned.replicas).count == before.replicas.count, "\(move)")
         #expect(self[broker: move.to.rawValue].state == .serving, "\(move)")
         guard move.kind == .replica else {
             #expect(
@@ -137,12 +137,13 @@ struct ModelCluster {
         }
         #expect(Set(planned.replicas).symmetricDifference(before.replicas) == [move.from, move.to], "\(move)")
         #expect(
-            [.lost, .drain].contains(move.reason) || crowding(planned.replicas) <= crowding(before.replicas), "\(move)")
+            [.lost, .drain].contains(move.reason) || rackConflicts(planned.replicas) <= rackConflicts(before.replicas),
+            "\(move)")
         cluster.partitions[index].replicas = planned.replicas + [move.from]
         cluster.partitions[index].adding = [move.to]
         cluster.partitions[index].removing = [move.from]
         let target = self[broker: move.to.rawValue]
-        #expect(bytes(on: move.to) <= target.usable - target.capacity / 10, "\(move)")
+        #expect(bytes(on: move.to) <= target.usableBytes - target.capacity / 10, "\(move)")
     }
 
     private mutating func place(_ index: Int, on replicas: [NodeId]) {
@@ -155,21 +156,21 @@ struct ModelCluster {
         cluster.partitions[index] = partition
     }
 
-    /// Makes steps until nothing moves. Copies end in any order. `meanwhile` runs before each step.
-    mutating func run(meanwhile: (inout ModelCluster) -> Void = { _ in }) {
+    /// Runs steps until nothing moves. Reassignments complete in random order. `beforeStep` runs before each step.
+    mutating func run(beforeStep: (inout ModelCluster) -> Void = { _ in }) {
         var random = SeededRandom(seed: UInt64(moves.count))
         for _ in 0..<2000 {
-            meanwhile(&self)
-            if step().starts.isEmpty, !cluster.partitions.contains(where: \.isReassigned) { return }
+            beforeStep(&self)
+            if step().movesToStart.isEmpty, !cluster.partitions.contains(where: \.isReassigning) { return }
             for (index, partition) in cluster.partitions.enumerated()
-            where partition.isReassigned && Bool.random(using: &random) {
+            where partition.isReassigning && Bool.random(using: &random) {
                 place(index, on: partition.replicas.filter { !partition.removing.contains($0) })
             }
         }
         Issue.record("the balance does not end")
     }
 
-    /// Checks that no replica and no leader of the moves from `first` on was moved twice, and that none has come back.
+    /// Checks that, starting at move `first`, no replica or leader moved twice or returned to its original broker.
     func expectNoRepetition(from first: Int = 0) {
         var seen: Set<String> = []
         for move in moves[first...] where move.reason != .preferred {

@@ -37,8 +37,8 @@ import Testing
 
     private func gaps(
         _ image: ClusterImage, voters: Set<Int32> = [], _ software: [Int32: UnversionedSoftware] = [:]
-    ) -> FeatureGaps {
-        FeatureGaps(
+    ) -> BlockedFeatures {
+        BlockedFeatures(
             image, voters: Set(voters.map { NodeId($0) }), local: NodeId(1),
             software: Dictionary(uniqueKeysWithValues: software.map { (NodeId($0.key), $0.value) }))
     }
@@ -46,15 +46,15 @@ import Testing
     @Test func `all features are available on an up-to-date cluster, even with nodes down`() {
         let nodes: [Int32: Int16?] = [1: 4, 2: 4, 3: 4]
         let found = gaps(image(nodes, controllers: nodes, fenced: [2, 3]), voters: [1, 2, 3, 4])
-        #expect(found == FeatureGaps())
+        #expect(found == BlockedFeatures())
     }
 
     @Test(arguments: [true, false])
     func `an older node blocks the features it lacks, even while down`(isFenced: Bool) {
         let found = gaps(
             image([1: 1, 2: 1, 3: nil], fenced: isFenced ? [3] : []), voters: [1, 2, 3], [3: .olderMartlet])
-        #expect(found[.transactions]?.older == [NodeId(3)] && found[.shareGroups]?.older == [NodeId(3)])
-        #expect(found[.groupSettings]?.isCertain == true)
+        #expect(found[.transactions]?.olderNodes == [NodeId(3)] && found[.shareGroups]?.olderNodes == [NodeId(3)])
+        #expect(found[.groupSettings]?.isConfirmed == true)
         #expect(found[.topicSettings] == nil, "every release keeps and obeys it")
         #expect(found[.transactions]?.enablingCondition == "node 3 is upgraded")
     }
@@ -63,10 +63,10 @@ import Testing
         let level3: [ClusterFeature] = [.objectStorage, .streamsGroups, .balance]
         let level4: [ClusterFeature] = [.queueRecovery, .bucketWriters]
         let found = gaps(image([1: 4, 2: 1]))
-        #expect(found.certain.map(\.feature) == [.delaysAndIds] + level3 + level4)
+        #expect(found.confirmed.map(\.feature) == [.delaysAndIds] + level3 + level4)
         #expect(found[.delaysAndIds]?.enablingCondition == "node 2 is upgraded")
-        #expect(gaps(image([1: 4, 2: 2])).certain.map(\.feature) == level3 + level4)
-        #expect(gaps(image([1: 4, 2: 3])).certain.map(\.feature) == level4)
+        #expect(gaps(image([1: 4, 2: 2])).confirmed.map(\.feature) == level3 + level4)
+        #expect(gaps(image([1: 4, 2: 3])).confirmed.map(\.feature) == level4)
     }
 
     @Test func `Apache Kafka voters block only features stored as settings`() {
@@ -79,17 +79,17 @@ import Testing
         }
         let withoutVotes = gaps(mixed, voters: [1], [2: .kafka, 7: .kafka])
         #expect(
-            withoutVotes.certain.map(\.feature) == [.delaysAndIds, .objectStorage, .balance]
+            withoutVotes.confirmed.map(\.feature) == [.delaysAndIds, .objectStorage, .balance]
                 && withoutVotes[.delaysAndIds]?.kafkaBrokers == [NodeId(2)])
     }
 
     @Test func `an unprobed node makes clients wait, but an unreachable node does not`() {
         let mixed = image([1: 1, 2: nil])
-        #expect(gaps(mixed)[.transactions]?.unknown == [NodeId(2)])
-        #expect(gaps(mixed)[.transactions]?.isCertain == false)
+        #expect(gaps(mixed)[.transactions]?.unknownNodes == [NodeId(2)])
+        #expect(gaps(mixed)[.transactions]?.isConfirmed == false)
         #expect(gaps(image([1: 1, 2: nil], fenced: [2]))[.transactions] == nil)
         #expect(gaps(mixed, [2: .unreachable])[.transactions] == nil)
         // A voter may forget a setting when it comes back.
-        #expect(gaps(mixed, voters: [1, 2], [2: .unreachable])[.topicSettings]?.unknown == [NodeId(2)])
+        #expect(gaps(mixed, voters: [1, 2], [2: .unreachable])[.topicSettings]?.unknownNodes == [NodeId(2)])
     }
 }

@@ -152,8 +152,7 @@ private struct QuotaList {
         #expect(found([("ip", 2, nil)]) == [5])
         for wrong: [(String, Int8, String?)] in [
             [("", 0, "a")], [("group", 0, "a")], [("user", 0, nil)], [("user", 1, "a")], [("user", 2, "a")],
-            [("user", 3, nil)],
-            [("user", 2, nil), ("user", 2, nil)], [("ip", 2, nil), ("user", 2, nil)],
+            [("user", 3, nil)], [("user", 2, nil), ("user", 2, nil)], [("ip", 2, nil), ("user", 2, nil)],
         ] {
             #expect(found(wrong) == nil, "\(wrong)")
         }

@@ -12,37 +12,37 @@ import Testing
     @Test func `broker sessions time out, except on the controller's own node`() {
         var sessions = BrokerSessions(timeout: .seconds(9), local: one)
         sessions.begin([one, two], at: .none, now: Self.at(0))
-        #expect(sessions.deadline == Self.at(9) && sessions.overdue(at: Self.at(8)).isEmpty)
-        #expect(sessions.overdue(at: Self.at(9)) == [two])
+        #expect(sessions.deadline == Self.at(9) && sessions.expiredBrokers(at: Self.at(8)).isEmpty)
+        #expect(sessions.expiredBrokers(at: Self.at(9)) == [two])
         sessions.recordHeartbeat(two, isStopping: false, appliedOffset: .zero, now: Self.at(8))
-        #expect(sessions.overdue(at: Self.at(16)).isEmpty && sessions.overdue(at: Self.at(17)) == [two])
-        sessions.forget(two)
+        #expect(sessions.expiredBrokers(at: Self.at(16)).isEmpty && sessions.expiredBrokers(at: Self.at(17)) == [two])
+        sessions.removeSession(two)
         #expect(sessions.deadline == .distantFuture)
     }
 
     @Test func `a broker that could not be fenced is overdue again later`() {
         var sessions = BrokerSessions(timeout: .seconds(9), local: one)
         sessions.begin([two], at: .none, now: Self.at(0))
-        sessions.forget(two)
-        sessions.postpone(two, now: Self.at(9))
-        #expect(sessions.overdue(at: Self.at(17)).isEmpty && sessions.overdue(at: Self.at(18)) == [two])
+        sessions.removeSession(two)
+        sessions.extendSession(two, now: Self.at(9))
+        #expect(sessions.expiredBrokers(at: Self.at(17)).isEmpty && sessions.expiredBrokers(at: Self.at(18)) == [two])
         #expect(!sessions.isAlive(two, now: Self.at(10)))
     }
 
     @Test func `a disconnected broker is probed, and a refused connection marks it dead`() {
         var sessions = BrokerSessions(timeout: .seconds(9), local: one)
         sessions.begin([one, two], at: .none, now: Self.at(0))
-        #expect(sessions.takeProbes(at: Self.at(0)) == [two], "the former controller may have died with it")
+        #expect(sessions.startDueProbes(at: Self.at(0)) == [two], "the former controller may have died with it")
         sessions.recordHeartbeat(two, isStopping: false, appliedOffset: .zero, now: Self.at(1))
         #expect(sessions.nextProbe == .distantFuture)
-        #expect(sessions.endProbe(two, isRefused: true, now: Self.at(1)) == false, "it was heard meanwhile")
-        sessions.connectionEnded(two, now: Self.at(2))
-        #expect(sessions.takeProbes(at: Self.at(2)) == [two])
-        sessions.connectionEnded(two, now: Self.at(3))
-        #expect(sessions.takeProbes(at: Self.at(8)).isEmpty, "one attempt at a time")
-        #expect(sessions.endProbe(two, isRefused: false, now: Self.at(4)) == false)
-        #expect(sessions.takeProbes(at: Self.at(4)).isEmpty && sessions.takeProbes(at: Self.at(5)) == [two])
-        #expect(sessions.endProbe(two, isRefused: true, now: Self.at(5)) == true)
+        #expect(sessions.completeProbe(two, isRefused: true, now: Self.at(1)) == false, "it was heard meanwhile")
+        sessions.connectionClosed(two, now: Self.at(2))
+        #expect(sessions.startDueProbes(at: Self.at(2)) == [two])
+        sessions.connectionClosed(two, now: Self.at(3))
+        #expect(sessions.startDueProbes(at: Self.at(8)).isEmpty, "one attempt at a time")
+        #expect(sessions.completeProbe(two, isRefused: false, now: Self.at(4)) == false)
+        #expect(sessions.startDueProbes(at: Self.at(4)).isEmpty && sessions.startDueProbes(at: Self.at(5)) == [two])
+        #expect(sessions.completeProbe(two, isRefused: true, now: Self.at(5)) == true)
     }
 
     @Test func `probes of many disconnected brokers are spread over iterations`() {
@@ -51,7 +51,7 @@ import Testing
         sessions.begin(brokers, at: .none, now: Self.at(0))
         var probed: [NodeId] = []
         while sessions.nextProbe <= Self.at(0) {
-            let next = sessions.takeProbes(at: Self.at(0))
+            let next = sessions.startDueProbes(at: Self.at(0))
             #expect((1...20).contains(next.count))
             probed += next
         }
@@ -61,7 +61,7 @@ import Testing
     @Test func `a disconnected broker's id is reusable only if it does not reconnect`() {
         var sessions = BrokerSessions(timeout: .seconds(9), local: one)
         sessions.recordHeartbeat(two, isStopping: false, appliedOffset: .zero, now: Self.at(0))
-        sessions.connectionEnded(two, now: Self.at(1))
+        sessions.connectionClosed(two, now: Self.at(1))
         #expect(sessions.isAlive(two, now: Self.at(2)) && !sessions.isAlive(two, now: Self.at(3)))
         sessions.recordHeartbeat(two, isStopping: false, appliedOffset: .zero, now: Self.at(2))
         #expect(sessions.isAlive(two, now: Self.at(10)))
@@ -110,7 +110,7 @@ import Testing
         sessions.recordHeartbeat(one, isStopping: false, appliedOffset: .zero, now: Self.at(1))
         sessions.recordHeartbeat(two, isStopping: false, appliedOffset: .zero, replicaLimit: 40, now: Self.at(1))
         #expect(sessions.replicaLimits == [two: 40])
-        sessions.forget(two)
+        sessions.removeSession(two)
         #expect(sessions.replicaLimits.isEmpty)
     }
 

@@ -58,7 +58,7 @@ private struct World {
                 ]
             })
         commit(decision.records)
-        return decision.reply.topics[0]
+        return decision.response.topics[0]
     }
 
     mutating func grow(_ name: String, to count: Int32, _ assignments: [[Int32]]? = nil) -> ErrorCode {
@@ -75,7 +75,7 @@ private struct World {
                 ]
             })
         commit(decision.records)
-        return decision.reply.results[0].errorCode
+        return decision.response.results[0].errorCode
     }
 
     mutating func alter(
@@ -90,16 +90,16 @@ private struct World {
                     replacesAll: replacesAll)
             ], validateOnly: false)
         commit(decision.records)
-        return decision.reply[0]
+        return decision.response[0]
     }
 }
 
 @Suite struct ControllerTests {
     @Test func `a transaction left open by the previous controller is aborted`() throws {
         var world = try World()
-        #expect(world.controller.abandonTransaction().isEmpty)
+        #expect(world.controller.abortOpenTransaction().isEmpty)
         world.commit([VersionedRecord(.beginTransaction(BeginTransactionRecord()), version: 0)])
-        world.commit(world.controller.abandonTransaction())
+        world.commit(world.controller.abortOpenTransaction())
         #expect(world.create("t").errorCode == .none)
         #expect(world.controller.image.topic(named: "t") != nil)
     }
@@ -177,7 +177,7 @@ private struct World {
 
     @Test func `a request for more than ten thousand partitions is refused as a whole`() throws {
         var cluster = try ReplicatedCluster()
-        func create(_ counts: [String: Int32]) -> Decision<CreateTopicsResponse> {
+        func create(_ counts: [String: Int32]) -> ControllerResult<CreateTopicsResponse> {
             cluster.controller.createTopics(
                 CreateTopicsRequest {
                     $0.topics = counts.sorted { $0.key < $1.key }.map { name, count in
@@ -192,10 +192,10 @@ private struct World {
         let refused = create(["a": 9999, "b": 1, "c": 1])
         #expect(
             refused.records.isEmpty
-                && refused.reply.topics.map(\.errorCode) == Array(repeating: .policyViolation, count: 3))
-        #expect(refused.reply.topics.last?.errorMessage == "Excessively large number of partitions per request.")
+                && refused.response.topics.map(\.errorCode) == Array(repeating: .policyViolation, count: 3))
+        #expect(refused.response.topics.last?.errorMessage == "Excessively large number of partitions per request.")
         let made = create(["a": 9999, "b": 1])
-        #expect(made.reply.topics.map(\.errorCode) == [.none, .none])
+        #expect(made.response.topics.map(\.errorCode) == [.none, .none])
         cluster.commit(made.records)
         func grow(_ counts: [String: Int32]) -> [ErrorCode] {
             let decision = cluster.controller.createPartitions(
@@ -208,7 +208,7 @@ private struct World {
                         }
                     }
                 })
-            return decision.reply.results.map(\.errorCode)
+            return decision.response.results.map(\.errorCode)
         }
         #expect(grow(["a": 19_999, "b": 2]) == [.policyViolation, .policyViolation])
         #expect(grow(["a": 19_998, "b": 2, "nosuch": .max]) == [.none, .none, .unknownTopicOrPartition])
@@ -218,7 +218,7 @@ private struct World {
         var cluster = try ReplicatedCluster()
         try cluster.create([[3, 1]])
         let all = try #require(cluster.controller.image.brokers[NodeId(3)]?.directories)
-        cluster.commit(cluster.controller.directoriesCordoned(all, of: NodeId(3)))
+        cluster.commit(cluster.controller.handleDirectoriesCordoned(all, of: NodeId(3)))
         let reason = "The manual partition assignment includes broker 3, but all its log directories are cordoned."
         let created = cluster.controller.createTopics(
             CreateTopicsRequest {
@@ -233,8 +233,8 @@ private struct World {
                 ]
             })
         #expect(
-            created.reply.topics[0].errorCode == .invalidReplicaAssignment
-                && created.reply.topics[0].errorMessage == reason)
+            created.response.topics[0].errorCode == .invalidReplicaAssignment
+                && created.response.topics[0].errorMessage == reason)
         func move(_ topic: String, to replicas: [Int32]) -> String? {
             let decision = cluster.controller.alterReassignments(
                 AlterPartitionReassignmentsRequest {
@@ -249,7 +249,7 @@ private struct World {
                         }
                     ]
                 })
-            return decision.reply.responses[0].partitions[0].errorMessage
+            return decision.response.responses[0].partitions[0].errorMessage
         }
         #expect(move("t", to: [3, 2]) == nil)
         try cluster.create([[1, 2]], named: "u")
@@ -264,7 +264,7 @@ private struct World {
             $0.replicationFactor = 1
         }
         let decision = world.controller.createTopics(CreateTopicsRequest { $0.topics = [topic, topic] })
-        #expect(decision.reply.topics.map(\.errorCode) == [.invalidRequest])
+        #expect(decision.response.topics.map(\.errorCode) == [.invalidRequest])
         #expect(decision.records.isEmpty)
     }
 
@@ -281,7 +281,7 @@ private struct World {
                     }
                 ]
             })
-        #expect(same.reply.results[0].errorMessage == "Topic already has 2 partition(s).")
+        #expect(same.response.results[0].errorMessage == "Topic already has 2 partition(s).")
         #expect(world.grow("t", to: 1) == .invalidPartitions)
         #expect(world.grow("nosuch", to: 4) == .unknownTopicOrPartition)
         #expect(world.grow("t", to: 4, [[1, 2]]) == .invalidReplicaAssignment)
@@ -317,8 +317,8 @@ private struct World {
                 ]
             })
         world.commit(decision.records)
-        #expect(decision.reply.responses.map(\.errorCode) == [.none, .unknownTopicOrPartition, .unknownTopicId])
-        #expect(decision.reply.responses[0].name == "a")
+        #expect(decision.response.responses.map(\.errorCode) == [.none, .unknownTopicOrPartition, .unknownTopicId])
+        #expect(decision.response.responses[0].name == "a")
         #expect(world.controller.image.topicIds.keys.sorted() == ["b"])
         #expect(world.controller.image.configuration(.topic, name: "a").isEmpty)
         #expect(world.create("a").topicId != first.topicId)
@@ -335,25 +335,24 @@ private struct World {
         }
         let entries = [
             entry("a", "b"), entry("a"), entry(nil), entry("b"), entry("b"), entry(nil, "c"), entry(nil, "c"),
-            entry(nil, "d"),
-            entry("d"),
+            entry(nil, "d"), entry("d"),
         ]
         let decision = world.controller.deleteTopics(DeleteTopicsRequest { $0.topics = entries })
-        let codes = decision.reply.responses.map(\.errorCode)
+        let codes = decision.response.responses.map(\.errorCode)
         #expect(codes == [.invalidRequest, .none] + Array(repeating: .invalidRequest, count: 4))
         world.commit(decision.records)
         #expect(world.controller.image.topicIds.keys.sorted() == ["b", "c", "d", "e"])
         // A duplicated name is ignored, so the ID is the only reference to the topic.
         let again = world.controller.deleteTopics(
             DeleteTopicsRequest { $0.topics = [entry("e"), entry("e"), entry(nil, "e")] })
-        #expect(again.reply.responses.map(\.errorCode) == [.invalidRequest, .none] && again.records.count == 1)
+        #expect(again.response.responses.map(\.errorCode) == [.invalidRequest, .none] && again.records.count == 1)
     }
 
     @Test func `deletes nothing where deletion is switched off`() throws {
         var world = try World(["delete.topic.enable": "false"])
         _ = world.create("a")
         let decision = world.controller.deleteTopics(DeleteTopicsRequest { $0.topicNames = ["a"] })
-        #expect(decision.reply.responses[0].errorCode == .topicDeletionDisabled && decision.records.isEmpty)
+        #expect(decision.response.responses[0].errorCode == .topicDeletionDisabled && decision.records.isEmpty)
     }
 
     @Test func `hands out each block of producer ids once`() throws {
@@ -361,13 +360,13 @@ private struct World {
         var firsts: [Int64] = []
         for _ in 0..<3 {
             let decision = world.controller.allocateProducerIds(for: NodeId(1), epoch: 1)
-            firsts.append(decision.reply)
+            firsts.append(decision.response)
             world.commit(decision.records)
         }
-        #expect(firsts == [0, 1000, 2000] && world.controller.hasProducerIds)
+        #expect(firsts == [0, 1000, 2000] && world.controller.canAllocateProducerIds)
         let last = ProducerIdsRecord { $0.nextProducerId = .max - 999 }
         world.commit([VersionedRecord(.producerIds(last), version: 0)])
-        #expect(!world.controller.hasProducerIds)
+        #expect(!world.controller.canAllocateProducerIds)
     }
 
     // MARK: Configurations
@@ -460,9 +459,9 @@ private struct World {
         let once = ResourceChange(type: 2, name: "t", changes: [change], replacesAll: false)
         let twice = ResourceChange(type: 2, name: "t", changes: [change, change], replacesAll: false)
         let resources = world.controller.alterConfigurations([once, once], validateOnly: false)
-        #expect(resources.reply.map(\.code) == [.invalidRequest, .invalidRequest] && resources.records.isEmpty)
+        #expect(resources.response.map(\.code) == [.invalidRequest, .invalidRequest] && resources.records.isEmpty)
         let keys = world.controller.alterConfigurations([twice], validateOnly: false)
-        #expect(keys.reply.map(\.code) == [.invalidRequest])
+        #expect(keys.response.map(\.code) == [.invalidRequest])
     }
 
     @Test func `a setting that Apache Kafka drops is rejected while a Kafka controller is a voter`() throws {
@@ -471,10 +470,10 @@ private struct World {
         world.commit([VersionedRecord(.registerController(kafka), version: 0)])
         #expect(world.create("before", [:]).errorCode == .none)
         #expect(world.alter(2, "before", "durability", "fsync").code == .none)
-        func gaps(voters: Set<NodeId>) -> FeatureGaps {
-            FeatureGaps(world.controller.image, voters: voters, local: NodeId(1), software: [NodeId(7): .kafka])
+        func gaps(voters: Set<NodeId>) -> BlockedFeatures {
+            BlockedFeatures(world.controller.image, voters: voters, local: NodeId(1), software: [NodeId(7): .kafka])
         }
-        world.controller.featureGaps = gaps(voters: [NodeId(1), NodeId(7)])
+        world.controller.blockedFeatures = gaps(voters: [NodeId(1), NodeId(7)])
         let reason = "cannot be set until node 7 of Apache Kafka votes no more: not all nodes would keep and obey it."
         let created = world.create("t", ["durability": "fsync"])
         #expect(created.errorCode == .invalidConfig && created.errorMessage == "durability \(reason)")
@@ -488,7 +487,7 @@ private struct World {
         // Other settings work, and existing values can be deleted.
         #expect(world.alter(2, "before", "retention.ms", "1000").code == .none)
         #expect(world.alter(2, "before", "durability", nil, .delete).code == .none)
-        world.controller.featureGaps = gaps(voters: [NodeId(1)])
+        world.controller.blockedFeatures = gaps(voters: [NodeId(1)])
         #expect(world.alter(32, "g", "martlet.paused.until.ms", "-1").code == .none)
     }
 }

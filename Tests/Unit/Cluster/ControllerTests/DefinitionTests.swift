@@ -15,9 +15,9 @@ extension ReplicatedCluster {
         let resource = ResourceChange(
             type: DiagnosticRpc.amqp.rawValue, name: topic,
             changes: changes.map { ConfigurationChange(key: $1, operation: $0, value: $2) }, replacesAll: false)
-        let decision = controller.changeDefinitions(resource, limits: [:])
+        let decision = controller.alterAmqpDefinitions(resource, replicaLimits: [:])
         commit(decision.records + controller.guestPolicyRecords(for: decision.records))
-        return decision.reply
+        return decision.response
     }
 
     @discardableResult
@@ -49,7 +49,7 @@ extension ReplicatedCluster {
         let change = ResourceChange(
             type: 32, name: MetadataKeyValueStore.amqpDefinitions.shard(for: "k"), changes: [], replacesAll: true)
         #expect(
-            try ReplicatedCluster().controller.alterConfigurations([change], validateOnly: false).reply[0].code
+            try ReplicatedCluster().controller.alterConfigurations([change], validateOnly: false).response[0].code
                 == .invalidRequest)
     }
 
@@ -70,7 +70,7 @@ extension ReplicatedCluster {
     {
         var cluster = try ReplicatedCluster(settings)
         cluster.shutDown(3)
-        if isStopped { cluster.commit(cluster.controller.fence(NodeId(3))) }
+        if isStopped { cluster.commit(cluster.controller.fenceAfterShutdown(NodeId(3))) }
         #expect(cluster.declare("queue.q").code == .none)
         let partition = try #require(cluster.controller.image.topic(named: "queue.q")?.partitions[0])
         #expect(partition.replicas.sorted() == ids(1, 2, 3))
@@ -82,9 +82,9 @@ extension ReplicatedCluster {
         cluster.declare("queue.q")
         let topic = try #require(cluster.controller.image.topic(named: "queue.q"))
         cluster.fence(try #require(topic.partitions[0]).leader.rawValue)
-        cluster.define((.subtract, StoredDefinitions.topicKey, "\(topic.id) 0"))
+        cluster.define((.subtract, StoredDefinitions.deleteTopicKey, "\(topic.id) 0"))
         #expect(cluster.controller.image.topics[topic.id] != nil)
-        cluster.define((.subtract, StoredDefinitions.topicKey, "\(topic.id) 1"))
+        cluster.define((.subtract, StoredDefinitions.deleteTopicKey, "\(topic.id) 1"))
         #expect(cluster.controller.image.topics[topic.id] == nil)
     }
 
@@ -94,7 +94,7 @@ extension ReplicatedCluster {
         cluster.commit([
             VersionedRecord(.registerController(RegisterControllerRecord { $0.controllerId = 7 }), version: 0)
         ])
-        cluster.controller.featureGaps = FeatureGaps(
+        cluster.controller.blockedFeatures = BlockedFeatures(
             cluster.controller.image, voters: [NodeId(1), NodeId(7)], local: NodeId(1), software: [NodeId(7): .kafka])
         for refused in [cluster.define((.append, "other", "v")), cluster.declare("queue.q")] {
             #expect(refused.message?.contains("until node 7 of Apache Kafka votes no more") == true)

@@ -33,7 +33,7 @@ import Testing
         }
         let decision = cluster.controller.createToken(request, by: requester, at: Self.start)
         cluster.commit(decision.records)
-        return decision.reply
+        return decision.response
     }
 
     /// Changes a token's expiry `days` after the start. Returns the error and the new expiry in days from the start.
@@ -41,10 +41,11 @@ import Testing
         _ id: String, period: Int64 = -1, isExpiry: Bool = false, by requester: Principal = alice, after days: Int64 = 0
     ) -> (ErrorCode, Int64) {
         let now = Timestamp(milliseconds: Self.start.milliseconds + days * Self.day)
-        let decision = cluster.controller.changeToken(id, period: period, isExpiry: isExpiry, by: requester, at: now)
+        let decision = cluster.controller.updateTokenExpiry(
+            id, period: period, isExpireRequest: isExpiry, by: requester, at: now)
         cluster.commit(decision.records)
-        let end = decision.reply.milliseconds
-        return (decision.reply.errorCode, end == 0 ? 0 : (end - Self.start.milliseconds) / Self.day)
+        let end = decision.response.milliseconds
+        return (decision.response.errorCode, end == 0 ? 0 : (end - Self.start.milliseconds) / Self.day)
     }
 
     @Test mutating func `a token is valid for a day and renewable for a week`() {
@@ -76,7 +77,7 @@ import Testing
     }
 
     @Test mutating func `owners and renewers are users whose names are not too long`() {
-        let long = Principal(user: String(repeating: "x", count: Principal.maxName + 1))
+        let long = Principal(user: String(repeating: "x", count: Principal.maxNameBytes + 1))
         let group = Principal(type: "Group", name: "g")
         #expect(create(owner: group).errorCode == .invalidPrincipalType)
         #expect(create(renewers: [group]).errorCode == .invalidPrincipalType)

@@ -42,12 +42,12 @@ import Testing
 
     private static func assign(
         _ partition: Int32, of topic: Uuid, to directory: Uuid, _ controller: Controller
-    ) -> Decision<AssignReplicasToDirsResponse> {
+    ) -> ControllerResult<AssignReplicasToDirsResponse> {
         let assigned = AssignReplicasToDirsRequest.TopicData {
             $0.topicId = topic
             $0.partitions = [AssignReplicasToDirsRequest.PartitionData { $0.partitionIndex = partition }]
         }
-        return controller.assignReplicas(
+        return controller.assignReplicasToDirectories(
             AssignReplicasToDirsRequest {
                 $0.brokerId = broker.rawValue
                 $0.brokerEpoch = controller.image.brokers[broker]?.epoch ?? -1
@@ -84,7 +84,7 @@ import Testing
         func assign(_ directory: Uuid) -> ErrorCode? {
             let decision = Self.assign(0, of: topic, to: directory, controller)
             Self.commit(decision.records, to: &controller)
-            return decision.reply.directories.first?.topics.first?.partitions.first?.errorCode
+            return decision.response.directories.first?.topics.first?.partitions.first?.errorCode
         }
         #expect(assign(BrokerImage.lostDirectory) == ErrorCode.none)
         #expect(controller.image.topics[topic]?.partitions[0]?.leader == NodeId.none)
@@ -96,7 +96,7 @@ import Testing
     @Test(arguments: [Int16(0), 1])
     func `a directory failure affects only the leaders in that directory`(eligible: Int16) throws {
         var (controller, topic) = try Self.make(eligible: eligible)
-        let records = controller.directoriesOffline([Self.second], of: Self.broker)
+        let records = controller.handleDirectoriesOffline([Self.second], of: Self.broker)
         #expect(records.count == 2)
         guard case .brokerRegistrationChange(let change)? = records.last?.record else {
             Issue.record("the registration is not changed last")
@@ -111,12 +111,12 @@ import Testing
         #expect(lost.inSync == (eligible == 1 ? [] : [Self.broker]))
         #expect(lost.eligibleLeaders == (eligible == 1 ? [Self.broker] : []))
         #expect(controller.image.offlineReplicas(of: lost) == [Self.broker])
-        #expect(controller.directoriesOffline([Self.second], of: Self.broker).isEmpty)
+        #expect(controller.handleDirectoriesOffline([Self.second], of: Self.broker).isEmpty)
     }
 
     @Test func `a partition regains its leader only when its directory is back`() throws {
         var (controller, topic) = try Self.make()
-        Self.commit(controller.directoriesOffline([Self.second], of: Self.broker), to: &controller)
+        Self.commit(controller.handleDirectoriesOffline([Self.second], of: Self.broker), to: &controller)
         Self.register([Self.first], in: &controller)
         #expect(controller.image.topics[topic]?.partitions[1]?.leader == NodeId.none)
         #expect(controller.image.topics[topic]?.partitions[0]?.leader == Self.broker)

@@ -49,13 +49,13 @@ import Testing
         cluster.fence(2)
         cluster.fence(3)
         #expect(try cluster.partition().eligibleLeaders == ids(3))
-        func alter(_ type: Int8, _ name: String, _ value: String?) -> Decision<[ResourceResult]> {
+        func alter(_ type: Int8, _ name: String, _ value: String?) -> ControllerResult<[ResourceResult]> {
             let change = ConfigurationChange(
                 key: "min.insync.replicas", operation: value == nil ? .delete : .set, value: value)
             return cluster.controller.alterConfigurations(
                 [ResourceChange(type: type, name: name, changes: [change], replacesAll: false)], validateOnly: false)
         }
-        #expect(alter(4, "1", "1").reply[0].code == .invalidConfig)
+        #expect(alter(4, "1", "1").response[0].code == .invalidConfig)
         let before = try cluster.partition().partitionEpoch
         cluster.commit(alter(2, "t", "1").records)
         #expect(try cluster.partition().eligibleLeaders.isEmpty)
@@ -177,7 +177,7 @@ import Testing
         try cluster.create([[1, 2, 3]], ["min.insync.replicas": "3"])
         cluster.fence(3)
         #expect(try cluster.partition().eligibleLeaders == ids(3))
-        cluster.commit(cluster.controller.partitionsUnregistered(from: NodeId(3)))
+        cluster.commit(cluster.controller.partitionChangesOnUnregister(from: NodeId(3)))
         #expect(try cluster.partition().eligibleLeaders.isEmpty)
     }
 
@@ -201,13 +201,13 @@ import Testing
         try cluster.create([[1, 2, 3], [2, 3, 1]])
         cluster.fence(1)
         cluster.start(1)
-        #expect(cluster.controller.balanceLeaders().isEmpty)
+        #expect(cluster.controller.electPreferredLeaders().isEmpty)
         _ = try cluster.alter([2, 3, 1])
-        let records = cluster.controller.balanceLeaders()
+        let records = cluster.controller.electPreferredLeaders()
         #expect(records.count == 1)
         cluster.commit(records)
         #expect(try cluster.partition().leader == NodeId(1))
-        #expect(cluster.controller.balanceLeaders().isEmpty)
+        #expect(cluster.controller.electPreferredLeaders().isEmpty)
     }
 
     @Test func `a requested unclean election applies only to leaderless partitions`() throws {
@@ -234,9 +234,9 @@ import Testing
                     }
                 ]
             })
-        #expect(decision.reply.replicaElectionResults[0].partitionResult[0].errorCode == .unknownTopicOrPartition)
+        #expect(decision.response.replicaElectionResults[0].partitionResult[0].errorCode == .unknownTopicOrPartition)
         #expect(
-            cluster.controller.electLeaders(ElectLeadersRequest { $0.electionType = 7 }).reply.errorCode
+            cluster.controller.electLeaders(ElectLeadersRequest { $0.electionType = 7 }).response.errorCode
                 == .invalidRequest)
     }
 }

@@ -41,7 +41,7 @@ import Testing
         var controller = try controller()
         for (level, kind) in [(Int16(0), Int8(2)), (1, 1)] {
             let decision = controller.updateFeatures(update("group.version", level, kind))
-            #expect(decision.reply.errorCode == .none && decision.reply.results.map(\.errorMessage) == ["NONE"])
+            #expect(decision.response.errorCode == .none && decision.response.results.map(\.errorMessage) == ["NONE"])
             #expect(decision.records.count == 1)
             for record in decision.records { controller.replay(record.record, at: Offset(100)) }
             #expect(controller.image.level(of: "group.version") == level)
@@ -53,10 +53,10 @@ import Testing
     @Test func `kraft.version can only be upgraded and is not a metadata record`() throws {
         let controller = try controller()
         let raised = controller.updateFeatures(update("kraft.version", 1), kraftVersion: 0)
-        #expect(raised.reply.errorCode == .none && raised.records.isEmpty)
+        #expect(raised.response.errorCode == .none && raised.records.isEmpty)
         let lowered = controller.updateFeatures(update("kraft.version", 0, 2), kraftVersion: 1)
-        #expect(lowered.reply.errorCode == .invalidUpdateVersion)
-        #expect(controller.updateFeatures(update("kraft.version", 1), kraftVersion: 1).reply.errorCode == .none)
+        #expect(lowered.response.errorCode == .invalidUpdateVersion)
+        #expect(controller.updateFeatures(update("kraft.version", 1), kraftVersion: 1).response.errorCode == .none)
     }
 
     @Test func `error messages match Kafka's`() throws {
@@ -83,7 +83,7 @@ import Testing
             ),
         ]
         for (request, text) in cases {
-            let reply = controller.updateFeatures(request).reply
+            let reply = controller.updateFeatures(request).response
             #expect(reply.errorCode == .invalidUpdateVersion && reply.errorMessage == failed + text)
             #expect(reply.results.isEmpty)
         }
@@ -125,22 +125,23 @@ import Testing
             level(Int16(from))
             let decision = controller.updateFeatures(update("metadata.version", Int16(to), 2))
             #expect(
-                decision.reply.errorCode.isError != isAllowed && decision.records.isEmpty != isAllowed,
+                decision.response.errorCode.isError != isAllowed && decision.records.isEmpty != isAllowed,
                 "\(from) to \(to)")
         }
         level(22)
-        let reply = controller.updateFeatures(update("eligible.leader.replicas.version", 1)).reply
+        let reply = controller.updateFeatures(update("eligible.leader.replicas.version", 1)).response
         #expect(
             reply.errorMessage?.hasSuffix(
                 "eligible.leader.replicas.version could not be set to 1 because it depends on metadata.version level 23"
             ) ?? false)
         var both = update("metadata.version", 23)
         both.featureUpdates += update("eligible.leader.replicas.version", 1).featureUpdates
-        #expect(!controller.updateFeatures(both).reply.errorCode.isError)
+        #expect(!controller.updateFeatures(both).response.errorCode.isError)
     }
 
     @Test func `a voter that has not registered holds back every change`() throws {
-        let reply = try controller().updateFeatures(update("group.version", 0, 2), voters: [NodeId(1), NodeId(3)]).reply
+        let reply = try controller().updateFeatures(update("group.version", 0, 2), voters: [NodeId(1), NodeId(3)])
+            .response
         #expect(
             reply.errorMessage?.hasSuffix(
                 "Controller 3 has not registered, so it is unknown whether it supports this feature.")
@@ -157,12 +158,12 @@ import Testing
         var request = update("group.version", 1)
         request.featureUpdates.insert(update("share.version", 1, 2).featureUpdates[0], at: 0)
         let decision = controller.updateFeatures(request)
-        #expect(decision.reply.errorCode == .invalidUpdateVersion && decision.records.isEmpty)
+        #expect(decision.response.errorCode == .invalidUpdateVersion && decision.records.isEmpty)
         let gone = controller.unregisterController(NodeId(7))
-        #expect(gone.reply.errorCode == .none)
+        #expect(gone.response.errorCode == .none)
         for record in gone.records { controller.replay(record.record, at: Offset(102)) }
         #expect(controller.updateFeatures(request).records.count == 2)
-        let unknown = controller.unregisterController(NodeId(7)).reply
+        let unknown = controller.unregisterController(NodeId(7)).response
         #expect(unknown.errorCode == .controllerIdNotRegistered)
         #expect(unknown.errorMessage == "Controller ID 7 is not currently registered.")
     }
@@ -185,7 +186,7 @@ import Testing
             $0.permissionType = 3
         }
         #expect(
-            controller.createAccessRules(CreateAclsRequest { $0.creations = [rule] }).reply.results.map(\.errorCode)
+            controller.createAcls(CreateAclsRequest { $0.creations = [rule] }).response.results.map(\.errorCode)
                 == [code])
     }
 }

@@ -21,18 +21,18 @@ import Testing
         var cluster = try ReplicatedCluster()
         try cluster.create([[1, 2, 3]])
         let first = cluster.controller.processHeartbeat(Self.shutdownHeartbeat(cluster, 1), mayShutDown: true)
-        #expect(!first.reply.shouldShutDown && !first.records.isEmpty)
+        #expect(!first.response.shouldShutDown && !first.records.isEmpty)
         cluster.commit(first.records)
         #expect(try cluster.partition().leader == NodeId(2))
         #expect(cluster.controller.activeBrokers(except: NodeId(1)) == ids(2, 3))
         let early = cluster.controller.processHeartbeat(Self.shutdownHeartbeat(cluster, 1), mayShutDown: false)
-        #expect(!early.reply.shouldShutDown && !early.reply.isFenced && early.records.isEmpty)
+        #expect(!early.response.shouldShutDown && !early.response.isFenced && early.records.isEmpty)
         let last = cluster.controller.processHeartbeat(Self.shutdownHeartbeat(cluster, 1), mayShutDown: true)
-        #expect(last.reply.shouldShutDown && last.reply.isFenced)
+        #expect(last.response.shouldShutDown && last.response.isFenced)
         cluster.commit(last.records)
         #expect(cluster.controller.image.brokers[NodeId(1)]?.isFenced == true)
         #expect(
-            cluster.controller.processHeartbeat(Self.shutdownHeartbeat(cluster, 1), mayShutDown: false).reply
+            cluster.controller.processHeartbeat(Self.shutdownHeartbeat(cluster, 1), mayShutDown: false).response
                 .shouldShutDown)
     }
 
@@ -47,6 +47,6 @@ import Testing
         var cluster = try ReplicatedCluster()
         try cluster.create([[2, 3]])
         let only = cluster.controller.processHeartbeat(Self.shutdownHeartbeat(cluster, 1), mayShutDown: false)
-        #expect(only.reply.shouldShutDown && !only.records.isEmpty)
+        #expect(only.response.shouldShutDown && !only.records.isEmpty)
     }
 }

@@ -66,7 +66,7 @@ import Testing
                 $0.brokerId = 1
                 $0.brokerEpoch = 99_999
             })
-        #expect(decision.reply.errorCode == .staleBrokerEpoch)
+        #expect(decision.response.errorCode == .staleBrokerEpoch)
     }
 
     @Test func `a recovering leader is the only ISR member until it reports recovery`() throws {
@@ -105,7 +105,7 @@ import Testing
                     }
                 ]
             })
-        #expect(decision.reply.topics[0].partitions[0].errorCode == .unknownTopicId)
+        #expect(decision.response.topics[0].partitions[0].errorCode == .unknownTopicId)
     }
 
     @Test func `a formerly in-sync replica that lost its log is not elected`() throws {
@@ -114,7 +114,7 @@ import Testing
         _ = try cluster.alter([1])
         #expect(try cluster.partition().eligibleLeaders == ids(2))
         let topic = cluster.topic
-        let decision = cluster.controller.assignReplicas(
+        let decision = cluster.controller.assignReplicasToDirectories(
             AssignReplicasToDirsRequest {
                 $0.brokerId = 2
                 $0.brokerEpoch = cluster.controller.image.brokers[NodeId(2)]?.epoch ?? -1

@@ -20,10 +20,10 @@ import Testing
                         $0.replicationFactor = factor
                     }
                 ]
-            }, limits: limits)
+            }, replicaLimits: limits)
         cluster.commit(decision.records)
         let topic = cluster.controller.image.topic(named: name)
-        let result = decision.reply.topics[0]
+        let result = decision.response.topics[0]
         return (
             result.errorCode, result.errorMessage,
             topic?.sortedPartitions.map { $0.image.replicas.map(\.rawValue) } ?? []
@@ -122,8 +122,8 @@ import Testing
                         }
                     }
                 ]
-            }, limits: [NodeId(2): 1])
-        #expect(grown.reply.results[0].errorCode == .policyViolation && grown.records.isEmpty)
+            }, replicaLimits: [NodeId(2): 1])
+        #expect(grown.response.results[0].errorCode == .policyViolation && grown.records.isEmpty)
         #expect(cluster.reassign([2], limits: [NodeId(2): 0]) == .policyViolation)
         #expect(cluster.reassign([2], limits: [NodeId(1): 0, NodeId(2): 1]) == .none)
     }

@@ -42,7 +42,7 @@ import Testing
     private mutating func alter(_ request: AlterClientQuotasRequest) -> (errors: [ErrorCode], count: Int) {
         let decision = cluster.controller.alterQuotas(request)
         cluster.commit(decision.records)
-        return (decision.reply.entries.map(\.errorCode), decision.records.count)
+        return (decision.response.entries.map(\.errorCode), decision.records.count)
     }
 
     /// The numbers of partitions that a request asks the quota for, which allows those up to `max`.
@@ -69,7 +69,7 @@ import Testing
         var result = Self.asked(3) { quota in
             let decision = cluster.controller.createTopics(creation, quota: quota)
             cluster.commit(decision.records)
-            return decision.reply.topics.map(\.errorCode)
+            return decision.response.topics.map(\.errorCode)
         }
         #expect(result == ([3, 5, 1], [.none, .throttlingQuotaExceeded, .invalidTopicException, .none]))
         #expect(cluster.controller.image.topic(named: "b") == nil)
@@ -83,14 +83,16 @@ import Testing
                 }
             }
         }
-        result = Self.asked(3) { cluster.controller.createPartitions(growth, quota: $0).reply.results.map(\.errorCode) }
+        result = Self.asked(3) {
+            cluster.controller.createPartitions(growth, quota: $0).response.results.map(\.errorCode)
+        }
         #expect(result == ([2, 4], [.none, .unknownTopicOrPartition, .throttlingQuotaExceeded]))
 
         let deletion = DeleteTopicsRequest { $0.topicNames = ["a", "b", "c"] }
         result = Self.asked(1) { quota in
             let decision = cluster.controller.deleteTopics(deletion, quota: quota)
             #expect(decision.records.count == 1)
-            return decision.reply.responses.map(\.errorCode)
+            return decision.response.responses.map(\.errorCode)
         }
         #expect(result == ([3, 1], [.throttlingQuotaExceeded, .unknownTopicOrPartition, .none]))
     }

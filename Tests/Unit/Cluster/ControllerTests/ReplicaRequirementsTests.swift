@@ -9,8 +9,7 @@ import Testing
 @Suite struct ReplicaRequirementsTests {
     private static let topics: [(name: String, settings: [String: String], needsMartlet: Bool)] = [
         ("plain", [:], false), ("payments", ["martlet.dedup.window.ms": "60000"], true),
-        ("__delayed-2030-01-01", [:], true),
-        ("jobs", ["martlet.queue": "true"], true),
+        ("__delayed-2030-01-01", [:], true), ("jobs", ["martlet.queue": "true"], true),
     ]
 
     /// Martlet's broker 1 has the topic. Broker 2 registers without Martlet's features, as Apache Kafka does.

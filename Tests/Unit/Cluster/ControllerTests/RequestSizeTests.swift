@@ -24,7 +24,7 @@ import Testing
     @Test mutating func `too many ACLs are rejected`() {
         var controller = cluster.controller
         check { count in
-            let decision = controller.createAccessRules(
+            let decision = controller.createAcls(
                 CreateAclsRequest {
                     $0.creations = (0..<count).map { index in
                         CreateAclsRequest.AclCreation {
@@ -38,14 +38,14 @@ import Testing
                         }
                     }
                 })
-            return (decision.reply.results.map(\.errorCode), decision.records.count)
+            return (decision.response.results.map(\.errorCode), decision.records.count)
         }
     }
 
     @Test mutating func `topics`() {
         var controller = cluster.controller
         /// Decides about topics with `settings` settings each.
-        func create(_ count: Int, settings: Int) -> Decision<CreateTopicsResponse> {
+        func create(_ count: Int, settings: Int) -> ControllerResult<CreateTopicsResponse> {
             let keys = ["cleanup.policy": "delete", "retention.ms": "1", "segment.bytes": "1048576"].sorted {
                 $0.key < $1.key
             }
@@ -67,15 +67,16 @@ import Testing
                 })
         }
         let accepted = create(Self.maxCount, settings: 1)
-        #expect(Set(accepted.reply.topics.map(\.errorCode)) == [.none] && accepted.records.count == 3 * Self.maxCount)
+        #expect(
+            Set(accepted.response.topics.map(\.errorCode)) == [.none] && accepted.records.count == 3 * Self.maxCount)
         let rejected = create(Self.maxCount, settings: 2)
-        #expect(Set(rejected.reply.topics.map(\.errorCode)) == [.policyViolation] && rejected.records.isEmpty)
-        #expect(rejected.reply.topics.count == Self.maxCount)
+        #expect(Set(rejected.response.topics.map(\.errorCode)) == [.policyViolation] && rejected.records.isEmpty)
+        #expect(rejected.response.topics.count == Self.maxCount)
     }
 
     @Test func `users`() {
         check { count in
-            let decision = cluster.controller.alterUsers(
+            let decision = cluster.controller.alterScramCredentials(
                 AlterUserScramCredentialsRequest {
                     $0.upsertions = (0..<count).map { index in
                         AlterUserScramCredentialsRequest.ScramCredentialUpsertion {
@@ -85,7 +86,7 @@ import Testing
                         }
                     }
                 }, keys: (0..<count).map { _ in ScramKeys(storedKey: .empty, serverKey: .empty) })
-            return (decision.reply.results.map(\.errorCode), decision.records.count)
+            return (decision.response.results.map(\.errorCode), decision.records.count)
         }
     }
 
@@ -96,7 +97,7 @@ import Testing
                 return ResourceChange(type: 32, name: "g\(index)", changes: [change], replacesAll: false)
             }
             let decision = cluster.controller.alterConfigurations(resources, validateOnly: false)
-            return (decision.reply.map(\.code), decision.records.count)
+            return (decision.response.map(\.code), decision.records.count)
         }
     }
 }

@@ -28,8 +28,7 @@ import Testing
     @Test func `broker fenced and back`() throws {
         var controller = try ControllerTranscript(
             "A leader is silent for its session timeout, and comes back. It leads again after a preferred election.",
-            brokers: 3,
-            replicas: [1, 2, 3])
+            brokers: 3, replicas: [1, 2, 3])
         try controller.endSession(of: 1)
         try controller.register(1)
         try controller.heartbeat(1)
@@ -41,8 +40,7 @@ import Testing
     @Test func `controlled shutdown`() throws {
         var controller = try ControllerTranscript(
             "A leader shuts down: first its leaderships move, and it stops when the other brokers know the new leaders.",
-            brokers: 3,
-            replicas: [1, 2, 3])
+            brokers: 3, replicas: [1, 2, 3])
         try controller.heartbeat(1, wantsShutdown: true)
         try controller.heartbeat(1, wantsShutdown: true)
         try controller.heartbeat(1, wantsShutdown: true, othersHaveSeen: true)

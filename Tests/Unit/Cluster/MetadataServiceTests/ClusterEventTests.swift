@@ -1,4 +1,4 @@
-// What people see of the metadata log.
+// Tests the user-visible cluster events derived from the metadata log.
 
 import Basics
 import Bytes
@@ -17,7 +17,7 @@ import Testing
         PlainRecord(key: nil, value: record.encoded(version: 0).array)
     }
 
-    @Test func `a quiet cluster keeps its events as long as its log`() throws {
+    @Test func `an idle cluster's events stay visible behind hours of no-op records`() throws {
         let root = FileManager.default.temporaryDirectory.appendingPathComponent("martlet-\(UUID().uuidString)").path
         defer { try? FileManager.default.removeItem(atPath: root) }
         try FileManager.default.createDirectory(atPath: root, withIntermediateDirectories: true)
@@ -27,16 +27,16 @@ import Testing
         let log = try loader.load()
         // A no-op record twice a second, for eight hours.
         let topic = Self.record(.topic(TopicRecord { $0.name = "orders" }))
-        let nothing = Self.record(.noOp(NoOpRecord()))
+        let noOp = Self.record(.noOp(NoOpRecord()))
         let batches = (0..<Int64(57_600)).map { offset in
             RecordBatch(
-                plain: [offset == 0 ? topic : nothing], at: Offset(offset), epoch: LeaderEpoch(0),
+                plain: [offset == 0 ? topic : noOp], at: Offset(offset), epoch: LeaderEpoch(0),
                 timestamp: Timestamp(milliseconds: offset * 500), isControl: false)
         }
         var plan = log.planReplicated(batches, at: Instant(nanoseconds: 0))
         try log.write(&plan)
         log.publish(plan)
-        let events = ClusterEventReader(log).newest(10, image: ClusterImage(clusterId: "c"))
+        let events = ClusterEventReader(log).recentEvents(10, image: ClusterImage(clusterId: "c"))
         #expect(events.map(\.kind) == ["topic-created"] && events.first?.subjects == ["orders"])
     }
 }

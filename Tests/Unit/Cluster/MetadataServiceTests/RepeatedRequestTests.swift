@@ -1,4 +1,4 @@
-// Requests that are sent again after they may have been carried out.
+// Tests retries of controller requests that may already have been executed.
 
 import Basics
 import ClusterImage
@@ -26,7 +26,7 @@ import Testing
         }
     }
 
-    @Test func `a deletion means the topic that had the name at first`() throws {
+    @Test func `a retried deletion targets the original topic by ID`() throws {
         var image = ClusterImage(clusterId: "c")
         image.replay(
             .topic(
@@ -38,22 +38,22 @@ import Testing
         let request = DeleteTopicsRequest {
             $0.topics = [Self.topic("orders"), Self.topic("gone"), Self.topic(nil, other)]
         }
-        let again = try #require(request.repeated(image, version: 6))
-        #expect(again.request.topics == [Self.topic(nil, Self.id), Self.topic("gone"), Self.topic(nil, other)])
+        let retry = try #require(request.retryForm(image, version: 6))
+        #expect(retry.request.topics == [Self.topic(nil, Self.id), Self.topic("gone"), Self.topic(nil, other)])
         let response = DeleteTopicsResponse {
             $0.responses = [
                 Self.result(nil, Self.id, .unknownTopicId), Self.result("gone", .zero, .unknownTopicOrPartition),
                 Self.result(nil, other, .unknownTopicId),
             ]
         }
-        let restored = again.restore(response).responses
+        let restored = retry.translateResponse(response).responses
         #expect(restored.map(\.name) == ["orders", "gone", nil])
         #expect(restored.map(\.errorCode) == [.unknownTopicOrPartition, .unknownTopicOrPartition, .unknownTopicId])
     }
 
-    @Test func `without ids a deletion is sent as it was`() {
+    @Test func `a deletion is retried unchanged when no topic IDs are available`() {
         let request = DeleteTopicsRequest { $0.topicNames = ["orders"] }
-        #expect(request.repeated(ClusterImage(clusterId: "c"), version: 5).map { _ in true } == nil)
-        #expect(request.repeated(ClusterImage(clusterId: "c"), version: 6).map { _ in true } == nil)
+        #expect(request.retryForm(ClusterImage(clusterId: "c"), version: 5).map { _ in true } == nil)
+        #expect(request.retryForm(ClusterImage(clusterId: "c"), version: 6).map { _ in true } == nil)
     }
 }

@@ -89,7 +89,7 @@ private func rules(_ kind: QuotaKind, _ limit: Double, user: String? = nil) -> Q
         var quota = ClientQuota<TokenBucket>(.mutation, window: window)
         quota.setRules(rules(.mutation, 2))
         func take(_ amount: Double, _ second: Double, strict: Bool) -> (delay: Duration, isRefused: Bool) {
-            quota.take(amount, of: alice, at: at(second), isStrict: strict)
+            quota.consume(amount, of: alice, at: at(second), isStrict: strict)
         }
         // The last accepted request may overdraw the bucket.
         #expect(take(30, 0, strict: true) == (.zero, false))
@@ -102,15 +102,15 @@ private func rules(_ kind: QuotaKind, _ limit: Double, user: String? = nil) -> Q
     @Test func `the meter table is bounded and evicts idle clients`() {
         var table = MeterTable<Int, SampledRate>(max: 4000)
         for number in 0..<20_000 {
-            table.use(number, limit: 1, at: at(0), window: window) { $0.record(5, at: at(0), window: window) }
+            table.withMeter(number, limit: 1, at: at(0), window: window) { $0.record(5, at: at(0), window: window) }
             #expect(table.count <= 4000)
         }
         #expect(table.count > 1000)
         for number in 0..<4000 {
-            table.use(-number, limit: 1, at: at(30), window: window) { $0.record(5, at: at(30), window: window) }
+            table.withMeter(-number, limit: 1, at: at(30), window: window) { $0.record(5, at: at(30), window: window) }
         }
         #expect(table.count == 4000)
-        let delay = table.use(-3999, limit: 1, at: at(30), window: window) { meter in
+        let delay = table.withMeter(-3999, limit: 1, at: at(30), window: window) { meter in
             meter.record(6, at: at(30), window: window)
             return meter.delay(limit: 1, at: at(30), window: window)
         }
@@ -125,9 +125,9 @@ private func rules(_ kind: QuotaKind, _ limit: Double, user: String? = nil) -> Q
         func limits(_ node: Int, _ listener: Int = .max, _ host: Int = .max, isForNodes: Bool = false)
             -> ConnectionLimits
         {
-            ConnectionLimits(maxCount: node, maxListenerCount: listener, maxHostCount: host, isForNodes: isForNodes)
+            ConnectionLimits(maxCount: node, maxListenerCount: listener, maxHostCount: host, isInterNode: isForNodes)
         }
-        let refused = ConnectionGate.Verdict.closed(after: .zero, beyond: .count)
+        let refused = ConnectionGate.AdmissionDecision.closed(after: .zero, beyond: .count)
         #expect(gate.admit(from: "a", on: "L", limits: limits(3), at: at(0)) == .admitted(after: .zero))
         #expect(
             gate.admit(from: "a", on: "L", limits: limits(3, .max, 1), at: at(0))
@@ -151,7 +151,7 @@ private func rules(_ kind: QuotaKind, _ limit: Double, user: String? = nil) -> Q
         #expect(gate.admit(from: "a", on: "L", limits: limits, at: at(0)) == .admitted(after: .milliseconds(500)))
         #expect(gate.admit(from: "a", on: "L", limits: limits, at: at(0)) == .admitted(after: .seconds(1)))
         #expect(
-            gate.admit(from: "a", on: "L", limits: ConnectionLimits(rate: 2, isForNodes: true), at: at(0))
+            gate.admit(from: "a", on: "L", limits: ConnectionLimits(rate: 2, isInterNode: true), at: at(0))
                 == .admitted(after: .zero))
         #expect(
             gate.admit(from: "a", on: "L", limits: ConnectionLimits(listenerRate: 0), at: at(9))

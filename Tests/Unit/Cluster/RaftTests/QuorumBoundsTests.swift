@@ -1,4 +1,4 @@
-// What replicas refuse to believe: epochs, logs and acknowledgements that cannot be.
+// Tests Raft edge cases: invalid epochs, log positions and acknowledgements, and unreachable voters.
 
 import Basics
 import Raft
@@ -19,18 +19,18 @@ import Testing
             committed: .zero, settings: QuorumSettings(), seed: 7)
     }
 
-    /// The same, elected by replica 2 in epoch 2; its sixth entry is durable here.
+    /// Replica 1, elected in epoch 2 with the vote of replica 2. Its sixth entry is synced locally.
     private static func leader(snapshot: OffsetAndEpoch? = nil) throws -> Quorum {
         var quorum = replica(snapshot: snapshot)
         _ = quorum.start(now: at(0))
         var effects = quorum.tick(now: at(3000))
         while !quorum.isLeader {
-            let asked = effects.compactMap { effect -> UInt64? in
+            let requests = effects.compactMap { effect -> UInt64? in
                 if case .send(.vote, to: .voter(NodeId(2)), let id) = effect { id } else { nil }
             }
             let granted = QuorumResponse(epoch: quorum.epoch, leader: .none, body: .vote(isGranted: true))
-            effects = quorum.receive(granted, to: try #require(asked.first), now: at(3001))
-            if case .persist = effects.first { effects = quorum.workFinished(now: at(3002)) }
+            effects = quorum.receive(granted, to: try #require(requests.first), now: at(3001))
+            if case .persist = effects.first { effects = quorum.diskOperationFinished(now: at(3002)) }
         }
         _ = quorum.appended(EntryBatch(base: Offset(5), end: Offset(6), epoch: quorum.epoch), now: at(3003))
         _ = quorum.synced(upTo: Offset(6), now: at(3004))
@@ -41,10 +41,10 @@ import Testing
         .fetch(
             QuorumRequest.Fetch(
                 epoch: LeaderEpoch(2), replica: replica, offset: Offset(offset), lastEpoch: LeaderEpoch(lastEpoch),
-                highWatermark: .zero, wait: .zero))
+                highWatermark: .zero, maxWait: .zero))
     }
 
-    private func refusal(_ effects: [Quorum.Effect]) -> QuorumError? {
+    private func responseError(_ effects: [Quorum.Effect]) -> QuorumError? {
         for case .respond(let response, _) in effects { return response.error }
         return nil
     }
@@ -58,25 +58,25 @@ import Testing
     ]
 
     @Test(arguments: impossibleVotes)
-    func `a vote for an epoch or a log that cannot be is refused`(epoch: Int32, lastEpoch: Int32) {
+    func `a vote request with an invalid epoch or last log epoch is rejected`(epoch: Int32, lastEpoch: Int32) {
         var quorum = Self.replica()
         _ = quorum.start(now: Self.at(0))
         let vote = QuorumRequest.Vote(
             epoch: LeaderEpoch(epoch), candidate: Self.key(2), voter: Self.key(1), lastEpoch: LeaderEpoch(lastEpoch),
             end: Offset(9), isPreVote: false)
-        #expect(refusal(quorum.receive(.vote(vote), token: 1, now: Self.at(1))) == .invalidRequest)
+        #expect(responseError(quorum.receive(.vote(vote), token: 1, now: Self.at(1))) == .invalidRequest)
         #expect(quorum.epoch == LeaderEpoch(1))
     }
 
-    @Test func `nobody follows into the last epoch that there is`() {
+    @Test func `BeginQuorumEpoch with the maximum epoch is rejected`() {
         var quorum = Self.replica()
         _ = quorum.start(now: Self.at(0))
         let begin = QuorumRequest.beginEpoch(LeaderEpoch(.max), leader: NodeId(2), voter: Self.key(1))
-        #expect(refusal(quorum.receive(begin, token: 1, now: Self.at(1))) == .invalidRequest)
+        #expect(responseError(quorum.receive(begin, token: 1, now: Self.at(1))) == .invalidRequest)
         #expect(quorum.epoch == LeaderEpoch(1))
     }
 
-    @Test func `where elections have led to a high epoch, they go on from there`() {
+    @Test func `elections continue from a high epoch, but large jumps are rejected`() {
         let high = Int32.max / 2 + 2
         var quorum = Quorum(
             local: Self.key(1), voters: VoterHistory(Self.voters), state: QuorumState(epoch: LeaderEpoch(high)),
@@ -86,16 +86,15 @@ import Testing
         for (epoch, error) in cases {
             let vote = QuorumRequest.Vote(
                 epoch: LeaderEpoch(epoch), candidate: Self.key(2), voter: Self.key(1), lastEpoch: LeaderEpoch(1),
-                end: Offset(9),
-                isPreVote: false)
+                end: Offset(9), isPreVote: false)
             var effects = quorum.receive(.vote(vote), token: 1, now: Self.at(1))
-            if case .persist = effects.first { effects = quorum.workFinished(now: Self.at(2)) }
-            #expect(refusal(effects) == error)
+            if case .persist = effects.first { effects = quorum.diskOperationFinished(now: Self.at(2)) }
+            #expect(responseError(effects) == error)
         }
         #expect(quorum.epoch == LeaderEpoch(high + 1))
     }
 
-    @Test func `a snapshot of an epoch that is still to come is not fetched`() {
+    @Test func `a snapshot from a future epoch is not fetched`() {
         var quorum = Self.replica(leader: NodeId(2))
         guard case .send(_, _, let id) = quorum.start(now: Self.at(0)).first else {
             Issue.record("no fetch")
@@ -107,7 +106,7 @@ import Testing
         for case .send(.fetchSnapshot, _, _) in quorum.tick(now: Self.at(100)) { Issue.record("it is fetched") }
     }
 
-    @Test func `what a replica without a folder has is not acknowledged by the voter of its id`() throws {
+    @Test func `a fetch without a directory ID does not count as the voter's acknowledgement`() throws {
         var quorum = try Self.leader()
         _ = quorum.receive(Self.fetch(ReplicaKey(id: NodeId(2)), 6), token: 1, now: Self.at(3010))
         #expect(quorum.highWatermark == .zero)
@@ -115,7 +114,7 @@ import Testing
         #expect(effects.contains(.commit(Offset(6))))
     }
 
-    @Test func `who has nothing is given the snapshot, though the log still begins at the beginning`() throws {
+    @Test func `an empty replica gets the snapshot even if the log still starts at offset 0`() throws {
         let snapshot = OffsetAndEpoch(end: Offset(3), epoch: LeaderEpoch(1))
         var quorum = try Self.leader(snapshot: snapshot)
         let effects = quorum.receive(Self.fetch(Self.key(3), 0, 0), token: 1, now: Self.at(3010))
@@ -125,83 +124,85 @@ import Testing
         #expect(bodies == [.needsSnapshot(snapshot)])
     }
 
-    @Test func `a former leader that comes back tells the others at once that it gave up`() {
+    @Test func `a restarted former leader immediately sends EndQuorumEpoch`() {
         var quorum = Self.replica(leader: NodeId(1))
-        let told = quorum.start(now: Self.at(0)).compactMap { effect -> Quorum.Destination? in
+        let notifications = quorum.start(now: Self.at(0)).compactMap { effect -> Quorum.Destination? in
             if case .send(.endEpoch(LeaderEpoch(1), leader: NodeId(1), _), let to, _) = effect { to } else { nil }
         }
-        #expect(told == [.voter(NodeId(2)), .voter(NodeId(3))])
+        #expect(notifications == [.voter(NodeId(2)), .voter(NodeId(3))])
     }
 
-    @Test func `a voter that cannot be asked whether it would vote is asked for its vote`() throws {
+    @Test func `falls back to a regular vote when a voter does not support pre-vote`() throws {
         var quorum = Self.replica()
         _ = quorum.start(now: Self.at(0))
-        let asked = votes(quorum.tick(now: Self.at(3000)))
-        #expect(asked.count == 2 && asked.allSatisfy(\.vote.isPreVote) && quorum.role == .prospective)
-        _ = quorum.failed(asked[0].id, now: Self.at(3001))
+        let requests = votes(quorum.tick(now: Self.at(3000)))
+        #expect(requests.count == 2 && requests.allSatisfy(\.vote.isPreVote) && quorum.role == .prospective)
+        _ = quorum.requestFailed(requests[0].id, now: Self.at(3001))
         #expect(quorum.role == .prospective, "one that cannot be reached has not said that it cannot be asked")
-        _ = quorum.unsupported(asked[1].id, now: Self.at(3002))
+        _ = quorum.requestUnsupported(requests[1].id, now: Self.at(3002))
         #expect(quorum.role == .candidate && quorum.epoch == LeaderEpoch(2))
-        let real = votes(quorum.workFinished(now: Self.at(3003)))
-        #expect(real.count == 2 && real.allSatisfy { !$0.vote.isPreVote && $0.vote.epoch == LeaderEpoch(2) })
+        let bindingVotes = votes(quorum.diskOperationFinished(now: Self.at(3003)))
+        #expect(
+            bindingVotes.count == 2 && bindingVotes.allSatisfy { !$0.vote.isPreVote && $0.vote.epoch == LeaderEpoch(2) }
+        )
     }
 
-    @Test func `followers of a leader whose process has ended elect at once, but only once`() throws {
+    @Test func `a refused connection to the leader triggers an early election only once`() throws {
         var quorum = Self.replica(leader: NodeId(2))
         func fetch(_ effects: [Quorum.Effect]) -> UInt64? {
             effects.lazy.compactMap { if case .send(.fetch, _, let id) = $0 { id } else { nil } }.first
         }
         let first = try #require(fetch(quorum.start(now: Self.at(0))))
-        _ = quorum.failed(first, now: Self.at(10))
+        _ = quorum.requestFailed(first, now: Self.at(10))
         let second = try #require(fetch(quorum.tick(now: Self.at(100))))
         #expect(quorum.role == .follower, "a connection that breaks says nothing")
-        _ = quorum.failed(second, isRefused: true, now: Self.at(110))
+        _ = quorum.requestFailed(second, isRefused: true, now: Self.at(110))
         _ = quorum.tick(now: Self.at(400))
         #expect(quorum.role == .prospective)
-        // Nobody votes: the others reach the leader.
+        // The pre-vote fails, because the other voters can still reach the leader.
         let third = try #require(fetch(quorum.tick(now: Self.at(3000))))
         #expect(quorum.role == .follower)
-        _ = quorum.failed(third, isRefused: true, now: Self.at(3110))
+        _ = quorum.requestFailed(third, isRefused: true, now: Self.at(3110))
         _ = quorum.tick(now: Self.at(3500))
         #expect(quorum.role == .follower)
     }
 
-    @Test func `two candidates begin again soon when the third voter has ended`() throws {
+    @Test func `a split vote is retried quickly when the third voter is down`() throws {
         var quorum = Self.replica()
         _ = quorum.start(now: Self.at(0))
-        let asked = votes(quorum.tick(now: Self.at(3000)))
+        let requests = votes(quorum.tick(now: Self.at(3000)))
         let granted = QuorumResponse(epoch: quorum.epoch, leader: .none, body: .vote(isGranted: true))
         _ = quorum.receive(
-            granted, to: try #require(asked.first { $0.vote.voter == Self.key(2) }).id, now: Self.at(3001))
-        let real = votes(quorum.workFinished(now: Self.at(3002)))
-        #expect(quorum.role == .candidate && real.count == 2)
+            granted, to: try #require(requests.first { $0.vote.voter == Self.key(2) }).id, now: Self.at(3001))
+        let bindingVotes = votes(quorum.diskOperationFinished(now: Self.at(3002)))
+        #expect(quorum.role == .candidate && bindingVotes.count == 2)
         let rejected = QuorumResponse(epoch: quorum.epoch, leader: .none, body: .vote(isGranted: false))
         _ = quorum.receive(
-            rejected, to: try #require(real.first { $0.vote.voter == Self.key(2) }).id, now: Self.at(3003))
-        let dead = try #require(real.first { $0.vote.voter == Self.key(3) })
-        _ = quorum.failed(dead.id, isRefused: true, now: Self.at(3004))
+            rejected, to: try #require(bindingVotes.first { $0.vote.voter == Self.key(2) }).id, now: Self.at(3003))
+        let dead = try #require(bindingVotes.first { $0.vote.voter == Self.key(3) })
+        _ = quorum.requestFailed(dead.id, isRefused: true, now: Self.at(3004))
         _ = quorum.tick(now: Self.at(3100))
         #expect(quorum.role == .prospective)
     }
 
-    @Test func `a leader that gives up has told all when each other voter has heard it or cannot be reached`() throws {
+    @Test func `resignation completes when every voter has responded or is unreachable`() throws {
         var quorum = try Self.leader()
-        let told = quorum.resign(now: Self.at(4000)).compactMap { effect -> UInt64? in
+        let notifications = quorum.resign(now: Self.at(4000)).compactMap { effect -> UInt64? in
             if case .send(.endEpoch, _, let id) = effect { id } else { nil }
         }
-        #expect(told.count == 2 && !quorum.hasNotifiedVoters)
-        _ = quorum.receive(QuorumResponse(epoch: quorum.epoch, leader: .none), to: told[0], now: Self.at(4001))
+        #expect(notifications.count == 2 && !quorum.hasNotifiedVoters)
+        _ = quorum.receive(QuorumResponse(epoch: quorum.epoch, leader: .none), to: notifications[0], now: Self.at(4001))
         #expect(!quorum.hasNotifiedVoters)
-        _ = quorum.failed(told[1], now: Self.at(4002))
+        _ = quorum.requestFailed(notifications[1], now: Self.at(4002))
         #expect(quorum.hasNotifiedVoters)
-        let again = quorum.tick(now: Self.at(4100)).contains { effect in
+        let isRetried = quorum.tick(now: Self.at(4100)).contains { effect in
             if case .send(.endEpoch, to: .voter(NodeId(3)), _) = effect { true } else { false }
         }
-        #expect(again, "who could not be reached is told again")
+        #expect(isRetried, "who could not be reached is told again")
     }
 
     @Test(arguments: [ReplicaKey(id: NodeId(2)), ReplicaKey(id: NodeId(2), directory: Uuid(high: 9, low: 9))])
-    func `a voter is removed by its very folder`(named: ReplicaKey) throws {
+    func `removing a voter requires its exact directory ID`(named: ReplicaKey) throws {
         var quorum = try Self.leader()
         _ = quorum.receive(Self.fetch(Self.key(2), 6), token: 1, now: Self.at(3010))
         let effects = quorum.changeVoters(

@@ -1,4 +1,4 @@
-// Rules of the quorum, one by one, on a single replica.
+// Tests individual Raft rules by feeding events to a single `Quorum` replica.
 
 import Basics
 import Raft
@@ -11,7 +11,7 @@ import Testing
     private static let voters = VoterSet([1, 2, 3].map { Voter(key: key($0)) })
     private static func at(_ milliseconds: Int64) -> Instant { Instant(nanoseconds: milliseconds * 1_000_000) }
 
-    /// Replica 1 of three, with `count` entries of epoch 1, of which `committed` are.
+    /// One of three voters, with `count` entries of epoch 1, of which the first `committed` are committed.
     private static func replica(
         _ id: Int32 = 1, entries count: Int64 = 5, committed: Int64 = 0,
         state: QuorumState = QuorumState(epoch: LeaderEpoch(1))
@@ -20,8 +20,7 @@ import Testing
         return Quorum(
             local: key(id), voters: VoterHistory(voters), state: state,
             log: LogOutline(start: .zero, end: Offset(count), epochs: epochs, snapshot: nil),
-            committed: Offset(committed),
-            settings: QuorumSettings(), seed: 7)
+            committed: Offset(committed), settings: QuorumSettings(), seed: 7)
     }
 
     private static func vote(
@@ -40,23 +39,23 @@ import Testing
         return nil
     }
 
-    @Test func `a vote leaves only when it cannot be forgotten any more, and there is one in an epoch`() {
+    @Test func `a vote is persisted before it is sent, and only one is granted per epoch`() {
         var quorum = Self.replica()
         _ = quorum.start(now: Self.at(0))
         let effects = quorum.receive(Self.vote(2, from: 2), token: 1, now: Self.at(1))
         let state = QuorumState(
             epoch: LeaderEpoch(2), votedFor: NodeId(2), votedDirectory: Self.key(2).directory)
         #expect(effects == [.persist(state)])
-        #expect(isGranted(quorum.workFinished(now: Self.at(2))) == true)
+        #expect(isGranted(quorum.diskOperationFinished(now: Self.at(2))) == true)
         #expect(isGranted(quorum.receive(Self.vote(2, from: 3), token: 2, now: Self.at(3))) == false)
         #expect(isGranted(quorum.receive(Self.vote(2, from: 2), token: 3, now: Self.at(4))) == true)
     }
 
-    @Test func `nobody votes for a log that lacks something, nor as a voter that it is not any more`() {
+    @Test func `a vote is denied for an outdated log or a mismatched voter key`() {
         var quorum = Self.replica()
         _ = quorum.start(now: Self.at(0))
         _ = quorum.receive(Self.vote(2, from: 2, end: 4), token: 1, now: Self.at(1))
-        #expect(isGranted(quorum.workFinished(now: Self.at(2))) == false)
+        #expect(isGranted(quorum.diskOperationFinished(now: Self.at(2))) == false)
         let lost = QuorumRequest.vote(
             QuorumRequest.Vote(
                 epoch: LeaderEpoch(2), candidate: Self.key(3),
@@ -70,7 +69,7 @@ import Testing
         #expect(response.error == .invalidVoterKey)
     }
 
-    @Test func `who fetches from a leader says that it would not vote, and raises no epoch for the question`() {
+    @Test func `a follower with a live leader denies pre-votes and keeps its epoch`() {
         var quorum = Self.replica(state: QuorumState(epoch: LeaderEpoch(1), leader: NodeId(2)))
         let effects = quorum.start(now: Self.at(0))
         guard case .send(.fetch(let fetch), to: .voter(NodeId(2)), let id) = effects.first else {
@@ -86,7 +85,7 @@ import Testing
         #expect(quorum.epoch == LeaderEpoch(1))
     }
 
-    @Test func `a fetch is sent when what it claims is durable`() {
+    @Test func `a follower fetches again only after syncing its appended entries`() {
         var quorum = Self.replica(state: QuorumState(epoch: LeaderEpoch(1), leader: NodeId(2)))
         guard case .send(_, _, let id) = quorum.start(now: Self.at(0)).first else { return }
         let batch = EntryBatch(base: Offset(5), end: Offset(8), epoch: LeaderEpoch(1))
@@ -101,7 +100,7 @@ import Testing
         #expect(fetch.offset == Offset(8) && fetch.highWatermark == Offset(5))
     }
 
-    @Test func `what is committed is not cut, whoever asks for it`() {
+    @Test func `committed entries are never truncated`() {
         var quorum = Self.replica(committed: 5, state: QuorumState(epoch: LeaderEpoch(1), leader: NodeId(2)))
         guard case .send(_, _, let id) = quorum.start(now: Self.at(0)).first else { return }
         let response = QuorumResponse(
@@ -114,7 +113,7 @@ import Testing
         #expect(quorum.log.end == Offset(5))
     }
 
-    @Test func `a leader commits with an entry of its own epoch, and resigns when no majority fetches`() throws {
+    @Test func `a leader commits only in its own epoch and resigns when no majority fetches`() throws {
         var quorum = Self.replica()
         _ = quorum.start(now: Self.at(0))
         // Long enough for any election timeout.
@@ -130,13 +129,13 @@ import Testing
             let response = QuorumResponse(epoch: quorum.epoch, leader: .none, body: .vote(isGranted: true))
             effects = quorum.receive(response, to: try #require(votes.first), now: Self.at(3001))
             guard case .persist = effects.first else { continue }
-            effects = quorum.workFinished(now: Self.at(3002))
+            effects = quorum.diskOperationFinished(now: Self.at(3002))
         }
         #expect(effects.contains { if case .lead(LeaderEpoch(2), _) = $0 { true } else { false } })
-        // Entries of the former epoch are durable at two, and that alone commits nothing.
+        // Replicating the previous epoch's entries to a majority is not enough to commit them.
         let fetch = QuorumRequest.Fetch(
             epoch: LeaderEpoch(2), replica: Self.key(2), offset: Offset(5), lastEpoch: LeaderEpoch(1),
-            highWatermark: .zero, wait: .milliseconds(500))
+            highWatermark: .zero, maxWait: .milliseconds(500))
         _ = quorum.receive(.fetch(fetch), token: 1, now: Self.at(3010))
         #expect(quorum.highWatermark == .zero)
         _ = quorum.appended(EntryBatch(base: Offset(5), end: Offset(6), epoch: LeaderEpoch(2)), now: Self.at(3011))
@@ -150,22 +149,24 @@ import Testing
         #expect(quorum.role == .resigned && quorum.leader == nil)
     }
 
-    @Test func `who has won while its disk took too long does not lead, for nobody follows it any more`() throws {
+    @Test func `an election winner resigns if persisting its state takes too long`() throws {
         var quorum = Self.replica()
         _ = quorum.start(now: Self.at(0))
         var effects = quorum.tick(now: Self.at(3000))
         while !quorum.isLeader {
-            let asked = effects.compactMap { effect -> UInt64? in
+            let requestIds = effects.compactMap { effect -> UInt64? in
                 if case .send(.vote, to: .voter(NodeId(2)), let id) = effect { id } else { nil }
             }
             let granted = QuorumResponse(epoch: quorum.epoch, leader: .none, body: .vote(isGranted: true))
-            effects = quorum.receive(granted, to: try #require(asked.first), now: Self.at(3001))
-            if !quorum.isLeader, case .persist = effects.first { effects = quorum.workFinished(now: Self.at(3002)) }
+            effects = quorum.receive(granted, to: try #require(requestIds.first), now: Self.at(3001))
+            if !quorum.isLeader, case .persist = effects.first {
+                effects = quorum.diskOperationFinished(now: Self.at(3002))
+            }
         }
         let won = QuorumState(
             epoch: LeaderEpoch(2), leader: NodeId(1), votedFor: NodeId(1), votedDirectory: Self.key(1).directory)
         #expect(effects == [.persist(won)])
-        for effect in quorum.workFinished(now: Self.at(7000)) {
+        for effect in quorum.diskOperationFinished(now: Self.at(7000)) {
             switch effect {
             case .lead, .stopLeading, .appendVoters: Issue.record("\(effect)")
             default: break
@@ -174,7 +175,8 @@ import Testing
         #expect(quorum.role == .resigned)
     }
 
-    /// Replica 1, which leads alone and has committed the first entry of its epoch; replica 2 has fetched all.
+    /// Replica 1 as leader and only voter, with the first entry of its epoch committed. Replica 2 is a caught-up
+    /// observer.
     private static func loneLeader() throws -> Quorum {
         var quorum = Quorum(
             local: key(1), voters: VoterHistory(VoterSet([Voter(key: key(1))])),
@@ -186,52 +188,52 @@ import Testing
         while !quorum.isLeader {
             now = max(now + .milliseconds(1), quorum.deadline < .distantFuture ? quorum.deadline : now)
             _ = quorum.tick(now: now)
-            _ = quorum.workFinished(now: now)
+            _ = quorum.diskOperationFinished(now: now)
             try #require(now < at(60_000))
         }
-        _ = quorum.workFinished(now: now)
+        _ = quorum.diskOperationFinished(now: now)
         _ = quorum.appended(EntryBatch(base: .zero, end: Offset(1), epoch: quorum.epoch), now: now)
         _ = quorum.synced(upTo: Offset(1), now: now)
         let fetch = QuorumRequest.Fetch(
             epoch: quorum.epoch, replica: key(2), offset: Offset(1), lastEpoch: quorum.epoch, highWatermark: Offset(1),
-            wait: .zero)
+            maxWait: .zero)
         _ = quorum.receive(.fetch(fetch), token: 1, now: now)
         return quorum
     }
 
     @Test(arguments: [false, true])
-    func `who asks for it hears of a new voter when it is written, all others when it is committed`(isWritten: Bool)
+    func `adding a voter completes on commit, or on write if requested`(acksOnWrite: Bool)
         throws
     {
         var quorum = try Self.loneLeader()
         let now = Self.at(100_000)
         let fetch = QuorumRequest.Fetch(
             epoch: quorum.epoch, replica: Self.key(2), offset: Offset(1), lastEpoch: quorum.epoch,
-            highWatermark: Offset(1), wait: .zero)
+            highWatermark: Offset(1), maxWait: .zero)
         _ = quorum.receive(.fetch(fetch), token: 2, now: now)
         let change = quorum.changeVoters(
-            .add(Voter(key: Self.key(2))), token: 9, deadline: now + .seconds(5), finishesWhenWritten: isWritten,
+            .add(Voter(key: Self.key(2))), token: 9, deadline: now + .seconds(5), finishesWhenWritten: acksOnWrite,
             now: now)
         guard case .appendVoters(let voters)? = change.first else {
             Issue.record("the change was refused: \(change)")
             return
         }
-        let told = Quorum.Effect.finishVoterChange(nil, token: 9)
+        let completion = Quorum.Effect.finishVoterChange(nil, token: 9)
         let batch = EntryBatch(base: Offset(1), end: Offset(2), epoch: quorum.epoch)
-        #expect(quorum.appended(batch, voters: voters, now: now).contains(told) == isWritten)
-        #expect(!quorum.synced(upTo: Offset(2), now: now).contains(told))
+        #expect(quorum.appended(batch, voters: voters, now: now).contains(completion) == acksOnWrite)
+        #expect(!quorum.synced(upTo: Offset(2), now: now).contains(completion))
         var next = fetch
         next.offset = Offset(2)
         let last = quorum.receive(.fetch(next), token: 3, now: now)
-        #expect(last.contains(.commit(Offset(2))) && last.contains(told) == !isWritten)
+        #expect(last.contains(.commit(Offset(2))) && last.contains(completion) == !acksOnWrite)
     }
 
-    @Test func `voters that the configuration names are named by the log when all have fetched, and go on committing`()
+    @Test func `static voters are written to the log once all have fetched, and commits continue`()
         throws
     {
-        let names = [1, 2, 3].map { Voter(key: ReplicaKey(id: NodeId($0))) }
+        let staticVoters = [1, 2, 3].map { Voter(key: ReplicaKey(id: NodeId($0))) }
         var quorum = Quorum(
-            local: Self.key(1), voters: VoterHistory(VoterSet(names)), state: QuorumState(epoch: LeaderEpoch(1)),
+            local: Self.key(1), voters: VoterHistory(VoterSet(staticVoters)), state: QuorumState(epoch: LeaderEpoch(1)),
             log: LogOutline(start: .zero, end: .zero, epochs: [], snapshot: nil), committed: .zero,
             settings: QuorumSettings(), seed: 7)
         _ = quorum.start(now: Self.at(0))
@@ -246,7 +248,7 @@ import Testing
             }
             let response = QuorumResponse(epoch: quorum.epoch, leader: .none, body: .vote(isGranted: true))
             effects = quorum.receive(response, to: try #require(votes.first), now: Self.at(3001))
-            if case .persist = effects.first { effects = quorum.workFinished(now: Self.at(3002)) }
+            if case .persist = effects.first { effects = quorum.diskOperationFinished(now: Self.at(3002)) }
         }
         #expect(quorum.isLeader)
         let now = Self.at(3010)
@@ -255,7 +257,7 @@ import Testing
                 .fetch(
                     QuorumRequest.Fetch(
                         epoch: quorum.epoch, replica: Self.key(id), offset: Offset(offset),
-                        lastEpoch: offset > 0 ? quorum.epoch : LeaderEpoch(0), highWatermark: .zero, wait: .zero)),
+                        lastEpoch: offset > 0 ? quorum.epoch : LeaderEpoch(0), highWatermark: .zero, maxWait: .zero)),
                 token: UInt64(id), now: now)
         }
         func append(_ base: Int64, _ voters: VoterSet? = nil) {
@@ -263,15 +265,15 @@ import Testing
                 EntryBatch(base: Offset(base), end: Offset(base + 1), epoch: quorum.epoch), voters: voters, now: now)
             _ = quorum.synced(upTo: Offset(base + 1), now: now)
         }
-        func name() -> [Quorum.Effect] {
+        func recordVoters() -> [Quorum.Effect] {
             quorum.changeVoters(.recordInLog, token: 9, deadline: now + .seconds(5), now: now)
         }
         append(0)
         #expect(fetch(2, 1).contains(.commit(Offset(1))))
-        // The third has not said where its log is.
-        #expect(name().contains(.finishVoterChange(.timedOut, token: 9)))
+        // The third voter has not reported its directory ID yet.
+        #expect(recordVoters().contains(.finishVoterChange(.timedOut, token: 9)))
         _ = fetch(3, 0)
-        guard case .appendVoters(let voters)? = name().first else {
+        guard case .appendVoters(let voters)? = recordVoters().first else {
             Issue.record("the voters were not named")
             return
         }
@@ -281,10 +283,10 @@ import Testing
         #expect(last.contains(.commit(Offset(2))) && last.contains(.finishVoterChange(nil, token: 9)))
         append(2)
         #expect(fetch(3, 3).contains(.commit(Offset(3))))
-        #expect(name().contains(.finishVoterChange(.unsupported, token: 9)))
+        #expect(recordVoters().contains(.finishVoterChange(.unsupported, token: 9)))
     }
 
-    @Test func `a log whose epochs are known from its snapshot on counts from there`() {
+    @Test func `a log with no epoch history before its snapshot starts at the snapshot`() {
         let snapshot = OffsetAndEpoch(end: Offset(38), epoch: LeaderEpoch(1))
         let log = LogOutline(start: Offset(32), end: Offset(38), epochs: [], snapshot: snapshot)
         #expect(log.start == Offset(38) && log.lastEpoch == LeaderEpoch(1))
@@ -293,13 +295,12 @@ import Testing
         #expect(longer.epoch(before: Offset(38)) == LeaderEpoch(1) && longer.lastEpoch == LeaderEpoch(3))
     }
 
-    @Test func `a log that is cut to nothing takes entries of an earlier epoch than it had`() throws {
+    @Test func `a fully truncated log accepts entries from an earlier epoch`() throws {
         var quorum = Quorum(
             local: Self.key(1), voters: VoterHistory(Self.voters),
             state: QuorumState(epoch: LeaderEpoch(3), leader: NodeId(2)),
             log: LogOutline(start: .zero, end: Offset(1), epochs: [(LeaderEpoch(2), .zero)], snapshot: nil),
-            committed: .zero,
-            settings: QuorumSettings(), seed: 7)
+            committed: .zero, settings: QuorumSettings(), seed: 7)
         func fetchId(_ effects: [Quorum.Effect]) -> UInt64? {
             for case .send(.fetch, _, let id) in effects { return id }
             return nil
@@ -310,7 +311,7 @@ import Testing
         let first = try #require(fetchId(quorum.start(now: Self.at(0))))
         let other = OffsetAndEpoch(end: Offset(3), epoch: LeaderEpoch(1))
         #expect(quorum.receive(response(.diverges(other)), to: first, now: Self.at(1)) == [.truncate(.zero)])
-        let second = try #require(fetchId(quorum.workFinished(now: Self.at(2))))
+        let second = try #require(fetchId(quorum.diskOperationFinished(now: Self.at(2))))
         let batch = EntryBatch(base: .zero, end: Offset(3), epoch: LeaderEpoch(1))
         let entries = response(.entries([batch], highWatermark: .zero))
         #expect(quorum.receive(entries, to: second, now: Self.at(3)) == [.append])

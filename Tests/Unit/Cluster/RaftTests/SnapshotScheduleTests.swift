@@ -1,4 +1,4 @@
-// When a snapshot is due, and what goes when there is a newer one.
+// Tests the scheduling and retention of metadata snapshots.
 
 import Basics
 import Raft
@@ -7,25 +7,25 @@ import Testing
 @Suite struct SnapshotScheduleTests {
     private static func at(_ seconds: Int64) -> Instant { Instant(nanoseconds: seconds * 1_000_000_000) }
 
-    @Test func `bytes since the last snapshot make one due, but only when something is committed`() {
+    @Test func `the byte threshold triggers a snapshot only after a commit`() {
         var schedule = SnapshotSchedule(maxBytes: 100, maxInterval: nil, bytes: 40, now: Self.at(0))
-        schedule.appended(60)
+        schedule.recordAppend(60)
         #expect(!schedule.isDue(at: Self.at(0)))
-        schedule.committed()
+        schedule.recordCommit()
         #expect(schedule.isDue(at: Self.at(0)))
-        schedule.began(at: Self.at(0))
-        schedule.appended(99)
-        schedule.committed()
+        schedule.snapshotStarted(at: Self.at(0))
+        schedule.recordAppend(99)
+        schedule.recordCommit()
         #expect(!schedule.isDue(at: Self.at(1_000_000)) && schedule.dueAt == nil)
     }
 
-    @Test func `time makes one due if anything was committed since the last`() {
+    @Test func `the time interval triggers a snapshot only after a commit`() {
         var schedule = SnapshotSchedule(maxBytes: 100, maxInterval: .seconds(10), bytes: 0, now: Self.at(5))
         #expect(schedule.dueAt == nil && !schedule.isDue(at: Self.at(100)))
-        schedule.committed()
+        schedule.recordCommit()
         #expect(schedule.dueAt == Self.at(15))
         #expect(!schedule.isDue(at: Self.at(14)) && schedule.isDue(at: Self.at(15)))
-        schedule.began(at: Self.at(15))
+        schedule.snapshotStarted(at: Self.at(15))
         #expect(schedule.dueAt == nil && !schedule.isDue(at: Self.at(100)))
     }
 
@@ -41,16 +41,16 @@ import Testing
             Self.snapshots, segments: Self.segments, start: .zero, now: Timestamp(milliseconds: now))
     }
 
-    @Test func `the oldest snapshots go until log and snapshots are small enough, but never the newest`() {
+    @Test func `size retention deletes the oldest snapshots but keeps the newest`() {
         #expect(start(bytes: nil, age: nil) == .zero)
         #expect(start(bytes: 290, age: nil) == .zero)
         #expect(start(bytes: 289, age: nil) == Offset(10))
-        // The segment from 10 on reaches beyond 20: it goes with the next snapshot.
+        // The segment at offset 10 extends past 20, so it is deleted only with the next snapshot.
         #expect(start(bytes: 175, age: nil) == Offset(20))
         #expect(start(bytes: 0, age: nil) == Offset(30))
     }
 
-    @Test func `snapshots that are too old go, but never the newest`() {
+    @Test func `time retention deletes expired snapshots but keeps the newest`() {
         #expect(start(bytes: nil, age: .milliseconds(1500)) == Offset(20))
         #expect(start(bytes: nil, age: .milliseconds(1), now: 100_000) == Offset(30))
     }

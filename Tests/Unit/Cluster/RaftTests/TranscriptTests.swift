@@ -1,4 +1,5 @@
-// Elections and voters of the metadata quorum as text: `Transcripts` beside this file has what each scenario does.
+// Runs Raft election and voter change scenarios and compares them with the expected text in the adjacent `Transcripts`
+// directory.
 
 import Basics
 import Raft
@@ -6,8 +7,8 @@ import TestKit
 import Testing
 
 @Suite struct TranscriptTests {
-    /// A quorum of three whose leader has committed a record; the id of the leader, and those of the others.
-    private static func settled(
+    /// Returns a three-voter quorum with one committed record, the leader's ID and the followers' IDs.
+    private static func stableQuorum(
         _ title: String, observers: [Int32] = []
     ) throws -> (quorum: ScriptedQuorum, leader: Int32, others: [Int32]) {
         var quorum = ScriptedQuorum(title, voters: [1, 2, 3], observers: observers)
@@ -19,14 +20,14 @@ import Testing
     }
 
     @Test func `first election`() throws {
-        var quorum = try Self.settled("Three voters with empty logs elect a leader.").quorum
+        var quorum = try Self.stableQuorum("Three voters with empty logs elect a leader.").quorum
         quorum.describe()
         try quorum.transcript.compare(with: "first-election")
     }
 
     @Test func `leader lost`() throws {
-        var (quorum, leader, others) = try Self.settled("The leader is lost, and the others elect one of them.")
-        quorum.forgetStart()
+        var (quorum, leader, others) = try Self.stableQuorum("The leader is lost, and the others elect one of them.")
+        quorum.resetTranscript()
         quorum.disconnect(leader)
         quorum.wait(until: "another voter leads") { $0.leader != nil }
         quorum.append(at: try #require(quorum.leader))
@@ -36,9 +37,9 @@ import Testing
     }
 
     @Test func `partitioned leader steps down`() throws {
-        var (quorum, leader, _) = try Self.settled(
+        var (quorum, leader, _) = try Self.stableQuorum(
             "A leader that no majority fetches from resigns. What it appended meanwhile is truncated.")
-        quorum.forgetStart()
+        quorum.resetTranscript()
         quorum.disconnect(leader)
         quorum.append(at: leader)
         quorum.wait(until: "the old leader has resigned and another leads") {
@@ -53,10 +54,10 @@ import Testing
     }
 
     @Test func `pre-vote`() throws {
-        var (quorum, leader, others) = try Self.settled(
+        var (quorum, leader, others) = try Self.stableQuorum(
             "A follower that was cut off asks for pre-votes, raises no epoch, and does not depose the leader when it is back."
         )
-        quorum.forgetStart()
+        quorum.resetTranscript()
         quorum.disconnect(others[0])
         quorum.wait(.seconds(6))
         quorum.reconnect(others[0])
@@ -67,10 +68,10 @@ import Testing
     }
 
     @Test func `voter added and removed`() throws {
-        var (quorum, leader, _) = try Self.settled(
+        var (quorum, leader, _) = try Self.stableQuorum(
             "An observer becomes a voter, and the leader is removed from the voters: it leads until that is committed.",
             observers: [4])
-        quorum.forgetStart()
+        quorum.resetTranscript()
         quorum.changeVoters(.add(Voter(key: ScriptedQuorum.key(4))), "AddRaftVoter 4")
         quorum.changeVoters(.remove(ScriptedQuorum.key(leader)), "RemoveRaftVoter \(leader)")
         quorum.describe()

@@ -370,8 +370,7 @@ import Testing
         #expect(
             harness.records.map(\.brief) == [
                 "-current c1", "-current c2", "-current new", "-target c1", "-target c2", "-target new",
-                "-target epoch",
-                "-member c1", "-member c2", "-member new", "-epoch",
+                "-target epoch", "-member c1", "-member c2", "-member new", "-epoch",
             ])
         #expect(harness.group.isDeleted)
         #expect(classic.generation == 6 && classic.protocolName == "range" && classic.needsRebalance)

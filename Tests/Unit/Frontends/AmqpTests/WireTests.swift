@@ -4,10 +4,10 @@ import Bytes
 import Testing
 
 private func frame(_ kind: UInt8, channel: UInt8 = 1, _ payload: [UInt8]) -> [UInt8] {
-    [kind, 0, channel] + long(payload) + [0xCE]
+    [kind, 0, channel] + lengthPrefixed(payload) + [0xCE]
 }
 
-private func long(_ bytes: [UInt8]) -> [UInt8] {
+private func lengthPrefixed(_ bytes: [UInt8]) -> [UInt8] {
     (0..<4).reversed().map { UInt8(truncatingIfNeeded: bytes.count >> ($0 * 8)) } + bytes
 }
 
@@ -22,7 +22,7 @@ private func publish(_ body: [UInt8], channel: UInt8 = 1, size: Int? = nil) -> [
     ] + parts
 }
 
-/// The number of commands in a stream that arrives in `parts`.
+/// Returns the number of commands decoded from a stream that arrives in `parts`.
 private func commandCount(_ parts: [[UInt8]]) throws(AmqpError) -> Int {
     var frames = FrameReader(maxFrame: 8192)
     var assembler = CommandAssembler()
@@ -43,25 +43,28 @@ private func error(_ parts: [[UInt8]]) -> AmqpError.Code? {
     }
 }
 
+/// Tests the AMQP 0-9-1 codec: frames, command assembly and field tables.
 @Suite struct WireTests {
     private let body = [UInt8](repeating: 7, count: 250)
 
-    @Test func `a stream has the same commands wherever it is cut`() throws {
+    @Test func `a stream decodes to the same commands wherever it is split`() throws {
         let stream = Array((publish(body) + [frame(8, channel: 0, [])] + publish([])).joined())
-        for cut in 0...stream.count { #expect(try commandCount([Array(stream[..<cut]), Array(stream[cut...])]) == 2) }
+        for split in 0...stream.count {
+            #expect(try commandCount([Array(stream[..<split]), Array(stream[split...])]) == 2)
+        }
         #expect(try commandCount(stream.map { [$0] }) == 2)
     }
 
-    @Test func `the frames of two channels may alternate`() throws {
+    @Test func `frames from two channels may interleave`() throws {
         #expect(try commandCount(zip(publish(body), publish(body, channel: 2)).flatMap { [$0, $1] }) == 2)
     }
 
-    @Test func `a frame that is too long is refused by its head`() {
+    @Test func `an oversized frame is rejected from its header alone`() {
         #expect(error([[1, 0, 1, 0, 0, 0x20, 0]]) == .frameError)
         #expect(error([[1, 0, 1, 255, 255, 255, 255]]) == .frameError)
     }
 
-    @Test func `frames out of their order end the connection`() {
+    @Test func `out-of-order frames cause a connection error`() {
         let frames = publish(body)
         #expect(error([frames[2]]) == .unexpectedFrame)
         #expect(error([frames[0], frames[2]]) == .unexpectedFrame)
@@ -69,44 +72,47 @@ private func error(_ parts: [[UInt8]]) -> AmqpError.Code? {
         #expect(error(publish(body, size: 150)) == .frameError)
     }
 
-    @Test func `the channels of a connection cannot announce more than two of the longest messages at a time`() {
-        let heads = (1...3).map { publish([], channel: $0, size: 12 << 20) }
-        #expect(error(heads[0] + heads[1]) == nil)
-        #expect(error(Array(heads.joined())) == .resourceError)
+    @Test func `a connection's incomplete messages are limited to twice the maximum size`() {
+        let headers = (1...3).map { publish([], channel: $0, size: 12 << 20) }
+        #expect(error(headers[0] + headers[1]) == nil)
+        #expect(error(Array(headers.joined())) == .resourceError)
     }
 
-    @Test func `a table with values of all types goes out as it came`() throws {
+    @Test func `a field table with every value type round-trips`() throws {
         let sizes: [(Unicode.Scalar, Int)] = [
             ("t", 1), ("b", 1), ("B", 1), ("s", 2), ("u", 2), ("I", 4), ("i", 4), ("l", 8), ("f", 4), ("d", 8),
-            ("D", 5), ("T", 8),
-            ("V", 0),
+            ("D", 5), ("T", 8), ("V", 0),
         ]
         var fields = sizes.flatMap {
             [1, UInt8(ascii: $0), UInt8(ascii: $0)] + [UInt8](repeating: $0 == "t" ? 1 : 0xF1, count: $1)
         }
-        for letter: Unicode.Scalar in ["S", "x"] { fields += [1, 0xFF, UInt8(ascii: letter)] + long([0xFF, 0]) }
-        fields += [0, UInt8(ascii: "A")] + long([UInt8(ascii: "F")] + long(fields))
-        var reader = FieldReader(ByteSlice(long(fields)))
+        for typeTag: Unicode.Scalar in ["S", "x"] {
+            fields += [1, 0xFF, UInt8(ascii: typeTag)] + lengthPrefixed([0xFF, 0])
+        }
+        fields += [0, UInt8(ascii: "A")] + lengthPrefixed([UInt8(ascii: "F")] + lengthPrefixed(fields))
+        var reader = FieldReader(ByteSlice(lengthPrefixed(fields)))
         var writer = ByteWriter(capacity: 16)
         writer.write(table: try reader.table())
         let written = writer.finishSlice().array
-        #expect(written == long(fields))
+        #expect(written == lengthPrefixed(fields))
     }
 
-    @Test func `tables that lie too deep in each other are refused`() {
+    @Test func `excessively nested tables are rejected`() {
         var reader = FieldReader(
-            ByteSlice((0..<1000).reduce(long([])) { inner, _ in long([0, UInt8(ascii: "F")] + inner) }))
+            ByteSlice(
+                (0..<1000).reduce(lengthPrefixed([])) { inner, _ in lengthPrefixed([0, UInt8(ascii: "F")] + inner) }))
         #expect(throws: AmqpError.self) { try reader.table() }
     }
 
-    @Test(arguments: 0..<8) func `changed bytes give commands or an error, and properties that can be read again`(
+    @Test(arguments: 0..<8) func `mutated input decodes or fails cleanly, and decoded properties round-trip`(
         seed: UInt64
     )
         throws
     {
         var random = SeededRandom(seed: seed)
         let properties: [UInt8] =
-            [0xB0, 0x40, 1, 97] + long([1, 97, UInt8(ascii: "A")] + long([UInt8(ascii: "b"), 1])) + [2] + body.prefix(8)
+            [0xB0, 0x40, 1, 97] + lengthPrefixed([1, 97, UInt8(ascii: "A")] + lengthPrefixed([UInt8(ascii: "b"), 1]))
+            + [2] + body.prefix(8)
         let stream = Array(publish(body).joined())
         var readCount = 0
         for _ in 0..<2000 {

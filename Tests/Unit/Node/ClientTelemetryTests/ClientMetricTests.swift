@@ -1,4 +1,4 @@
-// The metrics in pushes of real clients, and what is no such message.
+// Tests decoding metrics from recorded PushTelemetry requests and rejecting malformed payloads.
 
 import Bytes
 import ClientTelemetry
@@ -8,7 +8,7 @@ import Records
 import Testing
 
 @Suite struct ClientMetricTests {
-    /// The metrics of a recorded push, unpacked.
+    /// Returns the decompressed metrics payload of a recorded request.
     private static func payload(_ number: String) throws -> ByteSlice {
         var reader = ByteReader(ByteSlice(try Recorded.bytes("wire/72-PushTelemetry-v0-req-\(number).bin")))
         _ = try RequestHeader(from: &reader)
@@ -16,7 +16,7 @@ import Testing
         return try CompressionType.zstd.decompress(request.metrics, limit: 1 << 20)
     }
 
-    @Test func `the metrics of librdkafka and of Java are read`() throws {
+    @Test func `decodes librdkafka and Java client metrics`() throws {
         let small = try ClientMetric.all(in: try Self.payload("01"), maxCount: 500)
         #expect(small.count == 16)
         #expect(small.allSatisfy { $0.name.hasPrefix("org.apache.kafka.producer.") && $0.value >= 0 })
@@ -27,11 +27,11 @@ import Testing
             large.contains { $0.name.hasSuffix("topic.byte.total") && $0.labels.contains("topic=") && $0.value > 0 })
     }
 
-    @Test func `no more values are kept than wanted`() throws {
+    @Test func `decodes at most maxCount metrics`() throws {
         #expect(try ClientMetric.all(in: try Self.payload("02"), maxCount: 7).count == 7)
     }
 
-    @Test func `a message that ends too early, and bytes that are none, are refused`() throws {
+    @Test func `rejects truncated and invalid payloads`() throws {
         let whole = try Self.payload("01")
         for count in stride(from: 1, to: whole.count, by: 97) {
             #expect(throws: DecodeError.self) { try ClientMetric.all(in: whole.prefix(count), maxCount: 500) }

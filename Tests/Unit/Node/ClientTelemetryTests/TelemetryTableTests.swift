@@ -1,4 +1,4 @@
-// What the broker says to clients that ask for subscriptions and push metrics, as Kafka does.
+// Tests that GetTelemetrySubscriptions and PushTelemetry behave as in Kafka.
 
 import Basics
 import Bytes
@@ -12,7 +12,7 @@ import Testing
 @Suite struct TelemetryTableTests {
     private static let maxBytes: Int32 = 1 << 20
 
-    /// A table with a clock and metadata.
+    /// A telemetry table with a test clock and cluster metadata.
     private struct Node {
         var table: TelemetryTable
         var image = ClusterImage(clusterId: "c")
@@ -32,18 +32,18 @@ import Testing
             }
         }
 
-        mutating func ask(_ client: TelemetryClient) -> GetTelemetrySubscriptionsResponse {
+        mutating func subscribe(_ client: TelemetryClient) -> GetTelemetrySubscriptionsResponse {
             table.subscribe(client, image: image, maxBytes: maxBytes, at: now)
         }
 
         mutating func push(
             _ client: TelemetryClient, _ subscription: Int32, bytes: [UInt8] = [1], compression: Int8 = 4,
-            isLast: Bool = false
+            isTerminating: Bool = false
         ) -> ErrorCode {
             let request = PushTelemetryRequest {
                 $0.clientInstanceId = client.instance
                 $0.subscriptionId = subscription
-                $0.terminating = isLast
+                $0.terminating = isTerminating
                 $0.compressionType = compression
                 $0.metrics = ByteSlice(bytes)
             }
@@ -57,71 +57,71 @@ import Testing
             address: SocketAddress(host: "10.0.0.7", port: port))
     }
 
-    @Test func `without subscriptions a client shall push nothing, and nobody is remembered`() {
+    @Test func `without subscriptions, no metrics are requested and no client is tracked`() {
         var node = Node()
-        let response = node.ask(Self.client())
+        let response = node.subscribe(Self.client())
         #expect(response.errorCode == .none && response.requestedMetrics.isEmpty && response.pushIntervalMs == 300_000)
         #expect(response.acceptedCompressionTypes == [4, 3, 1, 2] && response.telemetryMaxBytes == Self.maxBytes)
         #expect(response.deltaTemporality && node.table.clients.isEmpty)
     }
 
-    @Test func `a client gets the metrics of all subscriptions that match it, and the shortest interval`() {
+    @Test func `a client gets the union of matching subscriptions and the shortest interval`() {
         var node = Node()
         node.set("a", ["metrics": "org.one.,org.two.", "interval.ms": "60000"])
         node.set("b", ["metrics": "org.two.,org.three.", "match": "client_id=shop-.*,client_software_name=librdkafka"])
         node.set("c", ["metrics": "*", "interval.ms": "100", "match": "client_id=shop"])
         node.set("d", ["metrics": "*", "match": "client_id=["])
-        let response = node.ask(Self.client())
+        let response = node.subscribe(Self.client())
         #expect(
             response.requestedMetrics == ["org.one.", "org.three.", "org.two."] && response.pushIntervalMs == 60_000)
-        let other = node.ask(Self.client(2, id: "shop"))
+        let other = node.subscribe(Self.client(2, id: "shop"))
         #expect(
             other.requestedMetrics == ["*"] && other.pushIntervalMs == 100
                 && other.subscriptionId != response.subscriptionId)
     }
 
-    @Test func `who asks or pushes too early is throttled`() {
+    @Test func `premature subscription requests and pushes are throttled`() {
         var node = Node()
         var client = Self.client()
         node.set("a", ["metrics": "*", "interval.ms": "10000"])
-        let id = node.ask(client).subscriptionId
-        #expect(node.ask(client).errorCode == .throttlingQuotaExceeded)
+        let id = node.subscribe(client).subscriptionId
+        #expect(node.subscribe(client).errorCode == .throttlingQuotaExceeded)
         node.now = node.now + .seconds(5)
         #expect(node.push(client, id) == .none, "clients spread their first push")
         node.now = node.now + .seconds(5)
         #expect(node.push(client, id) == .throttlingQuotaExceeded)
         node.now = node.now + .seconds(5)
         #expect(node.push(client, id) == .none)
-        #expect(node.push(client, id, isLast: true) == .none, "the last push may come at any time")
+        #expect(node.push(client, id, isTerminating: true) == .none, "the last push may come at any time")
         #expect(node.push(client, id) == .invalidRequest, "nothing comes after the last one")
         client.instance = .zero
         #expect(node.push(client, id) == .invalidRequest)
     }
 
-    @Test func `after a change of the subscriptions a client must ask again, and may do so at once`() {
+    @Test func `after a subscription change, a client must resubscribe and is not throttled`() {
         var node = Node()
         let client = Self.client()
         node.set("a", ["metrics": "*"])
-        let id = node.ask(client).subscriptionId
+        let id = node.subscribe(client).subscriptionId
         #expect(node.push(client, id) == .none)
         node.set("a", ["metrics": "org."])
         #expect(node.push(client, id) == .unknownSubscriptionId)
-        let next = node.ask(client)
+        let next = node.subscribe(client)
         #expect(next.errorCode == .none && next.subscriptionId != id && node.push(client, next.subscriptionId) == .none)
     }
 
-    @Test func `a push is refused for its compression or size`() {
+    @Test func `a push that is too large or uses unsupported compression is rejected`() {
         var node = Node()
         let client = Self.client()
         node.set("a", ["metrics": "*", "interval.ms": "100"])
-        let id = node.ask(client).subscriptionId
+        let id = node.subscribe(client).subscriptionId
         #expect(node.push(client, id, compression: 9) == .unsupportedCompressionType)
-        #expect(node.ask(client).errorCode == .none)
+        #expect(node.subscribe(client).errorCode == .none)
         let large = [UInt8](repeating: 0, count: Int(Self.maxBytes) + 1)
         #expect(node.push(client, id, bytes: large) == .telemetryTooLarge)
     }
 
-    @Test func `metrics that unpack to too much, or that are none, are refused`() throws {
+    @Test func `decompression bombs and invalid payloads are rejected`() throws {
         let bomb = try CompressionType.zstd.compress(ByteSlice([UInt8](repeating: 0, count: 1 << 22)))
         let push = TelemetryTable.Push(time: .none, compression: .zstd, bytes: bomb)
         #expect(push.rejection(maxDecompressedBytes: 1 << 20) == .telemetryTooLarge)
@@ -135,7 +135,7 @@ import Testing
                 == .invalidRecord)
     }
 
-    @Test func `the table keeps so many clients and bytes, those that were heard last`() {
+    @Test func `the client and byte limits evict the least recently active clients`() {
         var limits = TelemetryTable.Limits()
         limits.clients = 3
         limits.bytes = 250
@@ -144,7 +144,7 @@ import Testing
         for number in 1...5 as ClosedRange<UInt64> {
             node.now = node.now + .seconds(1)
             let client = Self.client(number)
-            #expect(node.push(client, node.ask(client).subscriptionId) == .none)
+            #expect(node.push(client, node.subscribe(client).subscriptionId) == .none)
             let push = TelemetryTable.Push(
                 time: .none, compression: .none, bytes: ByteSlice([UInt8](repeating: 0, count: 100)))
             node.table.store(push, of: client.instance)
@@ -154,7 +154,7 @@ import Testing
             clients.map(\.client.instance.high) == [3, 4, 5] && clients.map { $0.push != nil } == [false, true, true])
         node.table.remove(clients[2].client.instance)
         node.now = node.now + .seconds(3600)
-        _ = node.ask(Self.client(9))
+        _ = node.subscribe(Self.client(9))
         #expect(node.table.clients.map(\.client.instance.high) == [9], "silent clients are forgotten")
     }
 }

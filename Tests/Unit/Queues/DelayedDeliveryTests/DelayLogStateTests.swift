@@ -27,7 +27,7 @@ private struct InMemoryDelayLog {
         for due in dues {
             builder.append(timestamp: Timestamp(milliseconds: due), key: nil, value: ByteSlice([1, 2, 3]))
         }
-        return DelayedBatch(builder.finishPlain(), for: target, metadataOffset: .zero, sentAt: .none)
+        return DelayedBatch(builder.finishUncompressed(), for: target, metadataOffset: .zero, sentAt: .none)
     }
 
     func entries(of target: DelayTarget, in count: Int = .max) -> [DueEntry] {

@@ -101,8 +101,7 @@ struct Harness {
     @discardableResult
     mutating func write(
         _ batches: [ShareStateBatch] = [], _ key: SharePartitionKey = key, start: Int64? = 0, complete: Int32? = 0,
-        epoch: Int32 = 1,
-        leader: Int32 = 0
+        epoch: Int32 = 1, leader: Int32 = 0
     ) -> ShareStateReply? {
         let change = ShareStateChange(
             stateEpoch: epoch, leaderEpoch: leader, startOffset: start, completeCount: complete, batches: batches)

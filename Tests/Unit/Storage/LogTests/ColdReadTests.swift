@@ -49,7 +49,7 @@ import Testing
     func `an uncached read fails without disk I/O unless it may block`(offset: Int64) throws {
         let log = try coldLog()
         let read = { (wait: DiskAccess) in
-            try log.read(from: Offset(offset), limit: log.endOffset, maxCount: 2_000, wholeFirst: true, wait: wait)
+            try log.read(from: Offset(offset), limit: log.endOffset, maxBytes: 2_000, minOneBatch: true, access: wait)
         }
         #expect(try wouldBlock { _ = try read(.memoryOnly) })
         if offset < 199 {
@@ -66,10 +66,10 @@ import Testing
     @Test func `an uncached memory-only timestamp lookup fails without disk I/O`() throws {
         let log = try coldLog()
         let lookUp = { (wait: DiskAccess) in
-            try log.firstOffset(atOrAfter: Timestamp(milliseconds: 42), limit: log.endOffset, wait: wait)
+            try log.firstOffset(atOrAfter: Timestamp(milliseconds: 42), limit: log.endOffset, access: wait)
         }
         #expect(try wouldBlock { _ = try lookUp(.memoryOnly) })
-        #expect(try wouldBlock { _ = try log.maxTimestamp(limit: Offset(100), wait: .memoryOnly) })
+        #expect(try wouldBlock { _ = try log.maxTimestamp(limit: Offset(100), access: .memoryOnly) })
         #expect(files.cache.coldReads == 0)
         #expect(try lookUp(.mayBlock)?.offset == Offset(42))
         #expect(try lookUp(.memoryOnly)?.offset == Offset(42))
@@ -80,7 +80,7 @@ import Testing
         _ = try log.append([try makeBatch(["a"])])
         files.cache.drop()
         let read = { (wait: DiskAccess) in
-            try log.read(from: .zero, limit: log.endOffset, maxCount: 2_000, wholeFirst: true, wait: wait)
+            try log.read(from: .zero, limit: log.endOffset, maxBytes: 2_000, minOneBatch: true, access: wait)
         }
         #expect(try wouldBlock { _ = try read(.memoryOnly) })
         #expect(try read(.memoryOnlyAfterAppend).count > 0)
@@ -89,7 +89,7 @@ import Testing
     @Test func `a memory-only read fails for pages that are loading or uncached`() throws {
         let log = try coldLog()
         let read = { (wait: DiskAccess) in
-            try log.read(from: .zero, limit: log.endOffset, maxCount: 2_000, wholeFirst: true, wait: wait)
+            try log.read(from: .zero, limit: log.endOffset, maxBytes: 2_000, minOneBatch: true, access: wait)
         }
         files.cache.report(isCached: true)
         #expect(try wouldBlock { _ = try read(.memoryOnly) })
@@ -102,7 +102,7 @@ import Testing
     @Test func `cached data skips the per-page residency check until the first miss`() throws {
         let log = try coldLog()
         let read = { (wait: DiskAccess) in
-            try log.read(from: .zero, limit: log.endOffset, maxCount: 2_000, wholeFirst: true, wait: wait)
+            try log.read(from: .zero, limit: log.endOffset, maxBytes: 2_000, minOneBatch: true, access: wait)
         }
         let keepTheIndexAlone = {
             files.cache.drop()
@@ -122,19 +122,19 @@ import Testing
 
     @Test func `cached data is not read ahead`() throws {
         let log = try coldLog()
-        let read = { try log.read(from: .zero, limit: log.endOffset, maxCount: 2_000, wholeFirst: true) }
+        let read = { try log.read(from: .zero, limit: log.endOffset, maxBytes: 2_000, minOneBatch: true) }
         files.cache.report(isCached: false)
-        #expect(try read().ahead != nil)
+        #expect(try read().readAhead != nil)
         files.cache.report(isCached: true)
-        #expect(try read().ahead == nil)
+        #expect(try read().readAhead == nil)
     }
 
     @Test func `a sequential read triggers read-ahead`() throws {
         let log = try coldLog()
         files.cache.report(isCached: false)
-        let found = try log.read(from: .zero, limit: log.endOffset, maxCount: 2_000, wholeFirst: true)
+        let found = try log.read(from: .zero, limit: log.endOffset, maxBytes: 2_000, minOneBatch: true)
         let region = try #require(found.region)
-        try #require(found.ahead).begin()
+        try #require(found.readAhead).prefetch()
         let end = try #require(log.segmentSizes.first).size
         #expect(files.cache.readAhead.last == region.position + region.count..<end)
     }

@@ -25,7 +25,7 @@ import Testing
     private func key(_ number: Int) -> ByteSlice { ByteSlice(Array("key-\(number)".utf8)) }
 
     @Test func `the offset map returns each key's last offset and rejects new keys when full`() {
-        var keys = KeyOffsets(bytes: 24 * 100, loadFactor: 0.9, maxKeys: 1 << 40, seed: (1, 2))
+        var keys = OffsetMap(bytes: 24 * 100, loadFactor: 0.9, maxKeys: 1 << 40, seed: (1, 2))
         #expect(keys.capacity == 90)
         for number in 0..<90 {
             let isNoted = keys.record(key(number), at: Offset(Int64(number)))
@@ -40,7 +40,7 @@ import Testing
     }
 
     @Test func `the offset map is sized for the maximum key count`() {
-        let keys = KeyOffsets(bytes: 1 << 40, loadFactor: 0.5, maxKeys: 10, seed: (1, 2))
+        let keys = OffsetMap(bytes: 1 << 40, loadFactor: 0.5, maxKeys: 10, seed: (1, 2))
         #expect(keys.capacity == 11)
     }
 
@@ -66,9 +66,8 @@ import Testing
         change(&configuration)
         let range = CleanableRange(
             facts, configuration: configuration, startOffset: .zero, cleaned: cleaned.map { Offset($0) },
-            stable: Offset(stable),
-            now: Timestamp(milliseconds: now))
-        return (range, range.isDue(configuration))
+            stable: Offset(stable), now: Timestamp(milliseconds: now))
+        return (range, range.needsCompaction(configuration))
     }
 
     @Test func `the active segment and unstable offsets are not compacted`() {
@@ -158,7 +157,7 @@ import Testing
         guard let horizon = horizon.map({ Timestamp(milliseconds: $0) }) else { return batch }
         let all = try batch.select { _, _, _ in true }
         return try #require(
-            RecordBatch(try batch.encoded(keeping: all, deleteHorizon: horizon, expansionLimit: 1 << 20)))
+            RecordBatch(try batch.encoded(keeping: all, deleteHorizon: horizon, maxDecompressedBytes: 1 << 20)))
     }
 
     private func marker(
@@ -175,7 +174,7 @@ import Testing
     }
 
     @Test func `a tombstone is removed at its delete horizon and not before`() throws {
-        let keys = KeyOffsets(bytes: 240, loadFactor: 0.9, maxKeys: 5, seed: (1, 2))
+        let keys = OffsetMap(bytes: 240, loadFactor: 0.9, maxKeys: 5, seed: (1, 2))
         for (horizon, stays) in [(nil, true), (501, true), (500, false)] as [(Int64?, Bool)] {
             let batch = try batch(at: 5, [("k", nil)], horizon: horizon)
             let retained = rules().retains(
@@ -189,7 +188,7 @@ import Testing
     }
 
     @Test func `a keyless record is removed only up to the last mapped offset`() throws {
-        let keys = KeyOffsets(bytes: 240, loadFactor: 0.9, maxKeys: 5, seed: (1, 2))
+        let keys = OffsetMap(bytes: 240, loadFactor: 0.9, maxKeys: 5, seed: (1, 2))
         let header = try batch(at: 5, [(nil, "v")]).header
         for (offset, stays) in [(Int64(9), false), (10, true)] {
             let retained = rules().retains(
@@ -251,8 +250,8 @@ import Testing
             let answer = filter.discards(batch)
             #expect(answer == isDiscarded, "at \(batch.header.baseOffset)")
         }
-        let ended = filter.removeEnded()
-        let more = filter.removeEnded()
+        let ended = filter.takeCompleted()
+        let more = filter.takeCompleted()
         #expect(ended == [aborted] && more.isEmpty)
     }
 
@@ -272,9 +271,10 @@ import Testing
         let batch = try #require(RecordBatch(try builder.finish(type)))
         for horizon in [nil, Timestamp(milliseconds: 1_000_000)] {
             let selection = try batch.select { offset, _, _ in offset.rawValue % 3 == 0 }
-            #expect(selection.hasTombstone && !selection.isWhole && selection.keptCount == 100)
+            #expect(selection.hasTombstone && !selection.keepsAll && selection.keptCount == 100)
             let part = try #require(
-                RecordBatch(try batch.encoded(keeping: selection, deleteHorizon: horizon, expansionLimit: 1 << 20)))
+                RecordBatch(
+                    try batch.encoded(keeping: selection, deleteHorizon: horizon, maxDecompressedBytes: 1 << 20)))
             #expect(part.hasValidChecksum)
             var expected = batch.header
             expected.byteCount = part.header.byteCount
@@ -286,7 +286,7 @@ import Testing
                 expected.baseTimestamp = horizon
             }
             #expect(part.header == expected)
-            var reader = try RecordReader(part, expansionLimit: 1 << 20)
+            var reader = try RecordReader(part, maxDecompressedBytes: 1 << 20)
             var offset = Int64(102)
             while let record = try reader.next() {
                 let index = Int(offset - 100)

@@ -38,7 +38,7 @@ private func entries(_ log: PartitionLog, from offset: Int64, maxCount: Int) thr
     var found: [Entry] = []
     var next = Offset(offset)
     while next < log.endOffset {
-        let read = try log.read(from: next, limit: log.endOffset, maxCount: maxCount, wholeFirst: true)
+        let read = try log.read(from: next, limit: log.endOffset, maxBytes: maxCount, minOneBatch: true)
         let region = try #require(read.region, "nothing from \(next) to \(log.endOffset)")
         let file = try #require(region.source as? any File)
         let before = next
@@ -65,7 +65,8 @@ private func clean(_ log: PartitionLog, now: Int64, tableBytes: Int = 1 << 20) t
     let range = try log.cleanableRange(stable: log.endOffset, now: now)
     guard range.end > range.firstDirty else { return nil }
     let run = try CompactionRun(
-        log, range: range, table: CompactionRun.Table(bytes: tableBytes, loadFactor: 0.9, seed: (3, 4)), now: now)
+        log, range: range, offsetMap: CompactionRun.OffsetMapOptions(bytes: tableBytes, loadFactor: 0.9, seed: (3, 4)),
+        now: now)
     while true {
         let step = try run.step()
         for path in step.removed { try FileManager.default.removeItem(atPath: path) }
@@ -112,16 +113,16 @@ private func clean(_ log: PartitionLog, now: Int64, tableBytes: Int = 1 << 20) t
                 let table = [24 * 10, 24 * 20, 1 << 16].randomElement(using: &random) ?? 0
                 let activeBase = log.view.active.base.rawValue
                 let cleaned = try clean(log, now: now, tableBytes: table)
-                try check(log, history, cleaned: log.compaction.cleaned?.rawValue ?? 0)
-                if cleaned != nil { #expect(log.compaction.cleaned?.rawValue ?? 0 <= activeBase) }
+                try check(log, history, cleaned: log.compaction.cleanedOffset?.rawValue ?? 0)
+                if cleaned != nil { #expect(log.compaction.cleanedOffset?.rawValue ?? 0 <= activeBase) }
                 guard Int.random(in: 0..<3, using: &random) == 0 else { continue }
                 let standing = log.compaction
                 let point = log.recoveryPoint
                 let isClean = Bool.random(using: &random)
                 if isClean { try log.close() }
                 log = try openLog(directory.path, configuration, isClean: isClean, recoveryPoint: point).log
-                log.recordCompacted(below: standing.cleaned)
-                try check(log, history, cleaned: standing.cleaned?.rawValue ?? 0)
+                log.recordCompacted(below: standing.cleanedOffset)
+                try check(log, history, cleaned: standing.cleanedOffset?.rawValue ?? 0)
             }
         }
     }
@@ -185,7 +186,7 @@ private func clean(_ log: PartitionLog, now: Int64, tableBytes: Int = 1 << 20) t
         let again = try keyedBatch([("a", "1")], timestamp: 1, producer: (7, 0))
         let outcome = try log.append([again])[0]
         #expect(outcome.baseOffset == .zero)
-        if case .duplicate = outcome.verdict { return }
+        if case .duplicate = outcome.decision { return }
         Issue.record("appended again: \(outcome)")
     }
 
@@ -347,7 +348,7 @@ private func clean(_ log: PartitionLog, now: Int64, tableBytes: Int = 1 << 20) t
         try log.sync()
         let range = try log.cleanableRange(stable: log.endOffset, now: Timestamp(milliseconds: 10))
         let run = try CompactionRun(
-            log, range: range, table: CompactionRun.Table(bytes: 1 << 16, loadFactor: 0.9, seed: (1, 2)),
+            log, range: range, offsetMap: CompactionRun.OffsetMapOptions(bytes: 1 << 16, loadFactor: 0.9, seed: (1, 2)),
             now: Timestamp(milliseconds: 10))
         log.advanceStart(to: log.view.segments[2].base)
         _ = try log.removeBelowStart()

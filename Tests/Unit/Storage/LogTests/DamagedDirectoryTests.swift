@@ -14,7 +14,7 @@ import Testing
         var files = DamagedDirectory.whole
         var what = ""
         if Bool.random(using: &random) {
-            files["d/" + LogDirectory.cleanName] = nil
+            files["d/" + LogDirectory.cleanShutdownName] = nil
             what = "after a crash"
         }
         let paths = files.filter { !$0.value.isEmpty }.keys.sorted()

@@ -72,7 +72,7 @@ import Testing
         var next = start
         while next < log.endOffset {
             do {
-                let read = try log.read(from: next, limit: log.endOffset, maxCount: maxCount, wholeFirst: true)
+                let read = try log.read(from: next, limit: log.endOffset, maxBytes: maxCount, minOneBatch: true)
                 let region = try #require(read.region)
                 let file = try #require(region.source as? any File)
                 let before = next
@@ -168,7 +168,7 @@ import Testing
             let log = try openLog(directory, configuration()).log
             for batch in written.prefix(30) {
                 let read = try log.read(
-                    from: batch.header.lastOffset, limit: log.endOffset, maxCount: 1, wholeFirst: true)
+                    from: batch.header.lastOffset, limit: log.endOffset, maxBytes: 1, minOneBatch: true)
                 let region = try #require(read.region)
                 #expect(
                     region.position == batch.range.lowerBound,

@@ -87,6 +87,6 @@ import Testing
         let directory = Directory()
         let first = try LogDirectory(directory.path, fileSystem: RealFileSystem())
         #expect(throws: StorageError.self) { try LogDirectory(directory.path, fileSystem: RealFileSystem()) }
-        #expect(try first.holdsOnly([], directories: []))
+        #expect(try first.containsOnly([], directories: []))
     }
 }

@@ -53,8 +53,8 @@ import Testing
         do {
             let directory = try LogDirectory(root.path, fileSystem: RealFileSystem())
             try directory.write { written }
-            try directory.writeCleaned { OffsetCheckpoint([id: Offset(4)]) }
-            try directory.writeCleanShutdownMarker(brokerEpoch: 7, shapes: [:])
+            try directory.writeCleanerCheckpoint { OffsetCheckpoint([id: Offset(4)]) }
+            try directory.writeCleanShutdownMarker(brokerEpoch: 7, fingerprints: [:])
         }
         let path = root.path + "/" + name
         for content in ["0\n1\norders 0", "", "0\n1\norders 0 x y z\n", "0\n1\norders 0 \(Int64.max)\n"] {
@@ -64,13 +64,13 @@ import Testing
             let file = try #require(found.unreadable.first)
             #expect(found.unreadable.count == 1 && file.name == name)
             #expect(found.recoveryPoints == (name.hasPrefix("recovery") ? [:] : [id: Offset(9)]))
-            #expect(found.formerEnd(of: id) == Offset(name.hasPrefix("recovery") ? 8 : 9))
+            #expect(found.previousEnd(of: id) == Offset(name.hasPrefix("recovery") ? 8 : 9))
             #expect(found.highWatermarks == (name.hasPrefix("replication") ? [:] : [id: Offset(8)]))
             #expect(found.startOffsets == (name.hasPrefix("log-start") ? [:] : [id: Offset(2)]))
             #expect(found.cleanedOffsets == (name.hasPrefix("cleaner") ? [:] : [id: Offset(4)]))
-            let kept = try directory.keep(file)
+            let kept = try directory.backUp(file)
             #expect(try Data(contentsOf: URL(fileURLWithPath: kept)) == Data(content.utf8))
-            #expect(try directory.keep(file) == kept, "the same content is kept once")
+            #expect(try directory.backUp(file) == kept, "the same content is kept once")
         }
     }
 
@@ -100,7 +100,7 @@ import Testing
         written.topicIds = ["orders": former, "bills": other]
         let directory = try LogDirectory(root.path, fileSystem: RealFileSystem())
         try directory.write { written }
-        try directory.writeCleaned { OffsetCheckpoint([orders: Offset(4)], topicIds: ["orders": former]) }
+        try directory.writeCleanerCheckpoint { OffsetCheckpoint([orders: Offset(4)], topicIds: ["orders": former]) }
         let found = try directory.readCheckpoints { ["orders": current, "bills": other][$0] }
         #expect(found.recoveryPoints == [bills: Offset(5)] && found.highWatermarks == [:])
         #expect(found.startOffsets == [:] && found.cleanedOffsets == [:])

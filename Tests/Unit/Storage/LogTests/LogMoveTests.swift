@@ -21,7 +21,7 @@ import Testing
     /// Copies what `copy` lacks of `log`, in steps of about `maxCount` bytes.
     private static func copy(_ log: PartitionLog, to copy: PartitionLog, maxCount: Int = 150) throws {
         while true {
-            let batches = try log.batches(from: copy.endOffset, maxCount: maxCount)
+            let batches = try log.batches(from: copy.endOffset, maxBytes: maxCount)
             guard !batches.isEmpty else { return }
             var plan = copy.planReplicated(batches, at: Instant(nanoseconds: 0))
             try copy.write(&plan)
@@ -85,12 +85,12 @@ import Testing
         log.pauseCompaction(true)
         log.advanceStart(to: Offset(12))
         try log.move { () throws(StorageError) in try Self.open(directory.path + "/b") }
-        #expect(log.startOffset == Offset(12) && log.compaction.cleaned == nil && !log.compaction.isPaused)
-        guard case .duplicate = try log.append([makeBatch(["v"], producer: (7, 0, 29))])[0].verdict else {
+        #expect(log.startOffset == Offset(12) && log.compaction.cleanedOffset == nil && !log.compaction.isPaused)
+        guard case .duplicate = try log.append([makeBatch(["v"], producer: (7, 0, 29))])[0].decision else {
             Issue.record("the batch was not known any more")
             return
         }
-        guard case .append = try log.append([makeBatch(["v"], producer: (7, 0, 30))])[0].verdict else {
+        guard case .append = try log.append([makeBatch(["v"], producer: (7, 0, 30))])[0].decision else {
             Issue.record("the next batch was refused")
             return
         }
@@ -118,9 +118,9 @@ import Testing
         let log = try openLog(directory.path + "/a", Self.settings).log
         for start in stride(from: 0, to: 60, by: 3) { _ = try log.append([makeBatch(Self.numbers(start..<start + 3))]) }
         for offset in Int64(0)..<60 {
-            let first = try #require(try log.batches(from: Offset(offset), maxCount: 1).first)
+            let first = try #require(try log.batches(from: Offset(offset), maxBytes: 1).first)
             #expect(first.header.baseOffset <= Offset(offset) && first.header.lastOffset >= Offset(offset))
         }
-        #expect(try log.batches(from: Offset(60), maxCount: 1000).isEmpty)
+        #expect(try log.batches(from: Offset(60), maxBytes: 1000).isEmpty)
     }
 }

@@ -38,7 +38,7 @@ import Testing
         checkpoints.recoveryPoints[partition] = log.endOffset
         checkpoints.highWatermarks[partition] = log.endOffset
         try logs.write { checkpoints }
-        try logs.writeCleanShutdownMarker(brokerEpoch: 1, shapes: [:])
+        try logs.writeCleanShutdownMarker(brokerEpoch: 1, fingerprints: [:])
         return log
     }
 
@@ -53,7 +53,7 @@ import Testing
 
     @discardableResult
     private func repair(_ mode: LogRepair.Mode?, _ fileSystem: any FileSystem = RealFileSystem()) throws -> Offset {
-        try LogRepair.finishInterrupted(directory, fileSystem: fileSystem)
+        try LogRepair.recoverInterruptedSwaps(directory, fileSystem: fileSystem)
         let checked = try DirectoryCheck(folder.path, fileSystem: fileSystem, isOnline: false)
         let report = try checked.check(partition)
         var repair = LogRepair(directory, fileSystem: fileSystem, report: report, configuration: configuration())
@@ -68,7 +68,7 @@ import Testing
         var found: [Int] = []
         var next = log.startOffset
         while next < log.endOffset {
-            let read = try log.read(from: next, limit: log.endOffset, maxCount: 2_000, wholeFirst: true)
+            let read = try log.read(from: next, limit: log.endOffset, maxBytes: 2_000, minOneBatch: true)
             let region = try #require(read.region)
             let file = try #require(region.source as? any File)
             for batch in RecordBatchSequence(try file.read(at: region.position, count: region.count)) {
@@ -107,7 +107,7 @@ import Testing
     func `a corrupt batch is reported with the record count after it, and removed`(number: Int) throws {
         let log = try write()
         let found = try #require(
-            try log.read(from: Offset(Int64(number)), limit: Offset(40), maxCount: 1, wholeFirst: true).region)
+            try log.read(from: Offset(Int64(number)), limit: Offset(40), maxBytes: 1, minOneBatch: true).region)
         let path = try #require(found.source as? any File).path
         let damaged = try #require(found.source as? any File).read(at: found.position, count: found.count)
         try flip(path, found.position + 80)
@@ -124,13 +124,13 @@ import Testing
     func `truncation at a corrupt batch backs up the removed data`(number: Int) throws {
         let log = try write()
         let found = try #require(
-            try log.read(from: Offset(Int64(number)), limit: Offset(40), maxCount: 1, wholeFirst: true).region)
+            try log.read(from: Offset(Int64(number)), limit: Offset(40), maxBytes: 1, minOneBatch: true).region)
         let path = try #require(found.source as? any File).path
         let sizes = log.segmentSizes.reduce(0) { $0 + $1.size }
         try flip(path, found.position + 80)
         #expect(try repair(.truncate) == Offset(Int64(number)))
         let names = try files.entries(directory).map(\.name)
-        let saved = try names.filter { $0.hasSuffix(LogRepair.savedSuffix) || $0.hasSuffix(".log") }
+        let saved = try names.filter { $0.hasSuffix(LogRepair.backupSuffix) || $0.hasSuffix(".log") }
             .reduce(0) { $0 + (try files.attributes(directory + "/" + $1)?.size ?? 0) }
         #expect(saved == sizes, "no byte is lost")
         try expectOpens(Array(0..<number), end: Offset(Int64(number)))
@@ -146,7 +146,7 @@ import Testing
         let whole = try CheckpointFile.content(path, fileSystem: files)?.array
         try flip(path, 7)
         let finding = try #require(try check().findings.first)
-        #expect(finding.path == path && !finding.isLoss)
+        #expect(finding.path == path && !finding.isDataLoss)
         try repair(nil)
         #expect(try CheckpointFile.content(path, fileSystem: files)?.array == whole)
         try expectOpens(Array(0..<40), end: Offset(40))
@@ -155,7 +155,7 @@ import Testing
     @Test func `a batch with an unindexable offset is removed as corrupt`() throws {
         let log = try write()
         let found = try #require(
-            try log.read(from: Offset(39), limit: Offset(40), maxCount: 1, wholeFirst: true).region)
+            try log.read(from: Offset(39), limit: Offset(40), maxBytes: 1, minOneBatch: true).region)
         let path = try #require(found.source as? any File).path
         // One of the higher bits of the base offset, which the checksum does not cover.
         try flip(path, found.position + 2)
@@ -188,7 +188,7 @@ import Testing
     /// Simulates a killed process: epoch 1 wrote past the recovery point and is recorded only in its batches.
     private func writeUntilKilled() throws {
         _ = try write()
-        try files.remove(folder.path + "/" + LogDirectory.cleanName)
+        try files.remove(folder.path + "/" + LogDirectory.cleanShutdownName)
         let log = try openLog(directory, configuration()).log
         log.beginEpoch(LeaderEpoch(1))
         for index in 40..<43 { _ = try log.append([try makeBatch(["\(index)"])], epoch: 1) }
@@ -256,7 +256,7 @@ import Testing
     func `an interrupted repair loses no valid record and a second run completes it`(mode: LogRepair.Mode) throws {
         let log = try write()
         let found = try #require(
-            try log.read(from: Offset(20), limit: Offset(40), maxCount: 1, wholeFirst: true).region)
+            try log.read(from: Offset(20), limit: Offset(40), maxBytes: 1, minOneBatch: true).region)
         let path = try #require(found.source as? any File).path
         try flip(path, found.position + 80)
         let original = folder.path + "-original"

@@ -9,8 +9,9 @@ import Testing
 @Suite struct MissingRecordsTests {
     private let directory = Directory()
 
-    private func remember(_ log: PartitionLog, _ missing: MissingRecords? = nil) -> RememberedLog {
-        RememberedLog(shape: log.shape, recoveryPoint: log.endOffset, isCompacted: false, missing: missing)
+    private func remember(_ log: PartitionLog, _ missing: MissingRecords? = nil) -> PreviousLogState {
+        PreviousLogState(
+            fingerprint: log.fingerprint, recoveryPoint: log.endOffset, isCompacted: false, missing: missing)
     }
 
     private func filled() throws -> PartitionLog {
@@ -42,20 +43,20 @@ import Testing
         try remove(8)
         let log = try openLog(directory.path).log
         #expect(try log.missing(since: known)?.description == "4-5, 8-9")
-        let crashed = RememberedLog(shape: nil, recoveryPoint: Offset(10), isCompacted: false, missing: nil)
+        let crashed = PreviousLogState(fingerprint: nil, recoveryPoint: Offset(10), isCompacted: false, missing: nil)
         #expect(try log.missing(since: crashed)?.description == "4-5, 8-9", "without a note of its shape, too")
     }
 
     @Test func `gaps that compaction leaves are not missing`() throws {
         _ = try filled()
         try remove(4)
-        let known = RememberedLog(shape: nil, recoveryPoint: Offset(10), isCompacted: true, missing: nil)
+        let known = PreviousLogState(fingerprint: nil, recoveryPoint: Offset(10), isCompacted: true, missing: nil)
         #expect(try openLog(directory.path).log.missing(since: known) == nil)
     }
 
     @Test func `another log of the same length is missing as a whole`() throws {
         var known = remember(try filled())
-        known.shape?.digest ^= 1
+        known.fingerprint?.digest ^= 1
         #expect(try openLog(directory.path).log.missing(since: known)?.description == "0-9")
     }
 
@@ -75,13 +76,13 @@ import Testing
         let again = try openLog(directory.path).log
         #expect(try again.missing(since: remember(log, missing)) == missing, "it stays known")
         #expect(try again.gaps() == [])
-        try MissingRecords.forget(in: directory.path, fileSystem: log.fileSystem)
+        try MissingRecords.removeFile(in: directory.path, fileSystem: log.fileSystem)
         #expect(try MissingRecords(reading: directory.path, fileSystem: log.fileSystem) == nil)
     }
 
     @Test func `a recovery point that is damaged to a huge number costs a few batches`() throws {
         let log = try filled()
-        let known = RememberedLog(shape: nil, recoveryPoint: Offset(1 << 62), isCompacted: false, missing: nil)
+        let known = PreviousLogState(fingerprint: nil, recoveryPoint: Offset(1 << 62), isCompacted: false, missing: nil)
         var missing = try #require(try log.missing(since: known))
         #expect(missing.count == 1 << 62 - 10)
         try log.fill(upTo: missing.end, at: Instant(nanoseconds: 0))
@@ -115,11 +116,11 @@ import Testing
             return (log, loader.recovery)
         }
         let ignored = try load(77_000, highWatermark: 10)
-        #expect(ignored.recovery.impossibleStart == Offset(77_000) && ignored.recovery.kept == [])
+        #expect(ignored.recovery.invalidStartOffset == Offset(77_000) && ignored.recovery.backupPaths == [])
         #expect(ignored.log.startOffset == .zero && ignored.log.endOffset == Offset(10))
         // Records were deleted up to there, and a power failure took the end of the log.
         let lost = try load(12, highWatermark: 12)
-        #expect(lost.recovery.impossibleStart == nil && lost.recovery.kept.count == 5)
+        #expect(lost.recovery.invalidStartOffset == nil && lost.recovery.backupPaths.count == 5)
         #expect(lost.log.startOffset == Offset(12) && lost.log.endOffset == Offset(12))
     }
 
@@ -132,19 +133,21 @@ import Testing
     }
 
     @Test func `log shapes are used only if they match the clean shutdown marker`() throws {
-        let shape = try filled().shape
+        let shape = try filled().fingerprint
         let id = TopicPartition("t", 3)
-        func used(_ brokerEpoch: Int64?) throws -> [TopicPartition: LogShape]? {
+        func used(_ brokerEpoch: Int64?) throws -> [TopicPartition: LogFingerprint]? {
             let used = try LogDirectory(directory.path, fileSystem: RealFileSystem())
-            let found = try used.readCheckpoints().shapes
+            let found = try used.readCheckpoints().fingerprints
             try used.clearCleanShutdownMarker()
-            if let brokerEpoch { try used.writeCleanShutdownMarker(brokerEpoch: brokerEpoch, shapes: [id: shape]) }
+            if let brokerEpoch {
+                try used.writeCleanShutdownMarker(brokerEpoch: brokerEpoch, fingerprints: [id: shape])
+            }
             return found
         }
         #expect(try used(7) == nil)
         #expect(try used(8) == [id: shape])
         // Another program has since shut down cleanly in this directory.
-        let clean = directory.path + "/" + LogDirectory.cleanName
+        let clean = directory.path + "/" + LogDirectory.cleanShutdownName
         try Data("{\"version\":0,\"brokerEpoch\":9}".utf8).write(to: URL(fileURLWithPath: clean))
         #expect(try used(nil) == nil)
         #expect(try used(nil) == nil, "a crash notes nothing")

@@ -77,8 +77,7 @@ private final class CountedFile: File {
         configuration.segmentBytes = 100
         var loader = LogLoader(
             partition: TopicPartition("t", 0), directory: directory.path, fileSystem: files,
-            configuration: configuration,
-            isClean: isClean, recoveryPoint: recoveryPoint, handles: handles)
+            configuration: configuration, isClean: isClean, recoveryPoint: recoveryPoint, handles: handles)
         return try loader.load()
     }
 
@@ -97,7 +96,7 @@ private final class CountedFile: File {
         try log.sync()
         #expect(!log.hasUnsyncedSealed)
         handles.closeUnused()
-        let read = try log.read(from: Offset(3), limit: log.endOffset, maxCount: 1000, wholeFirst: true)
+        let read = try log.read(from: Offset(3), limit: log.endOffset, maxBytes: 1000, minOneBatch: true)
         handles.closeUnused()
         // The active one, and the one that was read.
         #expect(files.count.now == 2 && handles.count == 1)

@@ -88,13 +88,13 @@ import Testing
             let maxCount = Int.random(in: 1...120_000, using: &random)
             let wholeFirst = Bool.random(using: &random)
             let read = try log.read(
-                from: Offset(Int64(first)), limit: log.endOffset, maxCount: maxCount, wholeFirst: wholeFirst)
+                from: Offset(Int64(first)), limit: log.endOffset, maxBytes: maxCount, minOneBatch: wholeFirst)
             let whole = try #require(ends.last { $0 - ends[first] <= maxCount }) - ends[first]
             let least = wholeFirst ? max(whole, ends[first + 1] - ends[first]) : whole
             #expect(read.region.map { $0.position == ends[first] } ?? !wholeFirst)
             // Returning part of a small batch is cheaper than finding the batch boundary.
             #expect(read.count >= least && read.count <= (least == 0 ? 0 : least + 4_096))
-            #expect(read.availableCount == max(min(maxCount, ends[300] - ends[first]), wholeFirst ? least : 0))
+            #expect(read.availableBytes == max(min(maxCount, ends[300] - ends[first]), wholeFirst ? least : 0))
         }
     }
 
@@ -228,10 +228,10 @@ import Testing
         try content.prefix(content.count / 2).write(to: URL(fileURLWithPath: path))
         for unsynced in [UnsyncedWrites.present, .unknown] {
             let opened = try openLog(directory.path, configuration, isClean: false, unsynced: unsynced)
-            #expect(opened.log.endOffset == Offset(4) && opened.recovery.kept.isEmpty)
+            #expect(opened.log.endOffset == Offset(4) && opened.recovery.backupPaths.isEmpty)
         }
         let opened = try openLog(directory.path, configuration, isClean: false)
-        #expect(opened.log.endOffset == Offset(1) && opened.recovery.kept.count == 1)
+        #expect(opened.log.endOffset == Offset(1) && opened.recovery.backupPaths.count == 1)
     }
 
     @Test func `a directory detects a reboot since its last use`() throws {
@@ -241,7 +241,7 @@ import Testing
             let found = try used.readCheckpoints().unsynced
             try used.write { LogDirectory.Checkpoints() }
             try used.clearCleanShutdownMarker()
-            if ends { try used.writeCleanShutdownMarker(brokerEpoch: 1, shapes: [:]) }
+            if ends { try used.writeCleanShutdownMarker(brokerEpoch: 1, fingerprints: [:]) }
             return found
         }
         func write(_ text: String, _ name: String) throws {
@@ -289,7 +289,7 @@ import Testing
             let opened = try openLog(directory.path, isClean: false)
             #expect(opened.log.endOffset == Offset(2))
             let kept = number == 1 ? "\(path).\(whole).damaged" : "\(path).\(whole)-\(number).damaged"
-            #expect(opened.recovery.kept == [kept])
+            #expect(opened.recovery.backupPaths == [kept])
             #expect(try Data(contentsOf: URL(fileURLWithPath: kept)) == content.dropFirst(whole))
         }
     }
@@ -306,7 +306,7 @@ import Testing
         try contents[1].dropLast(2).write(to: URL(fileURLWithPath: paths[1]))
         let opened = try openLog(directory.path, small, isClean: false)
         #expect(opened.log.endOffset == Offset(1))
-        #expect(opened.recovery.kept.sorted() == ["\(paths[1]).0.damaged", "\(paths[2]).0.damaged"])
+        #expect(opened.recovery.backupPaths.sorted() == ["\(paths[1]).0.damaged", "\(paths[2]).0.damaged"])
         #expect(try Data(contentsOf: URL(fileURLWithPath: "\(paths[2]).0.damaged")) == contents[2])
         #expect(opened.recovery.truncatedBytes == contents[1].count - 2 + contents[2].count)
     }
@@ -339,12 +339,12 @@ import Testing
             let again = try makeBatch(["c"], producer: (7, 0, 2))
             let outcomes = try log.append([again, gap, try makeBatch(["y"], producer: (7, -1, 0))])
             #expect(outcomes[0].baseOffset == Offset(2))
-            guard case .duplicate = outcomes[0].verdict else {
+            guard case .duplicate = outcomes[0].decision else {
                 Issue.record("\(outcomes[0])")
                 continue
             }
-            #expect(outcomes[1].verdict == .outOfOrder)
-            #expect(outcomes[2].verdict == .fencedEpoch)
+            #expect(outcomes[1].decision == .outOfOrder)
+            #expect(outcomes[2].decision == .fencedEpoch)
             #expect(log.endOffset == Offset(3))
         }
     }
@@ -359,7 +359,7 @@ import Testing
         log.rollBack(plan)
         #expect(try log.view.active.file().size() == log.view.activeSize)
         let outcomes = try log.append([try makeBatch(["b"], producer: (1, 0, 1))])
-        #expect(outcomes.map(\.verdict) == [.append])
+        #expect(outcomes.map(\.decision) == [.append])
         #expect(outcomes.map(\.baseOffset) == [Offset(1)])
         #expect(try readAll(log) == ["a", "b"])
     }
@@ -424,7 +424,7 @@ import Testing
         let values = [String(repeating: "x", count: 400), "e", "f", "g"]
         _ = try log.append(try values.map { try makeBatch([$0]) })
         #expect(try readAll(log) == ["a"] + values)
-        let read = try log.read(from: Offset(3), limit: log.endOffset, maxCount: 1, wholeFirst: true)
+        let read = try log.read(from: Offset(3), limit: log.endOffset, maxBytes: 1, minOneBatch: true)
         #expect(try read.region?.position == makeBatch(["e"]).bytes.count)
     }
 

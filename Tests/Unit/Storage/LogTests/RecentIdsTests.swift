@@ -18,7 +18,7 @@ import Testing
             list = (list + [(id, now)]).suffix(100)
             guard Int.random(in: 0..<150, using: &random) == 0 else { continue }
             let oldest = Timestamp(milliseconds: step - Int64.random(in: 0...50, using: &random))
-            ids.forget(through: oldest)
+            ids.expire(through: oldest)
             list.removeAll { $0.time <= oldest }
             #expect(ids.count == list.count)
         }

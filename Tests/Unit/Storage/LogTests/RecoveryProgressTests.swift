@@ -16,16 +16,16 @@ import Testing
             configuration: LogConfiguration(), isClean: true, recoveryPoint: .zero, progress: progress)
         _ = try loader.load()
         progress.openedLog()
-        #expect(progress.logsLeft == 1 && progress.segmentsLeft == 0)
+        #expect(progress.remainingLogs == 1 && progress.remainingSegments == 0)
     }
 
     @Test func `segments of a log that fails to load are no longer counted as remaining`() {
         let progress = RecoveryProgress()
         do {
-            let opening = OpeningLog(segmentCount: 5, progress: progress)
-            #expect(progress.segmentsLeft == 5)
+            let opening = LogLoadProgress(segmentCount: 5, progress: progress)
+            #expect(progress.remainingSegments == 5)
             opening.openedSegment()
         }
-        #expect(progress.segmentsLeft == 0)
+        #expect(progress.remainingSegments == 0)
     }
 }

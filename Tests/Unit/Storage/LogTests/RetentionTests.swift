@@ -19,7 +19,7 @@ import Testing
         var retention = Retention(
             configuration, now: Timestamp(milliseconds: now), highWatermark: Offset(highWatermark),
             startOffset: Offset(start), size: segments.reduce(0) { $0 + $1.size })
-        return segments.prefix { retention.releases($0) }.count
+        return segments.prefix { retention.shouldDelete($0) }.count
     }
 
     /// Segments of ten records and 100 bytes with the timestamps given, the last of them active.
@@ -118,12 +118,12 @@ import Testing
         #expect(!expiry.includesActive)
         try log.sync()
         log.advanceStart(to: expiry.startOffset)
-        let read = try log.read(from: expiry.startOffset, limit: log.endOffset, maxCount: 100, wholeFirst: true)
+        let read = try log.read(from: expiry.startOffset, limit: log.endOffset, maxBytes: 100, minOneBatch: true)
         let paths = try log.removeBelowStart()
         #expect(!paths.isEmpty && paths.allSatisfy { $0.hasSuffix(".deleted") })
         #expect(log.view.segments[0].base == expiry.startOffset)
         #expect(throws: LogReadError.self) {
-            try log.read(from: .zero, limit: log.endOffset, maxCount: 1, wholeFirst: true)
+            try log.read(from: .zero, limit: log.endOffset, maxBytes: 1, minOneBatch: true)
         }
         #expect(read.count > 0)
         #expect(try file.read(at: 0, count: old.sealedSize).count == old.sealedSize)

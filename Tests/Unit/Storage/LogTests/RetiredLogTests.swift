@@ -60,7 +60,7 @@ import Testing
             { log in
                 // One segment may still be open and therefore readable.
                 for segment in log.view.segments {
-                    _ = try log.read(from: segment.base, limit: log.endOffset, maxCount: 100, wholeFirst: true)
+                    _ = try log.read(from: segment.base, limit: log.endOffset, maxBytes: 100, minOneBatch: true)
                 }
             }
         ),
@@ -75,8 +75,8 @@ import Testing
         _ = try former.append(try Self.batches(9))
         try former.sync()
         let range = try former.cleanableRange(stable: former.endOffset, now: Timestamp(milliseconds: 100))
-        let table = CompactionRun.Table(bytes: 1 << 12, loadFactor: 0.9, seed: (1, 2))
-        let run = try CompactionRun(former, range: range, table: table, now: Timestamp(milliseconds: 100))
+        let table = CompactionRun.OffsetMapOptions(bytes: 1 << 12, loadFactor: 0.9, seed: (1, 2))
+        let run = try CompactionRun(former, range: range, offsetMap: table, now: Timestamp(milliseconds: 100))
         former.beginEpoch(LeaderEpoch(3))
         former.retire()
         try FileManager.default.moveItem(atPath: path, toPath: directory.path + "/t-0.1-delete")

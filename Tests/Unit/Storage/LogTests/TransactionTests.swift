@@ -67,18 +67,20 @@ func makeTransactional(
         for sequence in 0..<9 as Range<Int32> { _ = try log.append([try makeTransactional(["a"], (1, 0, sequence))]) }
         _ = try log.append([try makeMarker((1, 0), isCommit: true)])
         for late in [0, 8] as [Int32] {
-            #expect(log.admitTransaction(of: 1, epoch: 0, sequence: late, isNewProtocol: false) == .known)
-            #expect(log.verdict(on: try makeTransactional(["a"], (1, 0, late)), from: .producer()) != .append)
+            #expect(log.admitTransaction(of: 1, epoch: 0, sequence: late, isTransactionV2: false) == .known)
+            #expect(log.appendDecision(on: try makeTransactional(["a"], (1, 0, late)), from: .producer()) != .append)
         }
         guard
             case .needsCoordinator(let permit) = log.admitTransaction(
-                of: 1, epoch: 0, sequence: 9, isNewProtocol: false)
+                of: 1, epoch: 0, sequence: 9, isTransactionV2: false)
         else {
             Issue.record("the coordinator must be asked for the next transaction")
             return
         }
-        #expect(log.verdict(on: try makeTransactional(["b"], (1, 0, 9)), from: .producer(permit: permit)) == .append)
-        #expect(log.verdict(on: try makeTransactional(["b"], (1, 0, 9)), from: .producer()) == .transactionIsUnknown)
+        #expect(
+            log.appendDecision(on: try makeTransactional(["b"], (1, 0, 9)), from: .producer(permit: permit)) == .append)
+        #expect(
+            log.appendDecision(on: try makeTransactional(["b"], (1, 0, 9)), from: .producer()) == .transactionIsUnknown)
     }
 
     @Test func `readers get exactly the aborted transactions that overlap their range`() throws {
@@ -140,7 +142,7 @@ func makeTransactional(
                 } else {
                     let sequence = sequences[id] ?? 0
                     let outcomes = try log.append([try makeTransactional(["v"], (id, 0, sequence))])
-                    #expect(outcomes.map(\.verdict) == [.append])
+                    #expect(outcomes.map(\.decision) == [.append])
                     sequences[id] = sequence + 1
                     isOpen.insert(id)
                 }
@@ -171,7 +173,7 @@ func makeTransactional(
         let outcomes = try log.append([
             try makeMarker((1, 3), isCommit: true, coordinatorEpoch: 4), try makeMarker((1, 2), isCommit: true),
         ])
-        #expect(outcomes.map(\.verdict) == [.fencedCoordinator, .fencedEpoch])
+        #expect(outcomes.map(\.decision) == [.fencedCoordinator, .fencedEpoch])
         #expect(log.endOffset == Offset(2))
     }
 
@@ -180,7 +182,7 @@ func makeTransactional(
         let log = try openLog(directory.path).log
         _ = try log.append([try makeTransactional(["a"], (1, 0, 0))])
         let outcomes = try log.append([try makeBatch(["b"], producer: (1, 0, 1))])
-        #expect(outcomes.map(\.verdict) == [.transactionIsOpen])
+        #expect(outcomes.map(\.decision) == [.transactionIsOpen])
     }
 
     @Test func `a new epoch begins with sequence 0, after a marker too`() throws {
@@ -188,8 +190,8 @@ func makeTransactional(
         let log = try openLog(directory.path).log
         _ = try log.append([try makeTransactional(["a"], (1, 0, 0)), try makeMarker((1, 1), isCommit: false)])
         let late = try log.append([try makeTransactional(["late"], (1, 0, 1)), try makeTransactional(["b"], (1, 1, 1))])
-        #expect(late.map(\.verdict) == [.fencedEpoch, .outOfOrder])
-        #expect(try log.append([try makeTransactional(["b"], (1, 1, 0))]).map(\.verdict) == [.append])
+        #expect(late.map(\.decision) == [.fencedEpoch, .outOfOrder])
+        #expect(try log.append([try makeTransactional(["b"], (1, 1, 0))]).map(\.decision) == [.append])
     }
 
     @Test func `a failed write leaves transactions as they were`() throws {

@@ -1,4 +1,4 @@
-// The rate that replication quotas are held against.
+// Tests the windowed byte rate used to enforce replication quotas.
 
 import Basics
 import Partitions
@@ -9,8 +9,8 @@ import Testing
         Instant(nanoseconds: 1_000_000_000 + milliseconds * 1_000_000)
     }
 
-    @Test func `nothing passed is no rate, and a first burst counts over one sample`() {
-        var rate = ByteRate(count: 11, length: .seconds(1))
+    @Test func `the rate starts at zero, and the first burst is averaged over one sample`() {
+        var rate = ByteRate(sampleCount: 11, sampleDuration: .seconds(1))
         #expect(rate.rate(at: Self.at(0)) == 0)
         rate.record(500, at: Self.at(0))
         #expect(rate.rate(at: Self.at(10)) == 500)
@@ -18,16 +18,16 @@ import Testing
         #expect(rate.rate(at: Self.at(999)) == 1000)
     }
 
-    @Test func `the rate falls as time passes, and forgets what is older than all samples`() {
-        var rate = ByteRate(count: 11, length: .seconds(1))
+    @Test func `the rate decays over time and drops expired samples`() {
+        var rate = ByteRate(sampleCount: 11, sampleDuration: .seconds(1))
         rate.record(10_000, at: Self.at(0))
         #expect(rate.rate(at: Self.at(5000)) == 2000)
         #expect(rate.rate(at: Self.at(10_000)) == 1000)
         #expect(rate.rate(at: Self.at(11_000)) == 0)
     }
 
-    @Test func `a steady stream has its own rate`() {
-        var rate = ByteRate(count: 11, length: .seconds(1))
+    @Test func `a steady stream is measured accurately`() {
+        var rate = ByteRate(sampleCount: 11, sampleDuration: .seconds(1))
         for step in Int64(0)..<300 { rate.record(100, at: Self.at(step * 100)) }
         let found = rate.rate(at: Self.at(30_000))
         #expect(found > 950 && found < 1100)

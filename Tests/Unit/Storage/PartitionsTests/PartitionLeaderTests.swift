@@ -1,11 +1,11 @@
-// The leader's decisions: what is committed, and who is in sync.
+// Tests how a partition leader advances the high watermark and maintains the in-sync replica set (ISR).
 
 import Basics
 import Partitions
 import Testing
 
-/// A leader, node 1, of a log that the test says the end of.
-private struct LeaderWorld {
+/// A partition leader on node 1 whose log end offset and clock are controlled by the test.
+private struct PartitionLeaderFixture {
     var leader: PartitionLeader
     var now = Instant(nanoseconds: 1_000_000_000)
     var end: Offset
@@ -22,7 +22,8 @@ private struct LeaderWorld {
             state: LeaderState(
                 partitionEpoch: 3, replicas: replicas.map { NodeId($0) }, inSync: inSync.map { NodeId($0) },
                 isRecovering: isRecovering),
-            minimumInSync: minimum, epochStart: Offset(end), countedEnd: Offset(end), highWatermark: Offset(committed),
+            minimumInSync: minimum, epochStart: Offset(end), acknowledgeableEnd: Offset(end),
+            highWatermark: Offset(committed),
             at: now)
     }
 
@@ -33,21 +34,22 @@ private struct LeaderWorld {
 
     mutating func fetch(
         _ id: Int32, _ offset: Int64, from start: Int64 = 0, epoch: Int64? = nil
-    ) -> PartitionLeader.FetchVerdict {
+    ) -> PartitionLeader.FollowerFetchOutcome {
         let broker = NodeId(id)
-        let under = epoch ?? brokers[broker] ?? -1
+        let brokerEpoch = epoch ?? brokers[broker] ?? -1
         return leader.recordFetch(
             ReplicaFetch(
-                replica: broker, brokerEpoch: under, offset: Offset(offset), startOffset: Offset(start),
-                isEligible: brokers[broker] == under), logEnd: end, at: now, maxLag: LeaderWorld.maxLag)
+                replica: broker, brokerEpoch: brokerEpoch, offset: Offset(offset), startOffset: Offset(start),
+                isEligible: brokers[broker] == brokerEpoch), logEnd: end, at: now, maxLag: PartitionLeaderFixture.maxLag
+        )
     }
 
     mutating func proposal() -> InSyncProposal? {
-        leader.proposal(logEnd: end, at: now, maxLag: LeaderWorld.maxLag, eligible: brokers)
+        leader.proposal(logEnd: end, at: now, maxLag: PartitionLeaderFixture.maxLag, eligible: brokers)
     }
 
-    /// The proposal that must be due.
-    mutating func due() throws -> InSyncProposal {
+    /// Returns the next ISR proposal, failing the test if there is none.
+    mutating func requireProposal() throws -> InSyncProposal {
         let proposal = proposal()
         return try #require(proposal)
     }
@@ -61,10 +63,10 @@ private struct LeaderWorld {
         _ = leader.handleResponse(.decided(decision), to: proposal)
     }
 
-    /// The image has the partition as it was proposed.
-    mutating func tell(_ proposal: InSyncProposal) {
+    /// Applies a metadata update that contains the proposed ISR.
+    mutating func applyMetadata(_ proposal: InSyncProposal) {
         let replicas = ([leader.localId] + leader.followers.map(\.id)).sorted()
-        leader.follow(
+        leader.applyMetadata(
             LeaderState(
                 partitionEpoch: proposal.partitionEpoch + 1, replicas: replicas, inSync: proposal.members.map(\.id),
                 isRecovering: false), at: now)
@@ -74,210 +76,211 @@ private struct LeaderWorld {
 private func ids(_ raw: Int32...) -> [NodeId] { raw.map { NodeId($0) } }
 
 @Suite struct PartitionLeaderTests {
-    @Test func `a new leader commits nothing before all in-sync replicas have fetched in its epoch`() {
-        var world = LeaderWorld(committed: 4)
-        #expect(world.leader.highWatermark == Offset(4))
-        _ = world.fetch(2, 10)
-        #expect(world.leader.highWatermark == Offset(4))
-        _ = world.fetch(3, 8)
-        #expect(world.leader.highWatermark == Offset(8))
+    @Test func `a new leader commits nothing until the whole ISR has fetched in its epoch`() {
+        var fixture = PartitionLeaderFixture(committed: 4)
+        #expect(fixture.leader.highWatermark == Offset(4))
+        _ = fixture.fetch(2, 10)
+        #expect(fixture.leader.highWatermark == Offset(4))
+        _ = fixture.fetch(3, 8)
+        #expect(fixture.leader.highWatermark == Offset(8))
     }
 
-    @Test func `the high watermark is the least end of those in sync, and never goes back`() {
-        var world = LeaderWorld()
-        _ = world.fetch(2, 10)
-        _ = world.fetch(3, 10)
-        world.append(to: 20)
-        _ = world.fetch(2, 20)
-        #expect(world.leader.highWatermark == Offset(10))
-        _ = world.fetch(3, 15)
-        #expect(world.leader.highWatermark == Offset(15))
-        _ = world.fetch(3, 12)
-        #expect(world.leader.highWatermark == Offset(15))
+    @Test func `the high watermark is the lowest end offset in the ISR and never decreases`() {
+        var fixture = PartitionLeaderFixture()
+        _ = fixture.fetch(2, 10)
+        _ = fixture.fetch(3, 10)
+        fixture.append(to: 20)
+        _ = fixture.fetch(2, 20)
+        #expect(fixture.leader.highWatermark == Offset(10))
+        _ = fixture.fetch(3, 15)
+        #expect(fixture.leader.highWatermark == Offset(15))
+        _ = fixture.fetch(3, 12)
+        #expect(fixture.leader.highWatermark == Offset(15))
     }
 
-    @Test func `below the minimum nothing is committed`() {
-        var world = LeaderWorld(inSync: [1], minimum: 2, committed: 10)
-        #expect(!world.leader.hasEnoughInSync)
-        world.append(to: 20)
-        #expect(world.leader.highWatermark == Offset(10))
+    @Test func `nothing is committed below min.insync.replicas`() {
+        var fixture = PartitionLeaderFixture(inSync: [1], minimum: 2, committed: 10)
+        #expect(!fixture.leader.hasEnoughInSync)
+        fixture.append(to: 20)
+        #expect(fixture.leader.highWatermark == Offset(10))
     }
 
-    /// The controller may have let it go by a greater minimum than is known here, and hold it for eligible to lead.
-    @Test func `a follower that lags leaves, and counts until the image says so`() throws {
-        var world = LeaderWorld()
-        for id: Int32 in [2, 3] { _ = world.fetch(id, 10) }
-        world.append(to: 20)
-        #expect(world.proposal() == nil)
-        world.wait(6)
-        _ = world.fetch(2, 20)
-        world.wait(6)
-        let proposal = try world.due()
+    /// The controller may have removed the follower under a higher minimum ISR size than the leader knows, and may
+    /// still consider it eligible for leadership.
+    @Test func `a removed follower holds back the high watermark until metadata confirms it`() throws {
+        var fixture = PartitionLeaderFixture()
+        for id: Int32 in [2, 3] { _ = fixture.fetch(id, 10) }
+        fixture.append(to: 20)
+        #expect(fixture.proposal() == nil)
+        fixture.wait(6)
+        _ = fixture.fetch(2, 20)
+        fixture.wait(6)
+        let proposal = try fixture.requireProposal()
         #expect(proposal.members.map(\.id) == ids(1, 2) && proposal.partitionEpoch == 3)
         #expect(proposal.members.map(\.brokerEpoch) == [11, 12])
-        #expect(world.leader.highWatermark == Offset(10))
-        #expect(world.proposal() == nil)
-        world.commit(proposal)
-        #expect(world.leader.highWatermark == Offset(10) && world.leader.inSync == ids(1, 2))
-        #expect(world.leader.leaving == ids(3))
-        world.leader.minimumInSync = 3
-        world.tell(proposal)
-        #expect(world.leader.highWatermark == Offset(10) && world.leader.leaving.isEmpty)
-        world.leader.minimumInSync = 2
-        world.tell(proposal)
-        #expect(world.leader.highWatermark == Offset(20))
+        #expect(fixture.leader.highWatermark == Offset(10))
+        #expect(fixture.proposal() == nil)
+        fixture.commit(proposal)
+        #expect(fixture.leader.highWatermark == Offset(10) && fixture.leader.inSync == ids(1, 2))
+        #expect(fixture.leader.leaving == ids(3))
+        fixture.leader.minimumInSync = 3
+        fixture.applyMetadata(proposal)
+        #expect(fixture.leader.highWatermark == Offset(10) && fixture.leader.leaving.isEmpty)
+        fixture.leader.minimumInSync = 2
+        fixture.applyMetadata(proposal)
+        #expect(fixture.leader.highWatermark == Offset(20))
     }
 
-    @Test func `a follower at the end never lags, however long nothing is written`() {
-        var world = LeaderWorld()
-        for id: Int32 in [2, 3] { _ = world.fetch(id, 10) }
-        world.wait(1000)
-        #expect(world.proposal() == nil)
+    @Test func `a caught-up follower stays in the ISR of an idle partition`() {
+        var fixture = PartitionLeaderFixture()
+        for id: Int32 in [2, 3] { _ = fixture.fetch(id, 10) }
+        fixture.wait(1000)
+        #expect(fixture.proposal() == nil)
     }
 
-    @Test func `a follower joins when it has the high watermark and the start of the epoch`() throws {
-        var world = LeaderWorld(inSync: [1, 2], end: 10, committed: 4)
-        #expect(world.fetch(3, 9) == .recorded)
-        #expect(world.fetch(3, 10) == .mayJoin)
-        let proposal = try world.due()
+    @Test func `a follower joins the ISR on reaching the high watermark and the epoch start`() throws {
+        var fixture = PartitionLeaderFixture(inSync: [1, 2], end: 10, committed: 4)
+        #expect(fixture.fetch(3, 9) == .recorded)
+        #expect(fixture.fetch(3, 10) == .mayJoin)
+        let proposal = try fixture.requireProposal()
         #expect(proposal.members.map(\.id) == ids(1, 2, 3))
-        world.commit(proposal)
-        #expect(world.leader.inSync == ids(1, 2, 3))
+        fixture.commit(proposal)
+        #expect(fixture.leader.inSync == ids(1, 2, 3))
     }
 
-    @Test func `a follower that has the high watermark and cannot read on does not join and leave with every fetch`()
+    @Test func `a follower stuck at the high watermark does not flap in and out of the ISR`()
         throws
     {
-        var world = LeaderWorld(inSync: [1], replicas: [1, 2], minimum: 2, committed: 10)
-        world.append(to: 20)
-        world.wait(60)
-        #expect(world.fetch(2, 10) == .mayJoin)
-        let addition = try world.due()
+        var fixture = PartitionLeaderFixture(inSync: [1], replicas: [1, 2], minimum: 2, committed: 10)
+        fixture.append(to: 20)
+        fixture.wait(60)
+        #expect(fixture.fetch(2, 10) == .mayJoin)
+        let addition = try fixture.requireProposal()
         #expect(addition.members.map(\.id) == ids(1, 2))
-        world.commit(addition)
+        fixture.commit(addition)
         for _ in 0..<10 {
-            world.wait(1)
-            #expect(world.proposal() == nil)
-            _ = world.fetch(2, 10)
+            fixture.wait(1)
+            #expect(fixture.proposal() == nil)
+            _ = fixture.fetch(2, 10)
         }
-        world.wait(1)
-        #expect(try world.due().members.map(\.id) == ids(1))
+        fixture.wait(1)
+        #expect(try fixture.requireProposal().members.map(\.id) == ids(1))
     }
 
-    @Test func `one that is about to join holds the high watermark as if it had`() throws {
-        var world = LeaderWorld(inSync: [1, 2])
-        for id: Int32 in [2, 3] { _ = world.fetch(id, 10) }
-        let proposal = try world.due()
-        world.append(to: 20)
-        _ = world.fetch(2, 20)
-        #expect(world.leader.highWatermark == Offset(10))
-        // Refused for good: it counts no more.
-        _ = world.leader.handleResponse(.rejected, to: proposal)
-        #expect(world.leader.highWatermark == Offset(20))
+    @Test func `a pending ISR addition holds back the high watermark`() throws {
+        var fixture = PartitionLeaderFixture(inSync: [1, 2])
+        for id: Int32 in [2, 3] { _ = fixture.fetch(id, 10) }
+        let proposal = try fixture.requireProposal()
+        fixture.append(to: 20)
+        _ = fixture.fetch(2, 20)
+        #expect(fixture.leader.highWatermark == Offset(10))
+        // After a definite rejection, the follower no longer holds back the high watermark.
+        _ = fixture.leader.handleResponse(.rejected, to: proposal)
+        #expect(fixture.leader.highWatermark == Offset(20))
     }
 
-    @Test func `an addition whose answer was lost counts though the next is refused, until it lags`() throws {
-        var world = LeaderWorld(inSync: [1, 2])
-        for id: Int32 in [2, 3] { _ = world.fetch(id, 10) }
-        let proposal = try world.due()
-        #expect(world.leader.handleResponse(.unknown, to: proposal) == .again(proposal))
-        _ = world.leader.handleResponse(.rejected, to: proposal)
-        world.brokers[NodeId(3)] = nil
-        world.append(to: 20)
-        _ = world.fetch(2, 20)
-        #expect(world.leader.highWatermark == Offset(10))
-        world.wait(11)
-        _ = world.fetch(2, 20)
-        _ = world.proposal()
-        #expect(world.leader.highWatermark == Offset(20))
+    @Test func `an addition with a lost response holds back the high watermark until it lags`() throws {
+        var fixture = PartitionLeaderFixture(inSync: [1, 2])
+        for id: Int32 in [2, 3] { _ = fixture.fetch(id, 10) }
+        let proposal = try fixture.requireProposal()
+        #expect(fixture.leader.handleResponse(.unknown, to: proposal) == .retry(proposal))
+        _ = fixture.leader.handleResponse(.rejected, to: proposal)
+        fixture.brokers[NodeId(3)] = nil
+        fixture.append(to: 20)
+        _ = fixture.fetch(2, 20)
+        #expect(fixture.leader.highWatermark == Offset(10))
+        fixture.wait(11)
+        _ = fixture.fetch(2, 20)
+        _ = fixture.proposal()
+        #expect(fixture.leader.highWatermark == Offset(20))
     }
 
-    @Test func `one that came back with less than was committed is not asked for again`() throws {
-        var world = LeaderWorld(inSync: [1, 2])
-        for id: Int32 in [2, 3] { _ = world.fetch(id, 10) }
-        let proposal = try world.due()
-        #expect(world.leader.highWatermark == Offset(10))
-        #expect(world.leader.handleResponse(.unknown, to: proposal) == .again(proposal))
-        // It lost what it had not synced, and registered anew.
-        world.brokers[NodeId(3)] = 20
-        _ = world.leader.handleResponse(.rejected, to: proposal)
-        #expect(world.fetch(3, 5) == .recorded)
-        #expect(world.proposal() == nil)
-        _ = world.fetch(3, 10)
-        #expect(try world.due().members.map(\.brokerEpoch) == [11, 12, 20])
+    @Test func `a follower that lost committed records is not proposed until it catches up`() throws {
+        var fixture = PartitionLeaderFixture(inSync: [1, 2])
+        for id: Int32 in [2, 3] { _ = fixture.fetch(id, 10) }
+        let proposal = try fixture.requireProposal()
+        #expect(fixture.leader.highWatermark == Offset(10))
+        #expect(fixture.leader.handleResponse(.unknown, to: proposal) == .retry(proposal))
+        // The follower lost its unsynced records and registered again.
+        fixture.brokers[NodeId(3)] = 20
+        _ = fixture.leader.handleResponse(.rejected, to: proposal)
+        #expect(fixture.fetch(3, 5) == .recorded)
+        #expect(fixture.proposal() == nil)
+        _ = fixture.fetch(3, 10)
+        #expect(try fixture.requireProposal().members.map(\.brokerEpoch) == [11, 12, 20])
     }
 
-    @Test func `the high watermark waits for one that is close, so that it can come in`() {
-        var world = LeaderWorld(inSync: [1])
-        _ = world.fetch(2, 10)
-        world.append(to: 20)
-        #expect(world.leader.highWatermark == Offset(10))
-        world.brokers[NodeId(2)] = nil
-        _ = world.proposal()
-        #expect(world.leader.highWatermark == Offset(20))
+    @Test func `the high watermark waits for a nearly caught-up follower so that it can join`() {
+        var fixture = PartitionLeaderFixture(inSync: [1])
+        _ = fixture.fetch(2, 10)
+        fixture.append(to: 20)
+        #expect(fixture.leader.highWatermark == Offset(10))
+        fixture.brokers[NodeId(2)] = nil
+        _ = fixture.proposal()
+        #expect(fixture.leader.highWatermark == Offset(20))
     }
 
-    @Test func `fenced and reborn brokers do not join`() {
-        var world = LeaderWorld(inSync: [1])
-        world.brokers[NodeId(2)] = nil
-        #expect(world.fetch(2, 10) == .recorded)
-        world.brokers[NodeId(2)] = 20
-        #expect(world.fetch(2, 10, epoch: 12) == .recorded)
-        #expect(world.fetch(2, 10, epoch: 20) == .mayJoin)
-        #expect(world.fetch(2, 10, epoch: 12) == .stale)
-        world.brokers[NodeId(2)] = 21
-        #expect(world.proposal() == nil)
+    @Test func `fenced brokers and stale broker epochs cannot join the ISR`() {
+        var fixture = PartitionLeaderFixture(inSync: [1])
+        fixture.brokers[NodeId(2)] = nil
+        #expect(fixture.fetch(2, 10) == .recorded)
+        fixture.brokers[NodeId(2)] = 20
+        #expect(fixture.fetch(2, 10, epoch: 12) == .recorded)
+        #expect(fixture.fetch(2, 10, epoch: 20) == .mayJoin)
+        #expect(fixture.fetch(2, 10, epoch: 12) == .stale)
+        fixture.brokers[NodeId(2)] = 21
+        #expect(fixture.proposal() == nil)
     }
 
-    @Test func `a fetch of a replica that is not assigned counts for nothing`() {
-        var world = LeaderWorld(inSync: [1, 2], replicas: [1, 2])
-        #expect(world.fetch(3, 10) == .unknownReplica)
+    @Test func `a fetch from an unassigned replica is not recorded`() {
+        var fixture = PartitionLeaderFixture(inSync: [1, 2], replicas: [1, 2])
+        #expect(fixture.fetch(3, 10) == .unknownReplica)
     }
 
-    @Test func `what the image says makes the proposal void, and an answer that comes later changes nothing`() throws {
-        var world = LeaderWorld(inSync: [1, 2])
-        for id: Int32 in [2, 3] { _ = world.fetch(id, 10) }
-        let proposal = try world.due()
+    @Test func `newer metadata cancels a proposal, and its late response is ignored`() throws {
+        var fixture = PartitionLeaderFixture(inSync: [1, 2])
+        for id: Int32 in [2, 3] { _ = fixture.fetch(id, 10) }
+        let proposal = try fixture.requireProposal()
         let state = LeaderState(partitionEpoch: 5, replicas: ids(1, 2, 3), inSync: ids(1), isRecovering: false)
-        world.leader.follow(state, at: world.now)
-        world.commit(proposal)
-        #expect(world.leader.inSync == ids(1) && world.leader.partitionEpoch == 5)
+        fixture.leader.applyMetadata(state, at: fixture.now)
+        fixture.commit(proposal)
+        #expect(fixture.leader.inSync == ids(1) && fixture.leader.partitionEpoch == 5)
         let older = LeaderState(partitionEpoch: 4, replicas: ids(1, 2, 3), inSync: ids(1, 2, 3), isRecovering: false)
-        world.leader.follow(older, at: world.now)
-        #expect(world.leader.inSync == ids(1))
+        fixture.leader.applyMetadata(older, at: fixture.now)
+        #expect(fixture.leader.inSync == ids(1))
     }
 
-    @Test func `a leader that came from an unclean election says that it has recovered`() throws {
-        var world = LeaderWorld(inSync: [1], replicas: [1, 2], isRecovering: true)
-        let proposal = try world.due()
+    @Test func `a leader reports recovery after an unclean election`() throws {
+        var fixture = PartitionLeaderFixture(inSync: [1], replicas: [1, 2], isRecovering: true)
+        let proposal = try fixture.requireProposal()
         #expect(proposal.members.map(\.id) == ids(1))
-        world.commit(proposal)
-        #expect(!world.leader.isRecovering && world.proposal() == nil)
+        fixture.commit(proposal)
+        #expect(!fixture.leader.isRecovering && fixture.proposal() == nil)
     }
 
-    @Test func `an answer of another leader's making leaves the proposal to the image`() throws {
-        var world = LeaderWorld(inSync: [1, 2])
-        for id: Int32 in [2, 3] { _ = world.fetch(id, 10) }
-        let proposal = try world.due()
+    @Test func `a response that names another leader defers to the next metadata update`() throws {
+        var fixture = PartitionLeaderFixture(inSync: [1, 2])
+        for id: Int32 in [2, 3] { _ = fixture.fetch(id, 10) }
+        let proposal = try fixture.requireProposal()
         let decision = InSyncDecision(
             leader: NodeId(2), leaderEpoch: LeaderEpoch(6), partitionEpoch: 9, inSync: ids(2), isRecovering: false)
-        #expect(world.leader.handleResponse(.decided(decision), to: proposal) == .done)
-        #expect(world.leader.inSync == ids(1, 2))
-        #expect(world.leader.handleResponse(.outdated, to: proposal) == .done)
-        #expect(world.proposal() == nil)
+        #expect(fixture.leader.handleResponse(.decided(decision), to: proposal) == .done)
+        #expect(fixture.leader.inSync == ids(1, 2))
+        #expect(fixture.leader.handleResponse(.outdated, to: proposal) == .done)
+        #expect(fixture.proposal() == nil)
     }
 
-    @Test func `the low watermark is where the last of the live followers begins`() {
-        var world = LeaderWorld(end: 10)
+    @Test func `the low watermark is the lowest log start offset among live replicas`() {
+        var fixture = PartitionLeaderFixture(end: 10)
         func low(_ live: [Int32]) -> Int64 {
-            world.leader.lowWatermark(localStart: Offset(7)) { live.contains($0.rawValue) }.rawValue
+            fixture.leader.lowWatermark(localStart: Offset(7)) { live.contains($0.rawValue) }.rawValue
         }
         #expect(low([2, 3]) == -1 && low([]) == 7)
-        _ = world.fetch(2, 10, from: 5)
+        _ = fixture.fetch(2, 10, from: 5)
         #expect(low([2]) == 5 && low([2, 3]) == -1)
-        _ = world.fetch(3, 10, from: 8)
+        _ = fixture.fetch(3, 10, from: 8)
         #expect(low([2, 3]) == 5 && low([3]) == 7)
-        _ = world.fetch(2, 10, from: 7)
+        _ = fixture.fetch(2, 10, from: 7)
         #expect(low([2, 3]) == 7)
     }
 }

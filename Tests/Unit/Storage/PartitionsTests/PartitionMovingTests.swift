@@ -1,4 +1,5 @@
-// A copy of a replica's log goes on where the log does, whatever became of the log meanwhile.
+// Tests that the copy made during a log directory move is realigned after the source log is truncated or its start
+// offset advances.
 
 import Basics
 import Bytes
@@ -31,8 +32,9 @@ import Testing
         }
     }
 
-    /// A replica whose log has records of `epochs`, and a copy that has records of `copied`.
-    private static func with(
+    /// Runs `body` with a replica and a copy of its log, which have one record for each entry in `epochs` and `copied`
+    /// respectively.
+    private static func withLogAndCopy(
         _ epochs: [Int32], copied: [Int32], _ body: (Partition, PartitionLog) throws -> Void
     ) throws {
         let root = FileManager.default.temporaryDirectory.appendingPathComponent("martlet-\(UUID().uuidString)").path
@@ -42,39 +44,38 @@ import Testing
         try append(copied, to: copy)
         let partition = Partition(
             id: TopicPartition("t", 0), topicId: .zero, log: log, directory: DirectoryHealth(root),
-            highWatermark: .zero,
-            onRoll: { _ in }, onSyncDue: { _ in })
+            highWatermark: .zero, onRoll: { _ in }, onSyncDue: { _ in })
         try body(partition, copy)
     }
 
-    @Test func `a copy that has less of the same is left as it is`() throws {
+    @Test func `a copy that is a prefix of the log is unchanged`() throws {
         for copied in [[], [0], [0, 0, 2]] as [[Int32]] {
-            try Self.with([0, 0, 2, 2], copied: copied) { partition, copy in
-                let isChanged = try partition.align(copy)
+            try Self.withLogAndCopy([0, 0, 2, 2], copied: copied) { partition, copy in
+                let isChanged = try partition.reconcileFutureReplica(copy)
                 #expect(!isChanged && copy.endOffset == Offset(Int64(copied.count)))
             }
         }
     }
 
-    @Test func `a copy that departs is cut until it does not`() throws {
-        try Self.with([0, 0, 3, 3], copied: [0, 0, 1, 1, 2]) { partition, copy in
+    @Test func `a diverging copy is truncated to the common prefix`() throws {
+        try Self.withLogAndCopy([0, 0, 3, 3], copied: [0, 0, 1, 1, 2]) { partition, copy in
             var steps = 0
-            while try partition.align(copy) { steps += 1 }
+            while try partition.reconcileFutureReplica(copy) { steps += 1 }
             #expect(copy.endOffset == Offset(2) && steps > 0)
         }
     }
 
-    @Test func `a copy that is longer than its log is cut to it`() throws {
-        try Self.with([0, 0], copied: [0, 0, 0, 0]) { partition, copy in
-            let isChanged = try partition.align(copy)
+    @Test func `a copy longer than the log is truncated to the log end offset`() throws {
+        try Self.withLogAndCopy([0, 0], copied: [0, 0, 0, 0]) { partition, copy in
+            let isChanged = try partition.reconcileFutureReplica(copy)
             #expect(isChanged && copy.endOffset == Offset(2))
         }
     }
 
-    @Test func `a copy of what was deleted begins anew`() throws {
-        try Self.with([0, 0, 0, 0, 0], copied: [0, 0]) { partition, copy in
+    @Test func `a copy with only deleted records restarts at the log start offset`() throws {
+        try Self.withLogAndCopy([0, 0, 0, 0, 0], copied: [0, 0]) { partition, copy in
             partition.log.advanceStart(to: Offset(4))
-            let isChanged = try partition.align(copy)
+            let isChanged = try partition.reconcileFutureReplica(copy)
             #expect(isChanged && copy.startOffset == Offset(4) && copy.endOffset == Offset(4))
         }
     }

@@ -1,4 +1,4 @@
-// The free space that appends reserve before they are written.
+// Tests the accounting of disk space that appends reserve before writing.
 
 import Basics
 import Bytes
@@ -24,7 +24,7 @@ import Testing
         return try #require(RecordBatch(try builder.finish()))
     }
 
-    @Test func `a batch that is rejected or known uses up no free space`() throws {
+    @Test func `rejected and duplicate batches consume no free space`() throws {
         let root = FileManager.default.temporaryDirectory.appendingPathComponent("martlet-\(UUID().uuidString)").path
         defer { try? FileManager.default.removeItem(atPath: root) }
         try FileManager.default.createDirectory(atPath: root, withIntermediateDirectories: true)
@@ -32,11 +32,10 @@ import Testing
             partition: TopicPartition("t", 0), directory: root, fileSystem: RealFileSystem(),
             configuration: LogConfiguration(), isClean: true, recoveryPoint: .zero)
         let directory = DirectoryHealth(root)
-        directory.measured(free: Self.free, limits: SpaceLimits(total: 1 << 40, reserve: 1000, throttle: 1000))
+        directory.recordMeasurement(free: Self.free, limits: SpaceLimits(total: 1 << 40, reserve: 1000, throttle: 1000))
         let partition = Partition(
             id: TopicPartition("t", 0), topicId: .zero, log: try loader.load(), directory: directory,
-            highWatermark: .zero,
-            onRoll: { _ in }, onSyncDue: { _ in })
+            highWatermark: .zero, onRoll: { _ in }, onSyncDue: { _ in })
         let real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
         real.start()
         defer {
@@ -61,7 +60,7 @@ import Testing
         guard case .rejected(.notLeader) = try append(sequence: 0) else { throw Unexpected() }
         #expect(used == 0)
         loop.post {
-            partition.lead(
+            partition.becomeLeader(
                 as: NodeId(1), epoch: LeaderEpoch(1),
                 image: LeaderState(
                     partitionEpoch: 0, replicas: [NodeId(1), NodeId(2)], inSync: [NodeId(1)], isRecovering: false),

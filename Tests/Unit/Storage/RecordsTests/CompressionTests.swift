@@ -27,7 +27,7 @@ import Testing
     func `rejects input larger than the maximum batch length`(type: CompressionType) {
         // The OS allocates pages on first write, and this buffer is never written.
         let bytes = ByteSlice(Memory(capacity: 1 << 31), offset: 0, count: 1 << 31)
-        #expect(throws: CompressionError.tooLarge(limit: BatchHeader.maxPayload)) { try type.compress(bytes) }
+        #expect(throws: CompressionError.tooLarge(limit: BatchHeader.maxPayloadBytes)) { try type.compress(bytes) }
     }
 
     @Test(arguments: CompressionType.allCases)

@@ -41,7 +41,7 @@ func compressible(_ count: Int, seed: UInt64) -> ByteSlice {
 
 /// All records of a batch, or the error that ends them.
 func readAll(_ batch: RecordBatch, limit: Int = 1 << 26) throws(RecordError) -> [Record] {
-    var reader = try RecordReader(batch, expansionLimit: limit)
+    var reader = try RecordReader(batch, maxDecompressedBytes: limit)
     var records: [Record] = []
     while let record = try reader.next() { records.append(record) }
     return records

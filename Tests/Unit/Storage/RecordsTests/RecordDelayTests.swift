@@ -19,10 +19,10 @@ import Testing
 
     /// In milliseconds from now.
     private func due(_ headers: [(String, String)], sentAgo: Int64 = 0) throws -> Int64? {
-        var reader = try RecordReader(try batch(headers), expansionLimit: .max)
+        var reader = try RecordReader(try batch(headers), maxDecompressedBytes: .max)
         let record = try reader.next()
         let now = RecordDelayTests.now
-        let due = try RecordDelay.due(
+        let due = try RecordDelay.dueTime(
             of: try #require(record), sent: Timestamp(milliseconds: now - sentAgo), now: Timestamp(milliseconds: now))
         return due.map { $0.milliseconds - now }
     }
@@ -53,7 +53,7 @@ import Testing
         ("martlet-delay", "soon"), ("martlet-delay", "-5"), ("martlet-delay", ""), ("martlet-deliver-at", "1800000001"),
     ])
     func `an invalid time is an error`(header: String, text: String) {
-        #expect(throws: RecordDelay.Unreadable.self) { try due([(header, text)]) }
+        #expect(throws: RecordDelay.InvalidDelayHeader.self) { try due([(header, text)]) }
     }
 
     @Test(arguments: [10, 20_000, 3_000_000], [CompressionType.none, .zstd])

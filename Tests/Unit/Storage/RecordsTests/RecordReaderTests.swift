@@ -86,7 +86,7 @@ private func patched<Value: FixedWidthInteger & BitwiseCopyable>(
         let changed = ByteSlice(bytes)
         changed.patch(changed.dropFirst(21).crc32c(), at: 17)
         let batch = try #require(RecordBatch(changed))
-        return try #require(RecordBatch(try batch.recompressed(compression, level: nil, expansionLimit: .max)))
+        return try #require(RecordBatch(try batch.recompressed(compression, level: nil, maxDecompressedBytes: .max)))
     }
 
     @Test(arguments: CompressionType.allCases)
@@ -157,7 +157,7 @@ private func patched<Value: FixedWidthInteger & BitwiseCopyable>(
         let records = try readAll(made)
         #expect(records.count == 200)
         for (record, value) in zip(records, values) { #expect(record.value == value) }
-        #expect(try made.validate(BatchRules()).expandedCount > 800_000)
+        #expect(try made.validate(BatchRules()).decompressedBytes > 800_000)
     }
 
     @Test func `keeps gaps, the last offset and the delete horizon of a compacted batch`() throws {
@@ -168,7 +168,7 @@ private func patched<Value: FixedWidthInteger & BitwiseCopyable>(
         let whole = try #require(RecordBatch(try builder.finish(.zstd)))
         let selection = try whole.select { offset, _, _ in [Offset(13), Offset(18)].contains(offset) }
         let compacted = try whole.encoded(
-            keeping: selection, deleteHorizon: Timestamp(milliseconds: 99), expansionLimit: 1 << 20)
+            keeping: selection, deleteHorizon: Timestamp(milliseconds: 99), maxDecompressedBytes: 1 << 20)
         let made = try #require(RecordBatch(compacted))
         #expect(made.header.hasDeleteHorizon && made.header.baseTimestamp == Timestamp(milliseconds: 99))
         #expect(made.header.lastOffset == Offset(21) && made.header.maxTimestamp == Timestamp(milliseconds: 50))
@@ -290,7 +290,7 @@ private func patched<Value: FixedWidthInteger & BitwiseCopyable>(
         builder.append(timestamp: .none, key: nil, value: ByteSlice([UInt8](repeating: 7, count: 5_000_000)))
         let bomb = try #require(RecordBatch(try builder.finish(.zstd)))
         var rules = BatchRules()
-        rules.expansionLimit = 1_000_000
+        rules.maxDecompressedBytes = 1_000_000
         #expect(throws: BatchError.unreadable(.compression(.tooLarge(limit: 1_000_000)))) { try bomb.validate(rules) }
     }
 }

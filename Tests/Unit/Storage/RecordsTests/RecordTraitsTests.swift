@@ -11,7 +11,7 @@ import Testing
             timestamp: Timestamp(milliseconds: 1000), key: key.map { ByteSlice($0.utf8) }, value: nil,
             headers: headers.map { RecordHeader(key: $0, value: ByteSlice($1.utf8)) })
         let batch = try #require(RecordBatch(try builder.finish()))
-        var reader = try RecordReader(batch, expansionLimit: .max)
+        var reader = try RecordReader(batch, maxDecompressedBytes: .max)
         let record = try reader.next()
         return RecordTraits(try #require(record))
     }

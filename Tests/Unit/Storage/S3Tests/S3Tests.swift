@@ -15,12 +15,13 @@ import Testing
         let host = ("host", "examplebucket.s3.amazonaws.com")
         let empty = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
         let object = try signature.sign(
-            "GET", path: "/test.txt", query: "", headers: [("range", "bytes=0-9"), host], payload: empty)
+            "GET", path: "/test.txt", query: "", headers: [("range", "bytes=0-9"), host], payloadHash: empty)
         #expect(
             object.last?.value.hasSuffix("f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41") == true)
-        let list = try signature.sign("GET", path: "/", query: "max-keys=2&prefix=J", headers: [host], payload: empty)
+        let list = try signature.sign(
+            "GET", path: "/", query: "max-keys=2&prefix=J", headers: [host], payloadHash: empty)
         #expect(list.last?.value.hasSuffix("34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7") == true)
-        #expect(Signature.escaped("a b/ü+~", keeping: "/") == "a%20b/%C3%BC%2B~")
+        #expect(Signature.percentEncoded("a b/ü+~", keeping: "/") == "a%20b/%C3%BC%2B~")
     }
 
     private static let page = Array(

@@ -8,55 +8,57 @@ private let anna = Principal(user: "anna")
 private let bob = Principal(user: "bob")
 
 private func decide(
-    _ rules: [AccessRule], _ policy: AccessPolicy = AccessPolicy(), _ principal: Principal = anna,
+    _ rules: [AclBinding], _ policy: AuthorizerSettings = AuthorizerSettings(), _ principal: Principal = anna,
     from host: String = "10.0.0.7",
-    _ operation: AccessOperation = .read, _ resource: Resource = Resource(.topic, name: "orders")
+    _ operation: AclOperation = .read, _ resource: Resource = Resource(.topic, name: "orders")
 ) -> AclDecision {
-    Authorizer(AccessRules(rules), policy: policy).decide(
+    Authorizer(AclIndex(rules), policy: policy).authorize(
         principal, from: HostAddress(host), operation: operation, resource: resource)
 }
 
 struct AuthorizerTests {
     @Test func `access is denied by default unless the policy allows resources without ACLs`() {
-        let lenient = AccessPolicy(allowsWithoutRules: true)
+        let lenient = AuthorizerSettings(allowsIfNoAclFound: true)
         #expect(decide([]) == .noRules(isAllowed: false))
         #expect(decide([], lenient) == .noRules(isAllowed: true))
         // An ACL for another principal still means that the resource has ACLs.
         #expect(
-            decide([AccessRule(.allow, principal: bob, operation: .read, type: .topic, name: "orders")], lenient)
+            decide([AclBinding(.allow, principal: bob, operation: .read, type: .topic, name: "orders")], lenient)
                 == .notAllowed)
         #expect(
-            decide([AccessRule(.allow, principal: bob, operation: .read, type: .topic, name: "other")], lenient)
+            decide([AclBinding(.allow, principal: bob, operation: .read, type: .topic, name: "other")], lenient)
                 == .noRules(isAllowed: true))
     }
 
     @Test func `deny overrides a more specific allow but not a super user`() {
-        let denial = AccessRule(
-            .deny, principal: AccessRule.everybody, operation: .all, type: .topic, name: "o", pattern: .prefixed)
-        let rules = [AccessRule(.allow, principal: anna, operation: .read, type: .topic, name: "orders"), denial]
+        let denial = AclBinding(
+            .deny, principal: AclBinding.wildcardPrincipal, operation: .all, type: .topic, name: "o", pattern: .prefixed
+        )
+        let rules = [AclBinding(.allow, principal: anna, operation: .read, type: .topic, name: "orders"), denial]
         #expect(decide(rules) == .denied(by: denial))
-        #expect(decide(rules, AccessPolicy(superUsers: [anna])) == .superUser)
+        #expect(decide(rules, AuthorizerSettings(superUsers: [anna])) == .superUser)
     }
 
     @Test func `allowing an operation implies describe, but denying it does not deny describe`() {
-        for operation in [AccessOperation.read, .write, .delete, .alter] {
-            let rule = AccessRule(.allow, principal: anna, operation: operation, type: .topic, name: "orders")
-            #expect(decide([rule], AccessPolicy(), anna, from: "::1", .describe) == .allowed(by: rule))
-            let permission = AccessRule(.allow, principal: anna, operation: .describe, type: .topic, name: "orders")
-            let denial = AccessRule(.deny, principal: anna, operation: operation, type: .topic, name: "orders")
+        for operation in [AclOperation.read, .write, .delete, .alter] {
+            let rule = AclBinding(.allow, principal: anna, operation: operation, type: .topic, name: "orders")
+            #expect(decide([rule], AuthorizerSettings(), anna, from: "::1", .describe) == .allowed(by: rule))
+            let permission = AclBinding(.allow, principal: anna, operation: .describe, type: .topic, name: "orders")
+            let denial = AclBinding(.deny, principal: anna, operation: operation, type: .topic, name: "orders")
             #expect(
-                decide([permission, denial], AccessPolicy(), anna, from: "::1", .describe) == .allowed(by: permission))
+                decide([permission, denial], AuthorizerSettings(), anna, from: "::1", .describe)
+                    == .allowed(by: permission))
         }
-        let rule = AccessRule(.allow, principal: anna, operation: .alterConfigs, type: .topic, name: "*")
-        #expect(decide([rule], AccessPolicy(), anna, from: "::1", .describeConfigs).isAllowed)
-        #expect(!decide([rule], AccessPolicy(), anna, from: "::1", .describe).isAllowed)
+        let rule = AclBinding(.allow, principal: anna, operation: .alterConfigs, type: .topic, name: "*")
+        #expect(decide([rule], AuthorizerSettings(), anna, from: "::1", .describeConfigs).isAllowed)
+        #expect(!decide([rule], AuthorizerSettings(), anna, from: "::1", .describe).isAllowed)
     }
 
     @Test func `hosts match by address bytes or CIDR prefix`() {
         func isAllowed(_ rule: String, _ client: String) -> Bool {
             decide(
-                [AccessRule(.allow, principal: anna, operation: .read, type: .topic, name: "orders", host: rule)],
-                AccessPolicy(), anna, from: client
+                [AclBinding(.allow, principal: anna, operation: .read, type: .topic, name: "orders", host: rule)],
+                AuthorizerSettings(), anna, from: client
             ).isAllowed
         }
         for (rule, client) in [
@@ -79,23 +81,22 @@ struct AuthorizerTests {
 
     @Test func `ACLs match empty group names and prefixes correctly`() {
         let rules = [
-            AccessRule(.allow, principal: anna, operation: .read, type: .group, name: "pay", pattern: .prefixed),
-            AccessRule(.allow, principal: bob, operation: .read, type: .group, name: ""),
+            AclBinding(.allow, principal: anna, operation: .read, type: .group, name: "pay", pattern: .prefixed),
+            AclBinding(.allow, principal: bob, operation: .read, type: .group, name: ""),
         ]
-        #expect(decide(rules, AccessPolicy(), anna, .read, Resource(.group, name: "payments")).isAllowed)
-        #expect(!decide(rules, AccessPolicy(), anna, .read, Resource(.group, name: "pa")).isAllowed)
-        #expect(decide(rules, AccessPolicy(), bob, .read, Resource(.group, name: "")).isAllowed)
-        #expect(!decide(rules, AccessPolicy(), bob, .read, Resource(.group, name: "pay")).isAllowed)
+        #expect(decide(rules, AuthorizerSettings(), anna, .read, Resource(.group, name: "payments")).isAllowed)
+        #expect(!decide(rules, AuthorizerSettings(), anna, .read, Resource(.group, name: "pa")).isAllowed)
+        #expect(decide(rules, AuthorizerSettings(), bob, .read, Resource(.group, name: "")).isAllowed)
+        #expect(!decide(rules, AuthorizerSettings(), bob, .read, Resource(.group, name: "pay")).isAllowed)
     }
 }
 
 // MARK: Comparison with a reference implementation
 
-/// Decides by scanning every ACL, independently of the index in `AccessRules`.
+/// Decides by scanning every ACL, independently of the index in `AclIndex`.
 private func referenceDecision(
-    _ rules: [AccessRule], _ policy: AccessPolicy, _ principal: Principal, _ host: HostAddress?,
-    _ operation: AccessOperation,
-    _ resource: Resource
+    _ rules: [AclBinding], _ policy: AuthorizerSettings, _ principal: Principal, _ host: HostAddress?,
+    _ operation: AclOperation, _ resource: Resource
 ) -> Bool {
     if policy.superUsers.contains(principal) { return true }
     let about = rules.filter { rule in
@@ -103,7 +104,7 @@ private func referenceDecision(
         return rule.pattern == .prefixed
             ? resource.name.hasPrefix(rule.name) : rule.name == resource.name || rule.name == "*"
     }
-    if about.isEmpty { return policy.allowsWithoutRules }
+    if about.isEmpty { return policy.allowsIfNoAclFound }
     let mine = about.filter { rule in
         (rule.principal == principal || rule.principal.name == "*") && HostPattern(rule.host).contains(host)
     }
@@ -128,10 +129,10 @@ private struct RandomRules {
         list[Int.random(in: 0..<list.count, using: &generator)]
     }
 
-    mutating func rule() -> AccessRule {
-        AccessRule(
+    mutating func rule() -> AclBinding {
+        AclBinding(
             pick([.allow, .allow, .deny]), principal: pick(RandomRules.users),
-            operation: pick(AccessOperation.allCases), type: pick([.topic, .group]),
+            operation: pick(AclOperation.allCases), type: pick([.topic, .group]),
             name: pick(RandomRules.names), pattern: pick([.literal, .prefixed]), host: pick(RandomRules.hosts))
     }
 }
@@ -139,8 +140,8 @@ private struct RandomRules {
 struct RandomRulesTests {
     @Test func `the index agrees with a linear scan as ACLs are added and removed`() {
         var random = RandomRules()
-        var kept: [Uuid: AccessRule] = [:]
-        var rules = AccessRules()
+        var kept: [Uuid: AclBinding] = [:]
+        var rules = AclIndex()
         var differences: [String] = []
         for round in 0..<100_000 {
             if random.pick([true, false]) {
@@ -154,21 +155,22 @@ struct RandomRulesTests {
                     rules.remove(id)
                 }
             }
-            let policy = AccessPolicy(
-                superUsers: random.pick([[], [bob]]), allowsWithoutRules: random.pick([true, false]))
+            let policy = AuthorizerSettings(
+                superUsers: random.pick([[], [bob]]), allowsIfNoAclFound: random.pick([true, false]))
             let who = random.pick(Array(RandomRules.users.dropFirst()))
             let host = HostAddress(random.pick(["10.0.0.7", "10.0.0.9", "::1"]))
-            let operation = random.pick(Array(AccessOperation.allCases.dropFirst()))
+            let operation = random.pick(Array(AclOperation.allCases.dropFirst()))
             let resource = Resource(
                 random.pick([.topic, .group]), name: random.pick(Array(RandomRules.names.dropFirst())))
             let expected = referenceDecision(Array(kept.values), policy, who, host, operation, resource)
             let authorizer = Authorizer(rules, policy: policy)
-            if authorizer.decide(who, from: host, operation: operation, resource: resource).isAllowed != expected {
+            if authorizer.authorize(who, from: host, operation: operation, resource: resource).isAllowed != expected {
                 differences.append("\(round): \(who) \(operation) \(resource) by \(kept.values)")
             }
-            // Access to one resource implies `allowsAny`. As in Kafka, that check ignores implied permissions.
+            // Access to one resource implies `authorizeByResourceType`. As in Kafka, that check ignores implied
+            // permissions.
             if expected, ![.describe, .describeConfigs].contains(operation),
-                !authorizer.allowsAny(who, from: host, operation: operation, type: resource.type)
+                !authorizer.authorizeByResourceType(who, from: host, operation: operation, type: resource.type)
             {
                 differences.append("\(round): allowsAny \(who) \(operation) \(resource) by \(kept.values)")
             }

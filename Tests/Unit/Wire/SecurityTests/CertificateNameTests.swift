@@ -1,8 +1,9 @@
 import Security
 import Testing
 
+/// Tests the formatting of X.500 distinguished names.
 @Suite struct CertificateNameTests {
-    /// Names in DER, and what `X500Principal.getName()` of Java 17 returns for them.
+    /// DER-encoded names, each with the result of Java 17's `X500Principal.getName()`.
     private static let names: [(der: String, text: String)] = [
         (
             "30203110300e06035504030c0762726f6b657231310c300a060355040b0c036f7073",
@@ -78,15 +79,15 @@ import Testing
         stride(from: 0, to: digits.count, by: 2).compactMap { UInt8(digits.dropFirst($0).prefix(2), radix: 16) }
     }
 
-    @Test func `a name is written as Java writes it`() throws {
+    @Test func `distinguished names are formatted as in Java`() throws {
         for (der, text) in Self.names {
             let written = try CertificateName.text(Self.bytes(der))
             #expect(Array(written.utf8) == Array(text.utf8), "\(written)")
         }
     }
 
-    @Test func `what cannot be written exactly is refused`() {
-        // A byte that is no UTF-8, a name of 5000 bytes, and damaged ones.
+    @Test func `malformed and oversized names are rejected`() {
+        // Invalid UTF-8, a 5,000-byte name, truncated names and trailing data.
         let long = [
             0x30, 0x82, 0x13, 0x97, 0x31, 0x82, 0x13, 0x93, 0x30, 0x82, 0x13, 0x8f, 0x06, 0x03, 0x55, 0x04, 0x03, 0x0c,
         ]

@@ -1,4 +1,4 @@
-// Two certificates for the same key, which nobody uses elsewhere. Each is its own authority.
+// Two self-signed certificates that share a test-only private key.
 
 import Security
 
@@ -42,10 +42,10 @@ enum Certificates {
         -----END PRIVATE KEY-----
         """
 
-    /// Settings of a peer that shows `own`, and trusts both.
-    static func settings(_ own: String?) -> TlsSettings {
+    /// TLS settings for a peer that presents `certificate` and trusts both certificates.
+    static func settings(_ certificate: String?) -> TlsSettings {
         var settings = TlsSettings()
-        settings.identity = own.map { TlsStore(source: "a test", content: Array(($0 + "\n" + key).utf8)) }
+        settings.identity = certificate.map { TlsStore(source: "a test", content: Array(($0 + "\n" + key).utf8)) }
         settings.trusted = TlsStore(source: "a test", content: Array((broker + "\n" + alice).utf8))
         return settings
     }

@@ -1,11 +1,11 @@
-// The properties of Kafka's clients for TLS and logins.
+// Tests the handling of Kafka client properties for TLS and SASL.
 
 import Security
 import Testing
 
 @Suite struct ClientPropertyTests {
-    /// Those of the Java client of Kafka 4.4.
-    private static let ofJava = """
+    /// The security properties of the Kafka 4.4 Java client.
+    private static let javaProperties = """
         sasl.client.callback.handler.class sasl.jaas.config sasl.kerberos.kinit.cmd sasl.kerberos.min.time.before.relogin
         sasl.kerberos.service.name sasl.kerberos.ticket.renew.jitter sasl.kerberos.ticket.renew.window.factor
         sasl.login.callback.handler.class sasl.login.class sasl.login.connect.timeout.ms sasl.login.read.timeout.ms
@@ -28,15 +28,15 @@ import Testing
         ssl.truststore.certificates ssl.truststore.location ssl.truststore.password ssl.truststore.type
         """
 
-    @Test func `each property of a Java client has its effect, has none here, or is refused with the reason`() {
-        for name in Self.ofJava.split(whereSeparator: \.isWhitespace).map(String.init) {
-            let places = [
+    @Test func `every Java client property is supported, ignored or rejected with a reason`() {
+        for name in Self.javaProperties.split(whereSeparator: \.isWhitespace).map(String.init) {
+            let categories = [
                 SecurityProperties.names.contains(name), SecurityProperties.ignored.contains(name),
                 SecurityProperties.refused[name] != nil,
             ]
-            // A class may be one that is built in.
+            // This property is in two categories, because only built-in handler classes are supported.
             let count = name == "sasl.login.callback.handler.class" ? 2 : 1
-            #expect(places.count { $0 } == count, "\(name)")
+            #expect(categories.count { $0 } == count, "\(name)")
         }
     }
 }

@@ -1,8 +1,8 @@
 import Bytes
 import Security
 
-/// Tokens and keys that OpenSSL made. All begin at `start` and end an hour later, but where the name says something
-/// else.
+/// JWTs and keys generated with OpenSSL. Each token is issued at `start` and expires an hour later, unless its name
+/// says otherwise.
 enum ExampleTokens {
     static let start: Int64 = 1_700_000_000_000
     static let keys = #"""
@@ -132,7 +132,7 @@ enum ExampleTokens {
         wqurgUb9g4K4
         """
 
-    static let foreignKey = """
+    static let wrongSigningKey = """
         eyJhbGciOiJSUzI1NiIsImtpZCI6InJzYSJ9.eyJzdWIiOiJhbGljZSIsImlzcyI6Imh0dHBzOi8vaXNzdWVyIiwiYXVkIjpbIm1hcnRsZXQiL\
         CJvdGhlciJdLCJpYXQiOjE3MDAwMDAwMDAsImV4cCI6MTcwMDAwMzYwMCwic2NvcGUiOiJyZWFkIn0.GEvx5388j0HylpBD6QJks39wOye6van\
         ofnZRdWnW8h2I3XXkBeWx8DLWvSeca947ztBkg1ab23xXux3gtapqsr5pCarAvFsLY_diw90z0YGgqmSNt8lq5QHrFk97QrF-4gNQAKM5tqji7\
@@ -172,7 +172,7 @@ enum ExampleTokens {
         U-lKVxatQFVRb1BmN2NHXmIfUTTZjTScQBVzXiWkp7xb7MR3UL3htOOZ_zQnW_--uEPPRs876zyrlEy6z97mh1XQ
         """
 
-    static let noEnd = """
+    static let noExpiry = """
         eyJhbGciOiJSUzI1NiIsImtpZCI6InJzYSJ9.eyJzdWIiOiJhbGljZSIsImlzcyI6Imh0dHBzOi8vaXNzdWVyIiwiYXVkIjpbIm1hcnRsZXQiL\
         CJvdGhlciJdLCJpYXQiOjE3MDAwMDAwMDAsInNjb3BlIjoicmVhZCJ9.HPIdhXdYtqPAb0OnVvFL_aWfrVviUkIdxTpbx-tx_uCxAk2ghPFAxA\
         KTnyig9KxB1yyBVxGDJtA6ftgmvZQfB-pN5DBh189YulCzcRTNuravN6nYmyPOZL8zLRxWBGLO_X6uZLVymLGX3eGv2pHxaZdEL6c3f1GS7_S7\
@@ -188,7 +188,7 @@ enum ExampleTokens {
         TG2-o5QxZln_XgURuA9KzZkmStaSUNen9JrRwd_SEpf0DiM_AZ44-Rm8yUus8bZufLDQ
         """
 
-    static let notYet = """
+    static let notYetValid = """
         eyJhbGciOiJSUzI1NiIsImtpZCI6InJzYSJ9.eyJzdWIiOiJhbGljZSIsImlzcyI6Imh0dHBzOi8vaXNzdWVyIiwiYXVkIjpbIm1hcnRsZXQiL\
         CJvdGhlciJdLCJpYXQiOjE3MDAwMDAwMDAsImV4cCI6MTcwMDAwMzYwMCwic2NvcGUiOiJyZWFkIiwibmJmIjoxNzAwMDAzMDAwfQ.bhLKNqNU\
         OPTTzJIDI-Xl1Jm0CoS6x0uw21dJNLhpEnRhh6G-34c72-a6T8cehpzpFG0UaFSHvkVxBTIjNIjDP0L52Wi9_RGAECfMjoT8efE1IoRjklelDW\
@@ -213,7 +213,7 @@ enum ExampleTokens {
         wi_2_Ub-GdwICPgUXL62vq89ZiFrcdw_XCy7dlHOKhNrlCB19dIQ8TPveTNGnpAN15qXZecspQ7GFlVwM4ulsfw
         """
 
-    static let renamedUser = """
+    static let customUserClaim = """
         eyJhbGciOiJSUzI1NiIsImtpZCI6InJzYSJ9.eyJpc3MiOiJodHRwczovL2lzc3VlciIsImF1ZCI6WyJtYXJ0bGV0Iiwib3RoZXIiXSwiaWF0I\
         joxNzAwMDAwMDAwLCJleHAiOjE3MDAwMDM2MDAsInNjb3BlIjoicmVhZCIsImNsaWVudCI6ImNhcm9sIiwic2NwIjpbImEiLCJiIl19.T_pYzJ\
         W_jfubJTQ8HLtmTw6ugV3F87hQFyWP9FPwWgOdgkH-0Ni8E8uuZHdI1iOv9d85WDjKPlldnomtotHtjQlelEcR5RYro80sEK230ZrUC2znnLFh\
@@ -222,7 +222,7 @@ enum ExampleTokens {
         -4qGwA
         """
 
-    static let doubledScope = """
+    static let duplicateScope = """
         eyJhbGciOiJSUzI1NiIsImtpZCI6InJzYSJ9.eyJzdWIiOiJhbGljZSIsImlzcyI6Imh0dHBzOi8vaXNzdWVyIiwiYXVkIjpbIm1hcnRsZXQiL\
         CJvdGhlciJdLCJpYXQiOjE3MDAwMDAwMDAsImV4cCI6MTcwMDAwMzYwMCwic2NvcGUiOlsiYSIsImEiXX0.i66GXPPDwPWDuELedSAiW2y1pCZ\
         oegoMPojDnnaW1M7uMoTwcFpljsMV5rfcdfYSlNwgm79Iu4qWPoNBD15K6_CKhbZTz38CdLKz0yHz5qPF5cUeJJ6NZPldxF9lDWQplzEefJ04R\

@@ -1,4 +1,4 @@
-// Logins by passwords and delegation tokens, with both sides in one thread.
+// Tests SASL PLAIN and SCRAM authentication with passwords and delegation tokens. Client and server run on one thread.
 
 import Basics
 import Environment
@@ -6,9 +6,9 @@ import Security
 import Testing
 
 @Suite struct PasswordTests {
-    /// An accent as a part of its letter, and as a character of its own. Swift takes the texts for equal.
-    private static let joined = "zo\u{eb}"
-    private static let parted = "zoe\u{308}"
+    /// The same name with a precomposed and a combining accent. Swift considers the two strings equal.
+    private static let precomposed = "zo\u{eb}"
+    private static let decomposed = "zoe\u{308}"
     private static let mechanisms: [SaslMechanism] = [.plain, .scram(.sha256), .scram(.sha512)]
 
     private static func credential(_ mechanism: ScramMechanism, _ password: String) throws -> ScramCredential {
@@ -18,7 +18,7 @@ import Testing
             mechanism, saltedPassword: salted, salt: salt, iterations: ScramCredential.defaultIterations)
     }
 
-    /// Users with these passwords, and a delegation token of the first one.
+    /// Returns users with the given passwords, plus a delegation token owned by alice.
     private static func users(_ passwords: KeyValuePairs<String, String>) -> SaslUsers {
         let known = passwords.map { (name: Array($0.key.utf8), password: $0.value) }
         var users = SaslUsers(
@@ -34,8 +34,8 @@ import Testing
         return users
     }
 
-    /// Returns whom the server accepts.
-    private static func login(_ account: SaslAccount, _ users: SaslUsers) throws -> SaslUser {
+    /// Runs the SASL exchange and returns the authenticated user.
+    private static func authenticate(_ account: SaslAccount, _ users: SaslUsers) throws -> SaslUser {
         var client = SaslClient(account, token: nil)
         var server = SaslServer(account.mechanism, users: users)
         var message = client.begin()
@@ -51,37 +51,41 @@ import Testing
     }
 
     @Test(arguments: mechanisms)
-    func `who has the password is let in, whatever letters a name has`(mechanism: SaslMechanism) throws {
-        let names = ["alice", "a=b,c=2Cd", ",\u{301}x", "=\u{301}", Self.joined, "CN=a\\,b"]
+    func `the correct password authenticates user names with special characters`(mechanism: SaslMechanism) throws {
+        let names = ["alice", "a=b,c=2Cd", ",\u{301}x", "=\u{301}", Self.precomposed, "CN=a\\,b"]
         for name in names {
-            let user = try Self.login(SaslAccount(mechanism, user: name, password: "p=,ß"), Self.users([name: "p=,ß"]))
+            let user = try Self.authenticate(
+                SaslAccount(mechanism, user: name, password: "p=,ß"), Self.users([name: "p=,ß"]))
             #expect(Array(user.name.utf8) == Array(name.utf8) && !user.hasDelegationToken && user.expiresAt == nil)
         }
     }
 
     @Test(arguments: mechanisms)
-    func `everybody else is refused`(mechanism: SaslMechanism) {
-        let users = Self.users(["alice": "secret", Self.joined: "secret"])
+    func `wrong passwords, unknown users and overlong names are rejected`(mechanism: SaslMechanism) {
+        let users = Self.users(["alice": "secret", Self.precomposed: "secret"])
         for (name, password) in [
-            ("alice", "secre"), ("alice", "secret1"), ("alice", "Secret"), ("bob", "secret"), (Self.parted, "secret"),
+            ("alice", "secre"), ("alice", "secret1"), ("alice", "Secret"), ("bob", "secret"),
+            (Self.decomposed, "secret"),
         ] {
             #expect(throws: SecurityError("an unknown user or a wrong password: \(name)")) {
-                try Self.login(SaslAccount(mechanism, user: name, password: password), users)
+                try Self.authenticate(SaslAccount(mechanism, user: name, password: password), users)
             }
         }
-        let long = String(repeating: "x", count: Principal.maxName + 1)
+        let long = String(repeating: "x", count: Principal.maxNameBytes + 1)
         #expect(throws: SecurityError("the name of the user has 4097 bytes; at most 4096 are allowed")) {
-            try Self.login(SaslAccount(mechanism, user: long, password: "secret"), Self.users([long: "secret"]))
+            try Self.authenticate(SaslAccount(mechanism, user: long, password: "secret"), Self.users([long: "secret"]))
         }
         #expect(throws: Never.self) {
-            try Self.login(
+            try Self.authenticate(
                 SaslAccount(mechanism, user: String(long.dropLast()), password: "x"),
                 Self.users([String(long.dropLast()): "x"]))
         }
     }
 
     @Test(arguments: [(1, false), (4095, false), (4096, true), (1_000_000, true), (1_000_001, false)])
-    func `a client hashes its password neither too rarely nor for ever`(iterations: Int, isAccepted: Bool) throws {
+    func `the client rejects SCRAM iteration counts that are too low or too high`(iterations: Int, isAccepted: Bool)
+        throws
+    {
         var client = SaslClient(SaslAccount(.scram(.sha256), user: "alice", password: "secret"), token: nil)
         let nonce = try #require(String(decoding: client.begin(), as: UTF8.self).split(separator: ",r=").last)
         let challenge = Array("r=\(nonce)server,s=c2FsdA==,i=\(iterations)".utf8)
@@ -95,7 +99,7 @@ import Testing
     }
 
     @Test(arguments: [ScramMechanism.sha256, .sha512])
-    func `the server does not say who exists`(mechanism: ScramMechanism) throws {
+    func `the server does not reveal which users exist`(mechanism: ScramMechanism) throws {
         let users = Self.users(["alice": "secret"])
         func salt(_ name: String) throws -> (salt: String, iterations: String) {
             var server = SaslServer(.scram(mechanism), users: users)
@@ -113,25 +117,24 @@ import Testing
         #expect(["i=4096", "i=8192"].contains(unknown.iterations))
     }
 
-    @Test func `a delegation token is shown with the word for it, and without`() throws {
+    @Test func `a delegation token works with or without the tokenauth extension`() throws {
         var account = SaslAccount(.scram(.sha256), user: "token-id", password: "token-secret")
-        for isNamed in [true, false] {
-            account.isDelegationToken = isNamed
-            let user = try Self.login(account, Self.users(["alice": "secret"]))
+        for sendsExtension in [true, false] {
+            account.isDelegationToken = sendsExtension
+            let user = try Self.authenticate(account, Self.users(["alice": "secret"]))
             #expect(user.name == "alice" && user.hasDelegationToken)
         }
-        // With the word, no password counts.
+        // With the token extension set, a regular password is not accepted.
         account = SaslAccount(.scram(.sha256), user: "alice", password: "secret")
         account.isDelegationToken = true
-        #expect(throws: SecurityError.self) { try Self.login(account, Self.users(["alice": "secret"])) }
+        #expect(throws: SecurityError.self) { try Self.authenticate(account, Self.users(["alice": "secret"])) }
     }
 
     @Test(arguments: [
         "", "n", "n,,", "n,,n=a", "n,,n=a,r=", "y,,n=a,r=b", "p=tls-unique,,n=a,r=b", "n,,n,r=b", "n,a=b,n=a,r=b",
-        "n,,n=a,,r=b",
-        "n,,n=a,r=\u{fffd}\u{0}x,=",
+        "n,,n=a,,r=b", "n,,n=a,r=\u{fffd}\u{0}x,=",
     ])
-    func `malformed first messages of SCRAM are refused`(text: String) {
+    func `malformed SCRAM client-first messages are rejected`(text: String) {
         var server = SaslServer(.scram(.sha256), users: Self.users(["a": "secret"]))
         #expect(throws: SecurityError.self) { try server.respond(to: Array(text.utf8)) }
     }

@@ -3,6 +3,7 @@ import Bytes
 import Security
 import Testing
 
+/// Tests JWT validation and the SASL OAUTHBEARER exchange.
 @Suite struct TokenTests {
     private static let now = Timestamp(milliseconds: ExampleTokens.start + 60_000)
 
@@ -25,10 +26,10 @@ import Testing
         ExampleTokens.rs256, ExampleTokens.rs384, ExampleTokens.rs512, ExampleTokens.ps256, ExampleTokens.ps384,
         ExampleTokens.ps512, ExampleTokens.es256, ExampleTokens.es384, ExampleTokens.es512,
     ])
-    func `a signed token names its user, and no changed one does`(token: String) throws {
+    func `a signed token authenticates its user, and a tampered one is rejected`(token: String) throws {
         let user = try Self.check(token)
         #expect(user.name == "alice" && user.expiresAt?.milliseconds == ExampleTokens.start + 3_630_000)
-        // The claims of another user with the same signature.
+        // Combine another user's claims with the original signature.
         let parts = token.split(separator: ".")
         let body = Base64.encode(Array(#"{"sub":"root","iat":1700000000,"exp":1700003600}"#.utf8)).prefix { $0 != "=" }
         #expect(throws: SecurityError("the signature of the token is wrong")) {
@@ -41,59 +42,61 @@ import Testing
 
     @Test(arguments: [
         (ExampleTokens.unsigned, "has no signature"), (ExampleTokens.symmetric, "is signed by HS256"),
-        (ExampleTokens.foreignKey, "signature of the token is wrong"), (ExampleTokens.unknownKey, "has no key 'new'"),
+        (ExampleTokens.wrongSigningKey, "signature of the token is wrong"),
+        (ExampleTokens.unknownKey, "has no key 'new'"),
         (ExampleTokens.curveForRsa, "signature of the token is wrong"),
         (ExampleTokens.otherAudience, "is for others: else"), (ExampleTokens.noAudience, "is for others"),
-        (ExampleTokens.otherIssuer, "of another issuer"), (ExampleTokens.noEnd, "has no end"),
-        (ExampleTokens.noIssueTime, "has no time of issue"), (ExampleTokens.notYet, "not valid yet"),
+        (ExampleTokens.otherIssuer, "of another issuer"), (ExampleTokens.noExpiry, "has no end"),
+        (ExampleTokens.noIssueTime, "has no time of issue"), (ExampleTokens.notYetValid, "not valid yet"),
         (ExampleTokens.noUser, "the claim sub is missing"), (ExampleTokens.blankUser, "the claim sub is empty"),
-        (ExampleTokens.doubledScope, "scopes of the token are malformed"),
+        (ExampleTokens.duplicateScope, "scopes of the token are malformed"),
         (ExampleTokens.critical, "extensions that are not served"),
         ("", "no JSON Web Token"), ("a.b", "no JSON Web Token"), ("e30.e30.", "does not say how it is signed"),
     ])
-    func `a token that is not for this listener is refused with the reason`(token: String, reason: String) throws {
+    func `an invalid token is rejected with the reason`(token: String, reason: String) throws {
         let error = #expect(throws: SecurityError.self) { try Self.check(token) }
         #expect(error?.description.contains(reason) ?? false, "\(error?.description ?? "")")
     }
 
-    @Test func `a token that says a thing twice is refused, since another program may read the other one`() {
-        func token(_ head: String, _ claims: String) -> String {
-            [head, claims].map { text in
+    /// Another JWT parser might pick the other value of a duplicate key.
+    @Test func `a token with duplicate JSON keys is rejected`() {
+        func token(_ header: String, _ claims: String) -> String {
+            [header, claims].map { text in
                 String(
                     Base64.encode(Array(text.utf8)).map { $0 == "+" ? "-" : $0 == "/" ? "_" : $0 }.prefix { $0 != "=" })
             }.joined(separator: ".") + "."
         }
-        let head = #"{"alg":"none"}"#
+        let header = #"{"alg":"none"}"#
         let claims = #"{"sub":"carol"}"#
-        #expect(throws: Never.self) { try JsonWebToken(token(head, claims)) }
+        #expect(throws: Never.self) { try JsonWebToken(token(header, claims)) }
         #expect(throws: SecurityError("the token has 'sub' twice")) {
-            try JsonWebToken(token(head, #"{"sub":"carol","exp":1,"sub":"dave"}"#))
+            try JsonWebToken(token(header, #"{"sub":"carol","exp":1,"sub":"dave"}"#))
         }
-        // The same name with an escape.
+        // The same key, written with a JSON escape.
         #expect(throws: SecurityError("the token has 'sub' twice")) {
-            try JsonWebToken(token(head, #"{"sub":"carol","\u0073ub":"dave"}"#))
+            try JsonWebToken(token(header, #"{"sub":"carol","\u0073ub":"dave"}"#))
         }
         #expect(throws: SecurityError("the token has 'alg' twice")) {
             try JsonWebToken(token(#"{"alg":"none","alg":"RS256"}"#, claims))
         }
-        #expect(throws: SecurityError.self) { try JsonWebToken(token(head, "[]")) }
+        #expect(throws: SecurityError.self) { try JsonWebToken(token(header, "[]")) }
     }
 
-    @Test func `a token ends, with some tolerance for clocks`() throws {
-        // The login lasts as long as the token is accepted, or the client would be closed at its first request.
+    @Test func `token expiry allows for clock skew`() throws {
+        // The session expiry includes the clock skew. Otherwise the client would be disconnected on its first request.
         let late = try Self.check(ExampleTokens.rs256, after: 3629)
         #expect(late.name == "alice" && late.expiresAt?.milliseconds == ExampleTokens.start + 3_630_000)
         let exact = try Self.check(ExampleTokens.rs256, after: 3599) { $0.clockSkew = .zero }
         #expect(exact.expiresAt?.milliseconds == ExampleTokens.start + 3_600_000)
         #expect(throws: SecurityError("the token has expired")) { try Self.check(ExampleTokens.rs256, after: 3630) }
-        #expect(try Self.check(ExampleTokens.notYet, after: 2970).name == "alice")
+        #expect(try Self.check(ExampleTokens.notYetValid, after: 2970).name == "alice")
         #expect(throws: SecurityError.self) {
             try Self.check(ExampleTokens.rs256, after: 3601) { $0.clockSkew = .zero }
         }
     }
 
-    @Test func `claims may have other names, and checks may be left out`() throws {
-        let user = try Self.check(ExampleTokens.renamedUser) {
+    @Test func `claim names are configurable and checks can be disabled`() throws {
+        let user = try Self.check(ExampleTokens.customUserClaim) {
             $0.userClaim = "client"
             $0.scopeClaim = "scp"
         }
@@ -101,8 +104,10 @@ import Testing
         #expect(try Self.check(ExampleTokens.otherAudience) { $0.audiences = [] }.name == "alice")
         #expect(try Self.check(ExampleTokens.otherIssuer) { $0.issuer = nil }.name == "alice")
         #expect(try Self.check(ExampleTokens.unsigned) { $0.acceptsUnsigned = true }.name == "alice")
-        // The switch lets nobody in by a wrong signature.
-        #expect(throws: SecurityError.self) { try Self.check(ExampleTokens.foreignKey) { $0.acceptsUnsigned = true } }
+        // Allowing unsigned tokens does not allow invalid signatures.
+        #expect(throws: SecurityError.self) {
+            try Self.check(ExampleTokens.wrongSigningKey) { $0.acceptsUnsigned = true }
+        }
     }
 
     // MARK: Messages
@@ -117,7 +122,7 @@ import Testing
         Array("n,\(identity),\u{1}auth=Bearer \(token)\u{1}host=here\u{1}\u{1}".utf8)
     }
 
-    @Test func `a client shows its token`() throws {
+    @Test func `a client authenticates with a valid bearer token`() throws {
         for identity in ["", "a=alice"] {
             var server = Self.server(try Self.rules())
             guard
@@ -133,7 +138,7 @@ import Testing
     @Test(arguments: [
         (ExampleTokens.otherAudience, ""), (ExampleTokens.unsigned, ""), ("x", ""), (ExampleTokens.rs256, "a=bob"),
     ])
-    func `a refused client learns it in two steps`(token: String, identity: String) throws {
+    func `a rejected client gets an error challenge, then a failure`(token: String, identity: String) throws {
         var server = Self.server(try Self.rules())
         guard case .rejected(let bytes, let reason) = try server.respond(to: Self.message(token, identity: identity))
         else {
@@ -141,13 +146,13 @@ import Testing
             return
         }
         #expect(String(decoding: bytes, as: UTF8.self) == #"{"status":"invalid_token"}"#)
-        // Whatever follows, a good token too, ends the login.
+        // Any further message fails authentication, even a valid token.
         for next in [[1], Self.message(ExampleTokens.rs256)] {
             #expect(throws: reason) { try server.respond(to: next) }
         }
     }
 
-    @Test func `an unknown key is asked for once`() throws {
+    @Test func `an unknown key ID triggers one JWKS refresh`() throws {
         var server = Self.server(try Self.rules())
         guard case .afterFetch(_, "new") = try server.respond(to: Self.message(ExampleTokens.unknownKey)) else {
             Issue.record("the keys are not fetched")
@@ -165,17 +170,17 @@ import Testing
         "n,b=x,\u{1}auth=Bearer x\u{1}\u{1}", "n,,\u{1}host=x\u{1}\u{1}",
         "n,,\u{1}auth=Bearer x\u{1}auth=Bearer y\u{1}\u{1}",
     ])
-    func `malformed messages are refused`(text: String) {
+    func `malformed OAUTHBEARER messages are rejected`(text: String) {
         #expect(throws: SecurityError("a malformed message of OAUTHBEARER")) { try BearerMessage(Array(text.utf8)) }
     }
 
-    @Test func `the response of an issuer has a token with its life`() throws {
+    @Test func `a token endpoint response yields the token and its lifetime`() throws {
         func response(_ text: String) throws -> (token: String, life: Duration) {
             try TokenSource.response(ByteSlice(text.utf8), at: Self.now)
         }
         let plain = try response(#"{"access_token":"abc","token_type":"Bearer","expires_in":300}"#)
         #expect(plain.token == "abc" && plain.life == .seconds(300))
-        // Without a word about it, the token has its end.
+        // Without an explicit lifetime in the response, the token's own expiry applies.
         #expect(try response(#"{"access_token":"\#(ExampleTokens.rs256)"}"#).life == .seconds(3540))
         #expect(try response(#"{"access_token":"abc"}"#).life == .zero)
         for text in ["", "{}", #"{"access_token":7}"#, #"{"access_token":"a b"}"#] {

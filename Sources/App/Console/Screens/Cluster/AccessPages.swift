@@ -35,8 +35,8 @@ enum AccessPages {
 
     static func rules(_ request: PageRequest) throws -> PageResponse {
         if let form = request.form { return try AclForms.change(form, userSession: request.userSession) }
-        let listed: Result<[AccessRule], ClientError> = request.userSession.result {
-            $0.listAcls(AccessFilter(), completion: $1)
+        let listed: Result<[AclBinding], ClientError> = request.userSession.result {
+            $0.listAcls(AclFilter(), completion: $1)
         }
         if case .failure(.refused(.securityDisabled, _)) = listed { return page(.rules, body: noAuthorizerWarning) }
         let found = try listed.get()
@@ -47,7 +47,7 @@ enum AccessPages {
         table.emptyMessage = searchTerm.isEmpty ? "There are no rules." : "No rule has “\(searchTerm)”."
         table.fill(shown, query: request.query) { rule in
             [
-                "\(rule.principal == AccessRule.everybody ? "everybody" : rule.principal.description)",
+                "\(rule.principal == AclBinding.wildcardPrincipal ? "everybody" : rule.principal.description)",
                 rule.permission == .allow ? Layout.badge(.good, text: "may") : Layout.badge(.bad, text: "must not"),
                 "\(AclForms.displayName(rule.operation))",
                 "\(AclForms.displayName(rule.type)) \(rule.name)\(rule.pattern == .prefixed ? "…" : "")",
@@ -80,7 +80,7 @@ enum AccessPages {
             let checkQuery = Query().with(
                 ("user", rejection.principal), ("operation", rejection.operation), ("type", rejection.type),
                 ("name", rejection.name))
-            let operation = AccessOperation(rejection.operation)
+            let operation = AclOperation(rejection.operation)
             let type = ResourceType(rejection.type)
             let what =
                 "\(operation.map { AclForms.displayName($0) } ?? "") \(type.map { AclForms.displayName($0) } ?? "") \(rejection.name)"

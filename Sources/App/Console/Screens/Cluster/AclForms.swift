@@ -9,10 +9,12 @@ enum AclForms {
     private static let types: [ResourceType] = [.topic, .group, .transactionalId, .cluster]
 
     /// `describe configs` for DESCRIBE_CONFIGS.
-    static func displayName(_ name: some AccessName) -> String { name.name.lowercased().replacing("_", with: " ") }
+    static func displayName(_ name: some AclNameConvertible) -> String {
+        name.name.lowercased().replacing("_", with: " ")
+    }
 
     private static func fields(_ query: Query, userLabel: String) -> Html {
-        let operations = AccessOperation.allCases.filter { operation in
+        let operations = AclOperation.allCases.filter { operation in
             types.contains { $0.operations.contains(operation) }
         }
         return """
@@ -40,11 +42,11 @@ enum AclForms {
 
     // MARK: Permission check
 
-    static func permissionCheckResult(_ request: PageRequest, rules: [AccessRule]) throws -> Html {
+    static func permissionCheckResult(_ request: PageRequest, rules: [AclBinding]) throws -> Html {
         guard !request.query["user"].isEmpty else { return .none }
         let requested = try rule(request.query, permission: .allow)
-        let policy: AccessPolicy = try request.userSession.perform { $0.accessPolicy(completion: $1) }
-        let decision = Authorizer(AccessRules(rules), policy: policy).decide(
+        let policy: AuthorizerSettings = try request.userSession.perform { $0.accessPolicy(completion: $1) }
+        let decision = Authorizer(AclIndex(rules), policy: policy).authorize(
             requested.principal, from: nil, operation: requested.operation,
             resource: Resource(requested.type, name: requested.name))
         let name = requested.type == .cluster ? "" : " " + requested.name
@@ -56,11 +58,11 @@ enum AclForms {
     }
 
     /// Parses an ACL from the form fields.
-    private static func rule(_ query: Query, permission: Permission) throws -> AccessRule {
+    private static func rule(_ query: Query, permission: Permission) throws -> AclBinding {
         let user = query["user"]
         let principal = user.contains(":") ? Principal(user) : Principal(user: user)
         guard let principal, !principal.name.isEmpty else { throw PageError("Name a user.") }
-        guard let type = ResourceType(query["type"]), let operation = AccessOperation(query["operation"]) else {
+        guard let type = ResourceType(query["type"]), let operation = AclOperation(query["operation"]) else {
             throw PageError.incompleteForm
         }
         guard operation == .all || type.operations.contains(operation) else {
@@ -70,23 +72,22 @@ enum AclForms {
         }
         let name = query["name"]
         guard type != .cluster else {
-            return AccessRule(
+            return AclBinding(
                 permission, principal: principal, operation: operation, type: .cluster, name: Resource.cluster.name)
         }
         guard !name.isEmpty else { throw PageError("Name the \(displayName(type)).") }
         let isPrefix = name.count > 1 && name.hasSuffix("*")
-        return AccessRule(
+        return AclBinding(
             permission, principal: principal, operation: operation, type: type,
             name: isPrefix ? String(name.dropLast()) : name, pattern: isPrefix ? .prefixed : .literal)
     }
 
     // MARK: Changes
 
-    static func deleteButton(_ rule: AccessRule, userSession: UserSession) -> Html {
+    static func deleteButton(_ rule: AclBinding, userSession: UserSession) -> Html {
         let fields = [
             (name: "user", value: rule.principal.description), ("operation", rule.operation.name),
-            ("type", rule.type.name),
-            ("name", rule.name),
+            ("type", rule.type.name), ("name", rule.name),
             ("pattern", rule.pattern.name), ("permission", rule.permission.name), ("host", rule.host),
         ]
         return ActionButton(title: "Delete", action: "delete", fields: fields, ariaLabel: "Delete: \(rule)").html(
@@ -100,16 +101,14 @@ enum AclForms {
             try userSession.perform { $0.createAcls([wanted], completion: $1) }
             return .redirect("access")
         }
-        guard let type = ResourceType(form["type"]), let operation = AccessOperation(form["operation"]),
-            let pattern = PatternType(form["pattern"]),
-            let principal = Principal(form.untrimmed("user"))
+        guard let type = ResourceType(form["type"]), let operation = AclOperation(form["operation"]),
+            let pattern = PatternType(form["pattern"]), let principal = Principal(form.untrimmed("user"))
         else { throw PageError.incompleteForm }
-        let filter = AccessFilter(
+        let filter = AclFilter(
             type: type, name: form.untrimmed("name"), pattern: .exactly(pattern), principal: principal,
-            host: form.untrimmed("host"),
-            operation: operation,
+            host: form.untrimmed("host"), operation: operation,
             permission: permission)
-        let _: [AccessRule] = try userSession.perform { $0.deleteAcls([filter], completion: $1) }
+        let _: [AclBinding] = try userSession.perform { $0.deleteAcls([filter], completion: $1) }
         return .redirect("access")
     }
 }

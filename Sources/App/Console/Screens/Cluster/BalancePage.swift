@@ -40,7 +40,7 @@ enum BalancePage {
         stuck.rows = report.obstacles.map { [link($0.partition), "\($0.reason)"] }
         let cost = Layout.definitionList([
             ("Mode", "\(report.mode.rawValue)"), ("To copy", "\(DisplayFormat.bytes(report.bytesToCopy))"),
-            ("Least time", "\(TimeExpression.text(report.leastTime))"),
+            ("Least time", "\(TimeExpression.text(report.minimumDuration))"),
             ("Throttle of each broker", "\(DisplayFormat.bytes(report.bytesPerSecond))/s"),
         ])
         let obstacles: Html = report.obstacles.isEmpty ? .none : "<h2>Cannot move</h2>\(stuck.html)"
@@ -56,13 +56,12 @@ enum BalancePage {
             "Load of the brokers",
             columns: [
                 .text("Broker"), .text("State"), .number("Capacity"), .number("Used"), .number("Replicas"),
-                .number("Leads"),
-                .number("Traffic"),
+                .number("Leads"), .number("Traffic"),
             ])
         table.emptyMessage = "The brokers have not reported their load yet."
         table.rows = report.brokers.map { broker in
             func change(_ text: (BalanceReport.Load) -> String) -> Html {
-                let now = text(broker.now)
+                let now = text(broker.current)
                 let planned = text(broker.planned)
                 return now == planned || report.state == .paused ? "\(now)" : "\(now) → \(planned)"
             }

@@ -12,8 +12,7 @@ enum BrokerPages {
             "Brokers",
             columns: [
                 .text("Broker"), .text("Address"), .text("State"), .number("Leads"), .number("Replicas"),
-                .number("Size"),
-                .number("Free"),
+                .number("Size"), .number("Free"),
                 .number("Connections"),
             ])
         table.fill(reports.nodes, query: request.query) { node in
@@ -26,8 +25,7 @@ enum BrokerPages {
                 "<a href=\"broker?id=\(id.rawValue)\">Broker \(id.rawValue)</a>",
                 "\(node.broker.address.description) \(node.broker.rack.map { "<span class=\"off\">\($0)</span>" as Html } ?? .none)",
                 node.isFenced ? Layout.badge(.bad, text: "down") : Layout.badge(.good, text: "active"),
-                count("martlet_partitions_led"),
-                count("martlet_partitions"),
+                count("martlet_partitions_led"), count("martlet_partitions"),
                 reports.value("martlet_log_bytes", of: id).map { "\(DisplayFormat.bytes(Int($0)))" } ?? "–",
                 free.map { "\(DisplayFormat.bytes($0))" } ?? "–", count("martlet_connections"),
             ]

@@ -39,8 +39,7 @@ enum ClientMetricsPages {
             let address: Html = "client?broker=\(client.broker.rawValue)&amp;instance=\(query: client.instance)"
             return [
                 "<a href=\"\(address)\">\(client.clientId.isEmpty ? client.instance : client.clientId)</a>",
-                "\(client.software)",
-                "\(client.address)", "\(client.broker.rawValue)",
+                "\(client.software)", "\(client.address)", "\(client.broker.rawValue)",
                 client.pushedAt.map { DisplayFormat.time($0) } ?? "<span class=\"off\">none yet</span>",
             ]
         }

@@ -56,8 +56,7 @@ enum ConnectionPages {
             "Clients",
             columns: [
                 .text("Client"), .text("Software"), .text("User"), .text("From"), .number("Connections"),
-                .number("Writes"),
-                .number("Reads"), .number("Silent for"), .text("State"),
+                .number("Writes"), .number("Reads"), .number("Silent for"), .text("State"),
             ])
         table.emptyMessage = "No client is connected."
         let clients = Dictionary(grouping: connections) { [$0.clientId, $0.software, $0.principal] }.values.sorted {
@@ -73,8 +72,7 @@ enum ConnectionPages {
             return [
                 "<a href=\"?\(link)\">\(first.name)</a>", "\(first.software)", "\(first.user)",
                 "\(hosts[0])\(hosts.count > 1 ? " and \(hosts.count - 1) more" : "")",
-                "\(DisplayFormat.count(own.count))",
-                rate(own.compactMap(\.received)), rate(own.compactMap(\.sent)),
+                "\(DisplayFormat.count(own.count))", rate(own.compactMap(\.received)), rate(own.compactMap(\.sent)),
                 "\(own.map(\.idleTime).min().map { TimeExpression.text($0) } ?? "–")",
                 state(own.lazy.compactMap(\.throttled).max()),
             ]
@@ -116,8 +114,7 @@ enum ConnectionPages {
             "\(connection.broker.rawValue) <span class=\"off\">\(connection.listener)</span>",
             rate([connection.received].compactMap(\.self)), rate([connection.sent].compactMap(\.self)),
             "\(TimeExpression.text(connection.age))", "\(TimeExpression.text(connection.idleTime))",
-            state(connection.throttled),
-            close.html(for: userSession),
+            state(connection.throttled), close.html(for: userSession),
         ]
     }
 

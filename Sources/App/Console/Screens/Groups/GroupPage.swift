@@ -154,8 +154,7 @@ enum GroupPage {
             table.rows += run.events.reversed().map { event in
                 [
                     DisplayFormat.time(event.time, withZone: false), "\(event.kind.replacing("-", with: " "))",
-                    "\(event.reason)",
-                    event.member.isEmpty ? "–" : "<span class=\"data\">\(event.member)</span>",
+                    "\(event.reason)", event.member.isEmpty ? "–" : "<span class=\"data\">\(event.member)</span>",
                 ]
             }
             if let text = run.text {

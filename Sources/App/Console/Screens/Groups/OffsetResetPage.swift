@@ -15,7 +15,7 @@ enum OffsetResetPage {
 
     private struct Move {
         var partition: TopicPartition
-        var position: ReadingPosition
+        var position: ConsumerLagPosition
         var to: Offset
 
         var from: Offset? { position.committed }
@@ -214,7 +214,7 @@ enum OffsetResetPage {
                 throw PageError("The partition \(partition) does not exist any more.")
             }
             let wanted = target(partition, current[partition], bounds)
-            let position = ReadingPosition(committed: current[partition], start: bounds.start, end: bounds.end)
+            let position = ConsumerLagPosition(committed: current[partition], start: bounds.start, end: bounds.end)
             return Move(partition: partition, position: position, to: min(max(wanted, bounds.start), bounds.end))
         }
     }

@@ -26,8 +26,7 @@ enum StreamsTables {
             client, tasks in
             [
                 "\(client)", "<span class=\"data\">\(tasks.endpoint ?? tasks.process)</span>",
-                names(tasks.current.active),
-                names(tasks.current.standby + tasks.current.warmup),
+                names(tasks.current.active), names(tasks.current.standby + tasks.current.warmup),
                 tasks.target.active == tasks.current.active ? "the same" : names(tasks.target.active),
             ]
         }

@@ -24,8 +24,7 @@ enum AmqpClientPages {
             "Connections",
             columns: [
                 .text("Connection"), .text("Software"), .text("User"), .text("Virtual host"), .text("Broker"),
-                .number("Channels"),
-                .text("Since (UTC)"), .text("State"), .text(""),
+                .number("Channels"), .text("Since (UTC)"), .text("State"), .text(""),
             ])
         table.emptyMessage =
             all.isEmpty ? "No client of AMQP is connected." : "No connection has “\(request.query["q"])”."
@@ -54,8 +53,7 @@ enum AmqpClientPages {
         return [
             providedName.isEmpty ? link : "\(link)<br><span class=\"off\">\(address)</span>",
             "<span class=\"name\">\(software["product"].text) \(software["version"].text)</span>",
-            "\(connection["user"].text)",
-            "\(connection["vhost"].text)",
+            "\(connection["user"].text)", "\(connection["vhost"].text)",
             connection["node"].broker, connection["channels"].count,
             DisplayFormat.time(Timestamp(milliseconds: Int64(connection["connected_at"].number)), withZone: false),
             connection["ssl"].isTrue ? "\(state) \(Layout.badge(.note, text: "TLS"))" : state,
@@ -99,8 +97,7 @@ enum AmqpClientPages {
             "\(channel["user"].text)", "\(channel["vhost"].text)", "\(mode)", channel["consumer_count"].count,
             channel["prefetch_count"].limit + (shared.number > 0 ? ", \(shared.count) for all" : .none),
             channel["messages_unacknowledged"].count, channel["messages_unconfirmed"].count,
-            channel.rate(of: "publish"),
-            channel.rate(of: "deliver_get"),
+            channel.rate(of: "publish"), channel.rate(of: "deliver_get"),
             Layout.badge(channel["state"].text == "running" ? .good : .warning, text: channel["state"].text),
         ]
     }

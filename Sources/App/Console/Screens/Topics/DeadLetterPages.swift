@@ -93,8 +93,7 @@ enum DeadLetterPages {
                 DisplayFormat.time(deadLetter.record.timestamp, withZone: false),
                 "<a href=\"\(address)\">offset \(offset)</a>", source ?? "\(deadLetter.topic ?? "–")",
                 original.map { RecordText.preview($0.value, totalBytes: $0.value?.count ?? 0) } ?? "–",
-                "\(deadLetter.explanation ?? "–")",
-                deadLetter.topic == nil ? .none : button.html(for: userSession),
+                "\(deadLetter.explanation ?? "–")", deadLetter.topic == nil ? .none : button.html(for: userSession),
             ]
         }
         return table

@@ -84,8 +84,7 @@ enum TopicCreation {
 enum DurationInput {
     private static let units: [(names: [String], letter: String)] = [
         (["second", "seconds", "sec", "secs"], "s"), (["minute", "minutes", "min", "mins"], "m"),
-        (["hour", "hours", "hr", "hrs"], "h"),
-        (["day", "days"], "d"),
+        (["hour", "hours", "hr", "hrs"], "h"), (["day", "days"], "d"),
     ]
 
     /// Also accepts spaces and spelled-out units, as in `30 days` and `2 weeks`.

@@ -45,7 +45,7 @@ enum AlterShareOffsetsHandler {
     }
 
     private static func fail(_ code: ErrorCode, call: Call) {
-        call.respond(AlterShareGroupOffsetsResponse(refused: code))
+        call.respond(AlterShareGroupOffsetsResponse(denied: code))
     }
 
     private static func respond(
@@ -89,7 +89,7 @@ enum DeleteShareOffsetsHandler {
     }
 
     private static func fail(_ code: ErrorCode, call: Call) {
-        call.respond(DeleteShareGroupOffsetsResponse(refused: code))
+        call.respond(DeleteShareGroupOffsetsResponse(denied: code))
     }
 
     private static func respond(to request: DeleteShareGroupOffsetsRequest, codes: [Uuid: ErrorCode], call: Call) {

@@ -48,7 +48,7 @@ enum DescribeShareOffsetsHandler {
     }
 
     private static func failed(_ groupId: String, code: ErrorCode) -> Group {
-        Group(refused: code) { $0.groupId = groupId }
+        Group(denied: code) { $0.groupId = groupId }
     }
 
     private static func describe(

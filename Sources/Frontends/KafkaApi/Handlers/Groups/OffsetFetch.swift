@@ -44,7 +44,7 @@ enum OffsetFetchHandler {
     private static func failed(_ requested: RequestedGroup, error: CoordinatorError, version: Int16) -> GroupResult {
         let code = error == .notAvailable ? .coordinatorLoadInProgress : error.code
         let isUnstable = code == .notCoordinator && version >= firstVersionThatChecksGroupFirst
-        return .error(requested, code: code, ofPartitions: isUnstable ? .unstableOffsetCommit : code)
+        return .error(requested, code: code, partitionCode: isUnstable ? .unstableOffsetCommit : code)
     }
 
     /// Requests the offsets of one group from its coordinator. Topics with an unknown ID get their error here.

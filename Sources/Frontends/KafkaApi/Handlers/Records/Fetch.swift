@@ -58,8 +58,7 @@ final class FetchHandler: ReadClient {
     ) -> Bool {
         let shard = call.shard
         guard parameters.sessionEpoch == FetchSessionEpoch.final, parameters.sessionId == 0, parameters.replicaId < 0,
-            parameters.minBytes <= 1,
-            !shard.activeQuotas.fetch, !shard.activeQuotas.request,
+            parameters.minBytes <= 1, !shard.activeQuotas.fetch, !shard.activeQuotas.request,
             call.access?.wasAllowedToFetch(from: topic.name) ?? true
         else { return false }
         let source = PartitionReader.Source(
@@ -123,8 +122,7 @@ final class FetchHandler: ReadClient {
         }
         ReadOperation.start(
             shard.context, for: call, client: self, limit: parameters.limit, minBytes: Int(parameters.minBytes),
-            maxBytes: maxBytes,
-            waitMs: parameters.maxWaitMs)
+            maxBytes: maxBytes, waitMs: parameters.maxWaitMs)
     }
 
     var shard: Shard { call.shard }
@@ -218,7 +216,7 @@ final class FetchHandler: ReadClient {
 
     private func count(_ bytes: Int, hasFailed: Bool, replica: Partition?) {
         if follower == nil {
-            replica?.traffic.fetched(bytes, hasFailed: hasFailed)
+            replica?.traffic.recordFetch(bytes, hasFailed: hasFailed)
         } else {
             shard.counters.replicatedBytes += bytes
         }

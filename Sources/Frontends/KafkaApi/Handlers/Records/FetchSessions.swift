@@ -126,8 +126,7 @@ struct FetchSessions {
     /// Returns the partitions that a request reads; opens, continues or closes its session.
     mutating func partitions(
         _ parameters: FetchRequestParameters, named: [RequestedPartition], forgotten: [PartitionKey], version: Int16,
-        now: Instant,
-        random: any RandomSource
+        now: Instant, random: any RandomSource
     ) throws(FetchSessionError) -> RequestedPartitions {
         let usesTopicIds = version >= 13
         let epoch = parameters.sessionEpoch

@@ -54,7 +54,7 @@ final class TransactionVerifier {
         guard call.shard.transactions.verifiesPartitions || isNewProtocol else { return completion(.success(.trusted)) }
         let admission = replica.log.admitTransaction(
             of: header.producerId, epoch: header.producerEpoch, sequence: header.baseSequence,
-            isNewProtocol: isNewProtocol)
+            isTransactionV2: isNewProtocol)
         switch admission {
         case .fenced: completion(.failure(ProduceError(code: .invalidProducerEpoch)))
         case .known: completion(.success(.producer()))

@@ -210,7 +210,7 @@ final class FakeCluster {
     /// The values in the log of a partition.
     func values(_ partition: Int = 0) -> [String] {
         logs[partition].flatMap { batch -> [String] in
-            guard var reader = try? RecordReader(batch, expansionLimit: 1 << 24) else { return ["unreadable"] }
+            guard var reader = try? RecordReader(batch, maxDecompressedBytes: 1 << 24) else { return ["unreadable"] }
             var found: [String] = []
             while let record = try? reader.next() { found.append(record.value?.string ?? "null") }
             return found

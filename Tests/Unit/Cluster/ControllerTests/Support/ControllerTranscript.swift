@@ -75,7 +75,7 @@ struct ControllerTranscript {
             }
             let decision = cluster.controller.processHeartbeat(request, mayShutDown: othersHaveSeen)
             cluster.commit(decision.records)
-            let reply = decision.reply
+            let reply = decision.response
             return "\(reply.isFenced ? "fenced" : "not fenced")\(reply.shouldShutDown ? ", shut down" : "")"
         }
     }

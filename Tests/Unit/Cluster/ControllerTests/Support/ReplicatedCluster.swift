@@ -54,7 +54,9 @@ struct ReplicatedCluster {
             $0.fenced = 1
         }
         commit(
-            controller.partitionsFenced(from: broker) + [VersionedRecord(.brokerRegistrationChange(change), version: 0)]
+            controller.partitionChangesOnFence(from: broker) + [
+                VersionedRecord(.brokerRegistrationChange(change), version: 0)
+            ]
         )
     }
 
@@ -66,7 +68,8 @@ struct ReplicatedCluster {
             $0.inControlledShutdown = 1
         }
         commit(
-            [VersionedRecord(.brokerRegistrationChange(change), version: 1)] + controller.partitionsMovedFrom(broker))
+            [VersionedRecord(.brokerRegistrationChange(change), version: 1)]
+                + controller.partitionChangesOnShutdown(broker))
     }
 
     /// Makes a topic with these replicas, which tests look at from then on.
@@ -93,7 +96,7 @@ struct ReplicatedCluster {
                     }
                 ]
             })
-        #expect(decision.reply.topics[0].errorCode == .none)
+        #expect(decision.response.topics[0].errorCode == .none)
         commit(decision.records)
         topic = try #require(controller.image.topicIds[name])
     }
@@ -134,7 +137,7 @@ struct ReplicatedCluster {
                 ]
             })
         commit(decision.records)
-        return decision.reply.topics[0].partitions[0]
+        return decision.response.topics[0].partitions[0]
     }
 
     mutating func reassign(_ replicas: [Int32]?, mayChangeFactor: Bool = true, limits: [NodeId: Int] = [:]) -> ErrorCode
@@ -151,9 +154,9 @@ struct ReplicatedCluster {
                         ]
                     }
                 ]
-            }, limits: limits)
+            }, replicaLimits: limits)
         commit(decision.records)
-        return decision.reply.responses[0].partitions[0].errorCode
+        return decision.response.responses[0].partitions[0].errorCode
     }
 
     mutating func elect(_ type: Int8) -> ErrorCode {
@@ -168,7 +171,7 @@ struct ReplicatedCluster {
                 ]
             })
         commit(decision.records)
-        return decision.reply.replicaElectionResults[0].partitionResult[0].errorCode
+        return decision.response.replicaElectionResults[0].partitionResult[0].errorCode
     }
 }
 

@@ -1,7 +1,7 @@
-// Replicas of a metadata quorum that a scenario drives by hand. Messages arrive at once and in order, disks sync at
-// once, and time passes from one deadline to the next; all that matters is written to a transcript.
+// A simulated Raft quorum that a test drives step by step. Messages arrive instantly and in order, disks sync
+// instantly, and time jumps from one deadline to the next. Significant events are written to a transcript.
 //
-// A Fetch is written down only when it brings or changes something: replicas repeat it all the time.
+// Replicas fetch continuously, so a Fetch is recorded only if it returns data or changes state.
 
 import Basics
 import Raft
@@ -36,13 +36,13 @@ struct ScriptedQuorum {
     private var replicas: [Int32: Replica] = [:]
     private var now = Instant(nanoseconds: 1)
     private var events: [Event] = []
-    /// Requests without a response, by the token that the receiver knows them by.
+    /// Requests awaiting a response, keyed by the token given to the receiver.
     private var pending: [UInt64: Pending] = [:]
-    private var tokens: UInt64 = 0
-    /// Requests that were lost, and when their sender gives them up.
+    private var lastToken: UInt64 = 0
+    /// Dropped requests, and when each times out at its sender.
     private var lost: [(at: Instant, request: Pending)] = []
 
-    /// Replicas with empty logs; `observers` do not vote.
+    /// Starts replicas with empty logs. `observers` do not vote.
     init(_ title: String, voters: [Int32], observers: [Int32] = []) {
         self.title = title
         transcript = Transcript(title)
@@ -56,39 +56,39 @@ struct ScriptedQuorum {
         transcript.step(
             "start voters \(Self.list(voters))\(observers.isEmpty ? "" : ", observers \(Self.list(observers))")")
         for id in voters + observers { step(id, nil) { quorum, now in quorum.start(now: now) } }
-        settle()
+        drainEvents()
     }
 
     static func key(_ id: Int32) -> ReplicaKey {
         ReplicaKey(id: NodeId(id), directory: Uuid(high: 1, low: UInt64(clamping: id)))
     }
 
-    /// The replica that leads, as far as the connected ones know.
+    /// The leader among the connected replicas, if any.
     var leader: Int32? {
         replicas.keys.sorted().first { replicas[$0]?.isConnected == true && replicas[$0]?.quorum.isLeader == true }
     }
 
     func quorum(_ id: Int32) -> Quorum? { replicas[id]?.quorum }
 
-    // MARK: Steps of a scenario
+    // MARK: Scenario steps
 
-    /// Leaves out what was written so far: each scenario begins with an election, which one transcript has.
-    mutating func forgetStart() {
+    /// Discards the transcript so far. Every scenario starts with an election, which only one transcript needs to show.
+    mutating func resetTranscript() {
         transcript = Transcript(title)
         describe()
     }
 
-    /// Lets time pass until `condition` holds.
+    /// Advances time until `condition` is true, for at most 60 seconds.
     mutating func wait(until text: String, _ condition: (ScriptedQuorum) -> Bool) {
         transcript.step("wait until \(text)")
         let limit = now + .seconds(60)
-        while !condition(self), now < limit { passTime() }
+        while !condition(self), now < limit { advanceToNextDeadline() }
     }
 
     mutating func wait(_ duration: Duration) {
         transcript.step("wait \(duration)")
         let end = now + duration
-        while let next = nextDeadline, next <= end { passTime() }
+        while let next = nextDeadline, next <= end { advanceToNextDeadline() }
         now = end
     }
 
@@ -102,12 +102,12 @@ struct ScriptedQuorum {
         replicas[id]?.isConnected = true
     }
 
-    /// The replica appends a record, if it leads.
+    /// Appends a record on the replica, if it is the leader.
     mutating func append(at id: Int32) {
         transcript.step("append a record at \(id)")
         transcript.output("\(id) appends a record at offset \(replicas[id]?.entries.count ?? 0)")
         append(nil, at: id)
-        settle()
+        drainEvents()
     }
 
     mutating func changeVoters(_ change: VoterChange, _ text: String) {
@@ -115,10 +115,10 @@ struct ScriptedQuorum {
         guard let leader else { return }
         let deadline = now + .seconds(5)
         step(leader, nil) { quorum, now in quorum.changeVoters(change, token: 0, deadline: deadline, now: now) }
-        settle()
+        drainEvents()
     }
 
-    /// Writes down how each replica stands.
+    /// Writes the state of each replica to the transcript.
     mutating func describe() {
         transcript.step("describe")
         for (id, replica) in replicas.sorted(by: { $0.key < $1.key }) {
@@ -135,14 +135,14 @@ struct ScriptedQuorum {
         (replicas.values.map(\.quorum.deadline) + lost.map(\.at)).min()
     }
 
-    private mutating func passTime() {
+    private mutating func advanceToNextDeadline() {
         guard let next = nextDeadline, next < .distantFuture else { return }
         now = max(next, now + .microseconds(1))
         let expired = lost.filter { $0.at <= now }
         lost.removeAll { $0.at <= now }
         for entry in expired {
             step(entry.request.from, "\(entry.request.from) request timeout") { quorum, now in
-                quorum.failed(entry.request.id, now: now)
+                quorum.requestFailed(entry.request.id, now: now)
             }
         }
         for id in replicas.keys.sorted() {
@@ -155,10 +155,10 @@ struct ScriptedQuorum {
                 }
             step(id, "\(id) \(timeout)") { quorum, now in quorum.tick(now: now) }
         }
-        settle()
+        drainEvents()
     }
 
-    private mutating func settle() {
+    private mutating func drainEvents() {
         while !events.isEmpty { handle(events.removeFirst()) }
     }
 
@@ -166,37 +166,40 @@ struct ScriptedQuorum {
 
     private mutating func handle(_ event: Event) {
         switch event {
-        case .workFinished(let id): step(id, nil) { quorum, now in quorum.workFinished(now: now) }
+        case .workFinished(let id): step(id, nil) { quorum, now in quorum.diskOperationFinished(now: now) }
         case .persisted(let id):
             let end = Offset(Int64(replicas[id]?.entries.count ?? 0))
             step(id, nil) { quorum, now in quorum.synced(upTo: end, now: now) }
         case .request(let request, let from, let to, let id):
             let text = "\(from) -> \(to) \(request.summary)"
             guard replicas[from]?.isConnected == true, replicas[to]?.isConnected == true else {
-                // The others repeat theirs until the replica is back.
+                // Record only the disconnected replica's requests, because the others retry theirs until it reconnects.
                 if !request.isFetch, replicas[from]?.isConnected == false { transcript.input("\(text): lost") }
                 lost.append((now + .seconds(2), Pending(from: from, id: id)))
                 return
             }
-            tokens += 1
-            let token = tokens
+            lastToken += 1
+            let token = lastToken
             pending[token] = Pending(from: from, id: id)
-            step(to, text, isNews: !request.isFetch) { quorum, now in quorum.receive(request, token: token, now: now) }
+            step(to, text, isSignificant: !request.isFetch) { quorum, now in
+                quorum.receive(request, token: token, now: now)
+            }
         case .response(let response, let entries, let from, let to, let id):
             guard replicas[from]?.isConnected == true, replicas[to]?.isConnected == true else {
                 lost.append((now + .seconds(2), Pending(from: to, id: id)))
                 return
             }
-            step(to, "\(from) -> \(to) \(response.summary)", isNews: response.isNews, entries) { quorum, now in
+            step(to, "\(from) -> \(to) \(response.summary)", isSignificant: response.isSignificant, entries) {
+                quorum, now in
                 quorum.receive(response, to: id, now: now)
             }
         }
     }
 
-    /// Gives a replica an input, writes down what it changed, and carries the effects out. `cause` is written if it is
-    /// news or changed something.
+    /// Feeds an input to a replica, records the resulting changes and executes the effects. `cause` is recorded if it
+    /// changed something or `isSignificant` is set.
     private mutating func step(
-        _ id: Int32, _ cause: String?, isNews: Bool = false, _ entries: [Entry] = [],
+        _ id: Int32, _ cause: String?, isSignificant: Bool = false, _ entries: [Entry] = [],
         _ body: (inout Quorum, Instant) -> [Quorum.Effect]
     ) {
         guard var quorum = replicas[id]?.quorum else { return }
@@ -209,12 +212,12 @@ struct ScriptedQuorum {
             results.append("\(id) becomes \(quorum.role) in epoch \(quorum.epoch)\(leader)")
         }
         results += effects.compactMap(\.summary).map { "\(id) \($0)" }
-        if let cause, isNews || !results.isEmpty { transcript.input(cause) }
+        if let cause, isSignificant || !results.isEmpty { transcript.input(cause) }
         for result in results { transcript.output(result) }
-        for effect in effects { carryOut(effect, id, entries) }
+        for effect in effects { execute(effect, id, entries) }
     }
 
-    private mutating func carryOut(_ effect: Quorum.Effect, _ id: Int32, _ entries: [Entry]) {
+    private mutating func execute(_ effect: Quorum.Effect, _ id: Int32, _ entries: [Entry]) {
         switch effect {
         case .persist, .storeSnapshotChunk, .install: events.insert(.workFinished(id), at: 0)
         case .truncate(let end):
@@ -284,8 +287,8 @@ extension QuorumRequest {
 }
 
 extension QuorumResponse {
-    /// Whether the response says more than that there is nothing new.
-    fileprivate var isNews: Bool {
+    /// Whether the response is more than an empty fetch result or a plain acknowledgement.
+    fileprivate var isSignificant: Bool {
         switch body {
         case .none: false
         case .entries(let batches, _): !batches.isEmpty
@@ -311,7 +314,7 @@ extension QuorumResponse {
 }
 
 extension Quorum.Effect {
-    /// In the words of a transcript; nil where the message or the state tells it.
+    /// The transcript text for this effect, or nil if a message or state change already shows it.
     fileprivate var summary: String? {
         switch self {
         case .persist(let state):

@@ -71,7 +71,7 @@ final class StreamsReplay {
         var client = coordinator.client(header.requestApiVersion, header.clientId ?? "")
         // This application had no permission to create topics.
         if client.id.hasPrefix("denied-3") {
-            client.subject = AccessSubject(.anonymous, address: nil, policy: AccessPolicy())
+            client.subject = AccessSubject(.anonymous, address: nil, policy: AuthorizerSettings())
         }
         switch header.apiKey {
         case .streamsGroupHeartbeat: try heartbeat(exchange, client)

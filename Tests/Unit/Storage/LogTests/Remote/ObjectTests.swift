@@ -31,15 +31,15 @@ import Testing
     }
 
     @Test func `a start marker does not cover records of later leader epochs`() {
-        let mark = StartMark(Offset(1000), epoch: LeaderEpoch(3))
+        let mark = StartOffsetMarker(Offset(1000), epoch: LeaderEpoch(3))
         #expect(
-            StartMark("\(mark)") == mark && StartMark("start-3-1000") == nil
-                && StartMark("\(object(7, 90).name)") == nil)
+            StartOffsetMarker("\(mark)") == mark && StartOffsetMarker("start-3-1000") == nil
+                && StartOffsetMarker("\(object(7, 90).name)") == nil)
         for (next, expected) in [(500, 500), (1000, 1000), (2000, 1000)] as [(Int64, Int64)] {
             var epochs = LeaderEpochs()
-            epochs.learn(LeaderEpoch(3), at: .zero)
+            epochs.recordIfNewer(LeaderEpoch(3), at: .zero)
             #expect(mark.offset(in: epochs) == mark.offset)
-            epochs.learn(LeaderEpoch(4), at: Offset(next))
+            epochs.recordIfNewer(LeaderEpoch(4), at: Offset(next))
             #expect(mark.offset(in: epochs) == Offset(expected))
         }
     }
@@ -57,7 +57,7 @@ import Testing
             }
             let list = ObjectList(all)
             let has = { (offset: Offset) in all.contains { $0.name.base <= offset && offset < $0.usableEnd } }
-            let holes = list.holes(in: .zero..<Offset(70))
+            let holes = list.gaps(in: .zero..<Offset(70))
             let offsets = (0..<70).map { Offset($0) }
             for offset in offsets {
                 #expect(
@@ -123,15 +123,15 @@ import Testing
         #expect(
             again.startOffset == .zero && again.localStartOffset == Offset(16) && again.epochs.epoch(at: .zero) != nil)
         #expect(throws: LogReadError.self) {
-            try again.read(from: Offset(3), limit: Offset(30), maxCount: 1000, wholeFirst: true)
+            try again.read(from: Offset(3), limit: Offset(30), maxBytes: 1000, minOneBatch: true)
         }
 
         let other = Directory()
         let copy = try openLog(other.path, configuration).log
-        try copy.restart(at: try LogBeginning(decoding: try again.beginning(near: Offset(25)).encoded))
+        try copy.reset(at: try InitialLogState(decoding: try again.initialState(near: Offset(25)).encoded))
         let follower = try openLog(other.path, configuration).log
         #expect(follower.startOffset == .zero && follower.endOffset == Offset(24) && follower.epochs == again.epochs)
-        try again.leaveBucket()
+        try again.abandonRemoteRecords()
         #expect(
             try again.startOffset == Offset(16) && openLog(directory.path, configuration).log.startOffset == Offset(16))
     }

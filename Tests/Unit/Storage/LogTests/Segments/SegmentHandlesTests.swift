@@ -105,8 +105,7 @@ private final class OpenHookFileSystem: FileSystem {
         configuration.segmentBytes = 100
         var loader = LogLoader(
             partition: TopicPartition("t", 0), directory: directory.path, fileSystem: files,
-            configuration: configuration,
-            isClean: true, recoveryPoint: .zero, handles: SegmentHandles(limit: 1))
+            configuration: configuration, isClean: true, recoveryPoint: .zero, handles: SegmentHandles(limit: 1))
         let log = try loader.load()
         for number in 0..<10 { _ = try log.append([try makeBatch(["value \(number)"], timestamp: Int64(number))]) }
         try log.sync()

@@ -11,7 +11,7 @@ import Testing
 private struct OtherStore: SegmentStore {
     let directory: String
 
-    func open(_ base: Offset, kind: SegmentFileKind, mayChange: Bool) throws(StorageError) -> any File {
+    func open(_ base: Offset, kind: SegmentFileKind, isWritable mayChange: Bool) throws(StorageError) -> any File {
         try RealFileSystem().storage.open(path(base, kind: kind), mode: .read)
     }
 
@@ -19,7 +19,7 @@ private struct OtherStore: SegmentStore {
         FileManager.default.contents(atPath: path(base, kind: kind)).map { ByteSlice($0) }
     }
 
-    func lastChange(_ base: Offset) throws(StorageError) -> Timestamp? { Timestamp(milliseconds: 77) }
+    func lastModified(_ base: Offset) throws(StorageError) -> Timestamp? { Timestamp(milliseconds: 77) }
 
     func path(_ base: Offset, kind: SegmentFileKind) -> String { "\(directory)/\(kind)-\(base)" }
 }
@@ -43,6 +43,6 @@ private struct OtherStore: SegmentStore {
         let moved = Segment(sealedAt: local.sealedSize, base: .zero, in: other)
         #expect(try position > 0 && moved.scanStart(for: Offset(5)) == position)
         #expect(try largest.milliseconds == 1008 && moved.largestTimestamp() == largest)
-        #expect(try moved.abortedTransactions().isEmpty && moved.lastChange().milliseconds == 77)
+        #expect(try moved.abortedTransactions().isEmpty && moved.lastModified().milliseconds == 77)
     }
 }

@@ -56,7 +56,7 @@ import Testing
         let before = try Self.names(directory)
         #expect(throws: StorageError.self) { try openLog(directory.path, configuration, recoveryPoint: Offset(12)) }
         #expect(try Self.names(directory) == before)
-        #expect(try LogRepair.finishInterrupted(directory.path, fileSystem: RealFileSystem()).count == 1)
+        #expect(try LogRepair.recoverInterruptedSwaps(directory.path, fileSystem: RealFileSystem()).count == 1)
         #expect(try Data(contentsOf: URL(fileURLWithPath: logs[0] + ".swap.0.damaged")) == content)
         let log = try openLog(directory.path, configuration, recoveryPoint: Offset(12)).log
         #expect(log.view.segments.map(\.base.rawValue) == [0, 2, 4, 6, 8, 10])
@@ -71,7 +71,7 @@ import Testing
         try content.write(to: URL(fileURLWithPath: logs[0] + ".swap"))
         for path in logs[..<3] { try FileManager.default.removeItem(atPath: path) }
         let files = RealFileSystem()
-        #expect(try LogRepair.finishInterrupted(directory.path, fileSystem: files).count == 1)
+        #expect(try LogRepair.recoverInterruptedSwaps(directory.path, fileSystem: files).count == 1)
         var check = LogCheck(
             directory.path, fileSystem: files, isOnline: false, isClean: true, recoveryPoint: Offset(12))
         let report = try check.run()
@@ -94,7 +94,7 @@ import Testing
         try FileManager.default.removeItem(atPath: logs[2])
         let before = try Self.names(directory)
         let error = #expect(throws: StorageError.self) {
-            try LogRepair.finishInterrupted(directory.path, fileSystem: RealFileSystem())
+            try LogRepair.recoverInterruptedSwaps(directory.path, fileSystem: RealFileSystem())
         }
         #expect("\(try #require(error))".contains("Move one of the two"))
         #expect(try Self.names(directory) == before)

@@ -73,7 +73,7 @@ func readAll(_ log: PartitionLog, from offset: Offset = .zero, maxCount: Int = 1
     var values: [String] = []
     var next = offset
     while next < log.endOffset {
-        let read = try log.read(from: next, limit: log.endOffset, maxCount: maxCount, wholeFirst: true)
+        let read = try log.read(from: next, limit: log.endOffset, maxBytes: maxCount, minOneBatch: true)
         let region = try #require(read.region)
         let file = try #require(region.source as? any File)
         let bytes = try file.read(at: region.position, count: region.count)

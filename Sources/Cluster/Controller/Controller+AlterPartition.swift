@@ -1,0 +1,105 @@
+// Controller logic for AlterPartition, with which a partition leader requests an ISR change (KIP-497). Requests with a
+// stale partition epoch are rejected, so a leader cannot overwrite the result of an election.
+
+import Basics
+import ClusterImage
+package import KafkaProtocol
+
+extension Controller {
+    private typealias RequestedPartition = AlterPartitionRequest.PartitionData
+    private typealias PartitionResponse = AlterPartitionResponse.PartitionData
+
+    /// Handles AlterPartition. Each partition succeeds or fails independently.
+    package func alterPartition(_ request: AlterPartitionRequest) -> ControllerResult<AlterPartitionResponse> {
+        var decision = ControllerResult(response: AlterPartitionResponse())
+        let broker = NodeId(request.brokerId)
+        guard image.brokers[broker]?.epoch == request.brokerEpoch else {
+            decision.response.errorCode = .staleBrokerEpoch
+            return decision
+        }
+        var seen: Set<TopicPartition> = []
+        for topic in request.topics {
+            decision.response.topics.append(
+                AlterPartitionResponse.TopicData {
+                    $0.topicId = topic.topicId
+                    for requested in topic.partitions {
+                        let isFirst = seen.insert(TopicPartition("\(topic.topicId)", requested.partitionIndex)).inserted
+                        var response =
+                            isFirst
+                            ? alter(
+                                requested, topic: image.topics[topic.topicId], of: broker, records: &decision.records)
+                            : Controller.errorResponse(.invalidRequest)
+                        response.partitionIndex = requested.partitionIndex
+                        $0.partitions.append(response)
+                    }
+                })
+        }
+        return decision
+    }
+
+    private static func errorResponse(_ code: ErrorCode) -> PartitionResponse {
+        PartitionResponse { $0.errorCode = code }
+    }
+
+    private func alter(
+        _ requested: RequestedPartition, topic: TopicImage?, of broker: NodeId, records: inout [VersionedRecord]
+    ) -> PartitionResponse {
+        guard let topic else { return Controller.errorResponse(.unknownTopicId) }
+        guard let partition = topic.partitions[requested.partitionIndex] else {
+            return Controller.errorResponse(.unknownTopicOrPartition)
+        }
+        // Versions before 3 carry no broker epochs.
+        let members =
+            requested.newIsrWithEpochs.isEmpty
+            ? requested.newIsr.map { (id: NodeId($0), epoch: -1) }
+            : requested.newIsrWithEpochs.map { (id: NodeId($0.brokerId), epoch: $0.brokerEpoch) }
+        if let code = alterationError(for: requested, members: members, partition: partition, broker: broker) {
+            return Controller.errorResponse(code)
+        }
+        var change = change(of: partition, topic: topic)
+        change.inSync = members.map(\.id)
+        change.isRecovering = requested.leaderRecoveryState != 0
+        var after = partition
+        if let record = change.record(topic.id, index: requested.partitionIndex) {
+            records.append(VersionedRecord(.partitionChange(record), version: image.recordVersions.partition))
+            after.apply(record)
+            // Completing a reassignment may have moved leadership away from the sender.
+            if after.leader != broker { return Controller.errorResponse(.newLeaderElected) }
+        }
+        return PartitionResponse {
+            $0.leaderId = after.leader.rawValue
+            $0.leaderEpoch = after.leaderEpoch.rawValue
+            $0.isr = after.inSync.map(\.rawValue)
+            $0.leaderRecoveryState = after.isRecovering ? 1 : 0
+            $0.partitionEpoch = after.partitionEpoch
+        }
+    }
+
+    private func alterationError(
+        for requested: RequestedPartition, members: [(id: NodeId, epoch: Int64)], partition: PartitionImage,
+        broker: NodeId
+    ) -> ErrorCode? {
+        // A higher epoch means that the leader has heard from a newer active controller.
+        if requested.leaderEpoch > partition.leaderEpoch.rawValue { return .notController }
+        if requested.partitionEpoch > partition.partitionEpoch { return .notController }
+        if requested.leaderEpoch < partition.leaderEpoch.rawValue { return .fencedLeaderEpoch }
+        guard broker == partition.leader else { return .invalidRequest }
+        if requested.partitionEpoch < partition.partitionEpoch { return .invalidUpdateVersion }
+        let ids = members.map(\.id)
+        guard Set(ids).count == ids.count, ids.contains(partition.leader), ids.allSatisfy(partition.replicas.contains)
+        else {
+            return .invalidRequest
+        }
+        guard (0...1).contains(requested.leaderRecoveryState) else { return .invalidRequest }
+        let isRecovering = requested.leaderRecoveryState == 1
+        if isRecovering, ids.count > 1 || !partition.isRecovering { return .invalidRequest }
+        return members.contains { !isEligibleForIsr($0.id, epoch: $0.epoch) } ? .ineligibleReplica : nil
+    }
+
+    /// Whether a broker may join an ISR. It must not be fenced or shutting down (KIP-841), and `epoch` must match its
+    /// current registration (KIP-903).
+    private func isEligibleForIsr(_ id: NodeId, epoch: Int64) -> Bool {
+        guard isActive(id) else { return false }
+        return epoch == -1 || epoch == image.brokers[id]?.epoch
+    }
+}

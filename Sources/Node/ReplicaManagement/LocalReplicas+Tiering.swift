@@ -1,0 +1,137 @@
+// Local disk operations for tiered storage: applying local retention to uploaded segments, and aligning a new leader's
+// log with the bucket. The `Tiering` module schedules this work, and all of it runs on the thread pool.
+
+package import Basics
+import ClusterImage
+package import Configuration
+package import Environment
+package import Log
+package import Partitions
+import Synchronization
+
+/// States that all of a replica's records below `end` are in the bucket. Valid only while the log's truncation count
+/// and the ID under which its objects are stored remain unchanged.
+package struct UploadedRecords: Sendable {
+    let replica: Partition
+    package var end: Offset
+    let truncationCount: Int
+    let id: Uuid
+    let configuration: TieringConfiguration
+
+    package init(
+        _ replica: Partition, below end: Offset, truncationCount: Int, id: Uuid, configuration: TieringConfiguration
+    ) {
+        self.replica = replica
+        self.end = end
+        self.truncationCount = truncationCount
+        self.id = id
+        self.configuration = configuration
+    }
+
+    fileprivate func expiredEnd(at now: Timestamp) throws(StorageError) -> Offset? {
+        var local = LogConfiguration()
+        local.retentionMilliseconds = configuration.localRetentionMilliseconds
+        local.retentionBytes = configuration.localRetentionBytes
+        return try replica.log.localExpiry(local, now: now, uploaded: min(end, replica.highWatermark))
+    }
+}
+
+extension LocalReplicas {
+    /// Returns the offset below which local retention would delete segments, or nil if none have expired.
+    package func expiredLocalEnd(of uploaded: UploadedRecords) -> Offset? {
+        logFailure("cannot check a log for segments that the bucket has", id: uploaded.replica.id) {
+            () throws(StorageError) in
+            try uploaded.expiredEnd(at: maintenance.time())
+        } ?? nil
+    }
+
+    /// Deletes local segments that have been uploaded and are past local retention. Appends that queue up during a
+    /// segment roll resume on `loop`.
+    package func removeLocalCopies(of all: [UploadedRecords], appendingOn loop: any EventLoop) {
+        let now = maintenance.time()
+        let due = all.compactMap { uploaded -> (UploadedRecords, Offset)? in
+            let end = logFailure("cannot check a log for segments that the bucket has", id: uploaded.replica.id) {
+                () throws(StorageError) in
+                try localExpiry(of: uploaded, now: now, loop: loop)
+            }
+            return end.flatMap { $0 }.map { (uploaded, $0) }
+        }
+        // Checkpoint first, so that after a crash the replica does not restart below the offsets known to be in the
+        // bucket.
+        guard !due.isEmpty, tryWritingCheckpoints() else { return }
+        for (uploaded, end) in due {
+            _ = logFailure("cannot delete segments that the bucket has", id: uploaded.replica.id) {
+                () throws(StorageError) in
+                let log = uploaded.replica.log
+                let files = uploaded.replica.log.fileSystem
+                let paths = try log.removeLocalCopies(
+                    below: end, truncationCount: uploaded.truncationCount, id: uploaded.id)
+                maintenance.remove(files: paths, through: files, after: .zero)
+            }
+        }
+        maintenance.removeExpired()
+    }
+
+    private func localExpiry(of uploaded: UploadedRecords, now: Timestamp, loop: any EventLoop) throws(StorageError)
+        -> Offset?
+    {
+        let replica = uploaded.replica
+        guard let end = try uploaded.expiredEnd(at: now) else { return nil }
+        if end > replica.log.view.active.base { _ = try replica.rollIfIdle(appendingOn: loop) }
+        return end
+    }
+
+    /// Advances the log start offset of `replica` and schedules a checkpoint. The records below `offset` must be synced
+    /// or uploaded.
+    package func advanceStart(of replica: Partition, to offset: Offset) {
+        replica.log.advanceStart(to: min(offset, replica.highWatermark, replica.log.recoveryPoint))
+        scheduleCheckpoint()
+    }
+
+    /// Whether `replica` has been elected leader but is waiting for `beginBehindBucket`.
+    package func isAwaitingBucketCheck(_ replica: Partition) -> Bool {
+        replica.log.needsBucketCheck && state.withLock { $0.leadersAwaitingBucketCheck.contains(replica.id) }
+    }
+
+    /// Positions the log of `replica` after the records in the bucket, so that it can lead. The caller must then
+    /// reapply the metadata image.
+    package func resumeAfterTieredRecords(_ replica: Partition, beginning: InitialLogState?) throws(StorageError) {
+        guard try replica.resumeAfterRemoteRecords(beginning, appendingOn: loop(of: replica)) else { return }
+        state.withLock { state in
+            state.leadersAwaitingBucketCheck.remove(replica.id)
+            state.topicsToRetry.insert(replica.topicId)
+        }
+        scheduleCheckpoint()
+    }
+
+    /// Returns whether the elected `replica` may lead without checking the bucket first; if not, registers it for that
+    /// check. An unchecked leader could reuse offsets that already belong to tiered records.
+    func ensureBucketChecked(_ replica: Partition) -> Bool {
+        guard replica.log.needsBucketCheck, replica.log.configuration.remoteId != nil else {
+            replica.log.markBucketChecked()
+            return true
+        }
+        state.withLock { _ = $0.leadersAwaitingBucketCheck.insert(replica.id) }
+        return false
+    }
+
+    /// Requires one bucket check per unclean election, because the bucket may hold committed records that the new
+    /// leader lacks.
+    func requireBucketCheckIfUnclean(_ replica: Partition, partition: PartitionImage) {
+        guard partition.leader == localId, partition.isRecovering, partition.replicas.count > 1, replica.leader == nil,
+            replica.log.configuration.remoteId != nil
+        else { return }
+        let id = TopicIdPartition(replica.topicId, partition: replica.id.partition)
+        let compared = state.withLock { $0.bucketCheckEpochs.updateValue(partition.leaderEpoch, forKey: id) }
+        if compared != partition.leaderEpoch { replica.log.requireBucketCheck() }
+    }
+
+    /// Drops the tiered records from the log if tiered storage has been disabled for the topic.
+    func dropTieredRecordsIfDisabled(_ replica: Partition, configuration: TopicConfiguration) {
+        guard configuration.tiering == nil, replica.log.view.hasRemoteRecords else { return }
+        _ = logFailure("cannot give up the records in the bucket", id: replica.id) { () throws(StorageError) in
+            try replica.log.abandonRemoteRecords()
+        }
+        scheduleCheckpoint()
+    }
+}

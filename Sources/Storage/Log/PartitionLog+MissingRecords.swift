@@ -1,0 +1,113 @@
+// Detects records that a log has lost since the node last ran, and fills offsets that no replica can restore with empty
+// batches.
+
+package import Basics
+import Bytes
+import Environment
+import Records
+import Synchronization
+
+/// The state of a log as recorded by the node's previous run.
+package struct PreviousLogState: Sendable {
+    /// The log's fingerprint at the clean shutdown; nil after a crash.
+    package var fingerprint: LogFingerprint?
+    /// The log was synced below this offset.
+    package var recoveryPoint: Offset
+    /// The log was compacted, which leaves gaps between segments.
+    package var isCompacted: Bool
+    /// Records that were missing already.
+    package var missing: MissingRecords?
+
+    package init(fingerprint: LogFingerprint?, recoveryPoint: Offset, isCompacted: Bool, missing: MissingRecords?) {
+        self.fingerprint = fingerprint
+        self.recoveryPoint = recoveryPoint
+        self.isCompacted = isCompacted
+        self.missing = missing
+    }
+}
+
+extension PartitionLog {
+    /// Returns the records lost since `previous` was recorded, or nil if there are none. Blocks on disk I/O.
+    package func missing(since previous: PreviousLogState) throws(StorageError) -> MissingRecords? {
+        if let fingerprint = previous.fingerprint, fingerprint == self.fingerprint {
+            return stillMissing(previous.missing)
+        }
+        let accepted = previous.missing?.state == .accepted ? previous.missing?.ranges ?? [] : []
+        var ranges = previous.isCompacted ? [] : try gaps().filter { gap in !accepted.contains { $0.overlaps(gap) } }
+        let end = endOffset
+        let previousEnd = max(previous.fingerprint?.end ?? .zero, previous.recoveryPoint)
+        if end < previousEnd { ranges.append(end..<previousEnd) }
+        // The fingerprint changed although no offsets are missing, so any record may differ.
+        if ranges.isEmpty, let fingerprint = previous.fingerprint { ranges = [fingerprint.start..<fingerprint.end] }
+        return MissingRecords(ranges) ?? stillMissing(previous.missing)
+    }
+
+    /// The missing records that the log has not fetched from its leader yet.
+    private func stillMissing(_ previous: MissingRecords?) -> MissingRecords? {
+        guard let previous, previous.state == .refilling else { return previous }
+        return endOffset < previous.end ? MissingRecords([endOffset..<previous.end], state: .refilling) : nil
+    }
+
+    /// Offsets between two segments that no batch covers.
+    package func gaps() throws(StorageError) -> [Range<Offset>] {
+        let view = view
+        var found: [Range<Offset>] = []
+        for index in view.segments.indices.dropLast() {
+            let next = view.segments[index + 1].base
+            guard next > view.startOffset, let end = try endOffset(of: index, in: view), end < next else { continue }
+            found.append(max(end, view.startOffset)..<next)
+        }
+        return found
+    }
+
+    /// The offset after the last batch of a segment; nil if a batch cannot be read, which other checks report.
+    private func endOffset(of index: Int, in view: ReadView) throws(StorageError) -> Offset? {
+        let segment = view.segments[index]
+        let size = view.size(of: index)
+        guard size > 0 else { return segment.base }
+        let scratch = Memory(capacity: BatchHeader.size)
+        var position = try segment.indexedPosition(before: size, mayWait: true)
+        var end: Offset?
+        while position < size {
+            do throws(StorageError) {
+                guard let header = try segment.header(at: position, end: size, scratch: scratch) else { return nil }
+                end = header.nextOffset
+                position += header.byteCount
+            } catch .corrupt {
+                return nil
+            }
+        }
+        return end
+    }
+
+    /// The maximum number of offsets that one batch can span.
+    private static let maxBatchOffsets = Int64(Int32.max) + 1
+    /// The maximum number of batches that one `fill` call appends.
+    private static let maxFillBatches: Int64 = 16
+
+    /// Appends empty batches up to `offset`, so that offsets a consumer may have read are never reused. If
+    /// `maxFillBatches` batches cannot span the distance (for example, with a corrupt recovery point), a gap is left
+    /// before them.
+    ///
+    /// No other append may be in progress. The caller must sync the log and write the recovery point checkpoint before
+    /// the next append.
+    package func fill(upTo offset: Offset, at now: Instant) throws(StorageError) {
+        while endOffset < offset {
+            let base = max(endOffset, offset + -PartitionLog.maxFillBatches * PartitionLog.maxBatchOffsets)
+            var builder = RecordBatchBuilder(baseOffset: base, capacity: 0)
+            builder.leaderEpoch = epochs.latest ?? LeaderEpoch(0)
+            builder.lastOffsetDelta = Int32(clamping: offset - base - 1)
+            guard let batch = (try? builder.finish()).flatMap(RecordBatch.init) else {
+                preconditionFailure("a batch without compression can be made")
+            }
+            var plan = planReplicated([batch], at: now)
+            do throws(StorageError) {
+                try write(&plan)
+            } catch {
+                rollBack(plan)
+                throw error
+            }
+            publish(plan)
+        }
+    }
+}

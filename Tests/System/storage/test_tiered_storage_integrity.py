@@ -1,0 +1,144 @@
+"""Integrity of tiered storage.
+
+Incorrect listings, lost objects, corrupt batches and misconfigured brokers must not delete records or silently stop the
+backup.
+"""
+import time
+
+import pytest
+from bucket_faults_fixtures import fill, health
+from bucket_fixtures import QUICK, create, key, wait_until_offloaded, make_tiered, node, offset, read, restart, send, store  # noqa: F401
+from harness import free_port, until
+from quorum_fixtures import cluster, make_node  # noqa: F401
+from share_groups import martlet
+
+# ruff: noqa: F811
+
+
+def start_three(make_node, store, **first_node):
+    """Starts three nodes, with node 3 as the controller."""
+    controller = free_port()
+    settings = dict(setting.split("=") for setting in store.settings + QUICK)
+    settings["controller.quorum.voters"] = f"3@127.0.0.1:{controller}"
+    nodes = [make_node(None, **settings | first_node), make_node(None, **settings), make_node(controller, **settings)]
+    for member in nodes:
+        member.start()
+    until(lambda: all(" broker started " in node.log.read_text() for node in nodes))
+    return nodes
+
+
+def is_healthy(node):
+    return martlet(node, "cluster", "health", check=False).returncode == 0
+
+
+def test_objects_temporarily_missing_from_listings_are_readable_again(node, store):
+    fill(node)
+    hidden = store.remove(store.names(".log"))
+    restart(node)
+    until(lambda: "finds 400 records of topic t neither" in health(node))
+    store.put(hidden)
+    restart(node)
+    assert read(node, "t") == list(range(400)) and store.names(".log") == sorted(hidden)
+
+
+def test_retention_continues_past_a_lost_object(node, store):
+    fill(node)
+    store.remove(store.names(".log")[:1])
+    restart(node)
+    martlet(node, "topic", "set", "t", "retention.ms=1", "-y")
+    until(lambda: not store.names(".log"))
+
+
+@pytest.mark.parametrize("lost", [".log", "/facts/"])
+def test_lost_object_is_uploaded_again_before_its_local_segment_is_deleted(node, store, lost):
+    create(node, "t")
+    martlet(node, "topic", "unset", "t", "local.retention.ms")
+    send(node, "t", range(400))
+    until(lambda: offset(node, "t", -5) == 399 and store.names("/topics/"))
+    store.remove(store.names(lost)[1:2] + store.names("/topics/"))
+    martlet(node, "topic", "set", "t", "local.retention.ms=1", "-y")
+    wait_until_offloaded(node, "t")
+    assert read(node, "t") == list(range(400))
+    until(lambda: store.names("/topics/"))
+
+
+@pytest.mark.parametrize("damage", ["base offset", "cut"])
+def test_corruption_not_covered_by_a_checksum_is_an_error(node, store, damage):
+    fill(node)
+    name = store.names(".log")[1]
+    content = bytearray(store.objects[name])
+    second_batch = 12 + int.from_bytes(content[8:12])
+    content[second_batch + 5] ^= 1
+    store.put({name: bytes(content[:second_batch] if damage == "cut" else content)})
+    assert martlet(node, "consume", "t", "--offset", "0", "-e", check=False).returncode != 0
+    assert "an object is damaged" in node.log.read_text()
+    until(lambda: not is_healthy(node))
+
+
+@pytest.mark.parametrize("error", [(501, "NotImplemented"), (412, "PreconditionFailed")])
+def test_a_store_without_conditional_writes_works(store, make_tiered, error):
+    store.conditional_error = error
+    node = make_tiered(store)
+    fill(node)
+    tokens = set()
+    until(lambda: tokens.add(store.objects[store.names("/owner")[0]]) or len(tokens) > 1)
+    assert "rejects conditional writes" in node.log.read_text()
+
+
+def test_an_upload_that_the_store_drops_is_reported(node, store):
+    store.fault = lambda method, name: (200, "InternalError") if method == "PUT" and name.endswith(".log") else None
+    create(node, "t")
+    send(node, "t", range(200))
+    until(lambda: "is not in the store's listing" in health(node))
+    assert not is_healthy(node) and offset(node, "t", -4) == 0
+    store.fault = lambda *_: None
+    wait_until_offloaded(node, "t")
+    assert is_healthy(node)
+
+
+def test_max_timestamp_is_found_after_delete_records_within_an_object(node):
+    now = int(time.time() * 1000)
+    create(node, "t")
+    send(node, "t", range(10), now - 1000)
+    send(node, "t", range(10, 300), now - 60_000)
+    wait_until_offloaded(node, "t")
+    # As with local storage, a deleted record's timestamp is still considered until its whole chunk is deleted.
+    for start, expected in [(10, [9, 299]), (100, [299])]:
+        martlet(node, "topic", "delete-records", "t", "--offset", str(start), "--execute")
+        assert offset(node, "t", -3) in expected
+
+
+@pytest.mark.parametrize("mistake", [{"remote.log.storage.system.enable": "false"}, {"rsm.config.storage.s3.bucket.name": "typo"}])
+def test_one_misconfigured_broker_does_not_stop_the_backup(make_node, store, mistake):
+    _, two, _ = start_three(make_node, store, **mistake)
+    create(two, "t", "--replica-assignment", "2:3")
+    send(two, "t", range(200))
+    until(lambda: store.names(".log") and store.names("/topics/"))
+    until(lambda: "broker 1 has a problem with the bucket" in health(two))
+
+
+def test_uploads_skip_a_corrupt_batch_and_the_next_leader_uploads_it(make_node, store):
+    one, two, _ = start_three(make_node, store)
+    martlet(one, "topic", "create", "t", "--replica-assignment", "1:2", "-c", "internal.segment.bytes=30000")
+    send(one, "t", range(400))
+    with open(sorted(one.folder.glob("t-0/*.log"))[1], "r+b") as segment:
+        segment.seek(100)
+        segment.write(b"?")
+    martlet(one, "topic", "set", "t", "remote.storage.enable=true", "local.retention.ms=1", "-y")
+    until(lambda: offset(one, "t", -5) == 399 and "because its copy is damaged" in health(one))
+    one.kill()
+    wait_until_offloaded(two, "t")
+    assert read(two, "t") == list(range(400))
+
+
+def test_unclean_leader_continues_from_the_remote_end_offset(make_node, store):
+    one, two, three = start_three(make_node, store)
+    create(three, "t", "--replica-assignment", "1:2", "-c", "unclean.leader.election.enable=true")
+    send(one, "t", range(100))
+    two.kill()
+    send(one, "t", range(100, 400))
+    wait_until_offloaded(one, "t")
+    one.kill()
+    two.start()
+    until(lambda: two.log.read_text().count(" broker started ") == 2 and offset(two, "t", -1))
+    assert read(two, "t") == list(range(400))
