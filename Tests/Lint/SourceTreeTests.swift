@@ -86,7 +86,7 @@ import Testing
     }
 
     @Test func `every declared setting is in its file's list`() {
-        let files = Tree.sources.filter { $0.path.contains("/Configuration/Keys/") }
+        let files = Tree.swift("Sources/Base/Configuration/Keys")
         #expect(!files.isEmpty)
         for file in files {
             let words = file.lines.flatMap { $0.split(separator: " ") }
