@@ -26,15 +26,15 @@ def pytest_collection_modifyitems(items):
 @pytest.fixture
 def make_broker_on():
     """Returns a factory that starts a broker on a given data directory. The brokers are killed when the test ends."""
-    made = []
+    created = []
 
-    def make(folder, *settings, environment=None):
-        broker = Broker(folder, settings, environment)
-        made.append(broker)
+    def make(directory, *settings, environment=None):
+        broker = Broker(directory, settings, environment)
+        created.append(broker)
         return broker.start()
 
     yield make
-    for broker in made:
+    for broker in created:
         if broker.is_running():
             broker.kill()
 

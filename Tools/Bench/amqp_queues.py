@@ -98,9 +98,9 @@ def load(port, names, rate, seconds):
     return sent, latencies
 
 
-def start(side, directory, port):
+def start(server_kind, directory, port):
     """Starts a broker. Its environment contains the directory path, which lets `processes` find it."""
-    if side == "Martlet":
+    if server_kind == "Martlet":
         args, settings = [BINARY, "broker"], {
             "KAFKA_LISTENERS": f"PLAINTEXT://127.0.0.1:{free_port()}", "KAFKA_LOG_DIRS": f"{directory}/data",
             "MARTLET_AMQP_LISTENERS": f"AMQP://127.0.0.1:{port}"}
@@ -126,7 +126,7 @@ def processes(directory):
     return found
 
 
-def run_once(side, count, rate):
+def run_once(server_kind, count, rate):
     """Measures a fresh broker. Returns messages/s, CPU µs per message, resident and anonymous MiB, and p99 confirm latency."""
     port, names = free_port(), [f"q{number}" for number in range(count)]
     # Flush the disk writes left over from the previous run.
@@ -136,14 +136,14 @@ def run_once(side, count, rate):
     with open(BINARY, "rb") as program:
         os.posix_fadvise(program.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as directory:
-        process = start(side, directory, port)
+        process = start(server_kind, directory, port)
         try:
             while True:
                 try:
                     Connection(port).socket.close()
                     break
                 except ConnectionError:
-                    assert process.poll() is None, f"{side} has ended"
+                    assert process.poll() is None, f"{server_kind} has ended"
                     time.sleep(0.1)
             broker = max(processes(directory), key=resident)
             load(port, names, rate, 1)
@@ -157,15 +157,15 @@ def run_once(side, count, rate):
 
 
 def measure():
-    sides = ["RabbitMQ", "Martlet"] if RABBITMQ else ["Martlet"]
+    server_kinds = ["RabbitMQ", "Martlet"] if RABBITMQ else ["Martlet"]
     print("| | messages/s | CPU µs a message | MiB resident | MiB of these without files | p99 of confirms, ms |")
     print("| --- |" + " ---: |" * 5)
     for count, rate in CASES:
-        rounds = [{side: run_once(side, count, rate) for side in sides} for _ in range(ROUNDS)]
-        for side in sides:
-            speed, *others = map(statistics.median, zip(*(each[side] for each in rounds), strict=True))
+        rounds = [{server_kind: run_once(server_kind, count, rate) for server_kind in server_kinds} for _ in range(ROUNDS)]
+        for server_kind in server_kinds:
+            speed, *others = map(statistics.median, zip(*(each[server_kind] for each in rounds), strict=True))
             cells = [f"{speed:,.0f}", *(f"{other:.1f}" for other in others)]
-            print(f"| {side}, {count} queue{'s' * (count > 1)} | {' | '.join(cells)} |", flush=True)
+            print(f"| {server_kind}, {count} queue{'s' * (count > 1)} | {' | '.join(cells)} |", flush=True)
 
 
 PARTS = {"amqp": measure}

@@ -13,7 +13,7 @@ import tempfile
 import threading
 import time
 
-from measuring import BINARY, OTHER, QUESTION, TOOLS, Server, free_port, rounds, run_load, sides
+from measuring import BINARY, OTHER, API_VERSIONS_REQUEST, TOOLS, Server, free_port, rounds, run_load, server_kinds
 
 
 def batches(kind, records, count, label):
@@ -75,7 +75,7 @@ def connect(server, count):
     memory, cpu = server.memory()[0], server.cpu()
     connections = [socket.create_connection(("127.0.0.1", server.port)) for _ in range(count)]
     for connection in connections:
-        connection.sendall(QUESTION)
+        connection.sendall(API_VERSIONS_REQUEST)
     for connection in connections:
         connection.recv(10)
     used = server.memory()[0] - memory, server.cpu() - cpu
@@ -147,7 +147,7 @@ def cold_reads(kind):
     """Measures produce latency while a consumer reads 2 GB that are not in the page cache."""
     server = Server(kind, 65, 65 * 32000 * 1000)
     server.load("produce", 4, 5, 65, 1000, 32000, 0)
-    forget(server.folder)
+    forget(server.directory)
     reader = subprocess.Popen([TOOLS / "load", "fetch", str(server.port), "bench", "1048576", "2000000000", "200000000"],
                               stdout=subprocess.PIPE, text=True)
     paced = server.load("produce", 1, 1, 65, 10, 8000, 1000)
@@ -173,7 +173,7 @@ def startup(kind):
         while True:
             try:
                 with socket.create_connection(("127.0.0.1", port)) as connection:
-                    connection.sendall(QUESTION)
+                    connection.sendall(API_VERSIONS_REQUEST)
                     if connection.recv(10):
                         break
             except OSError:
@@ -215,13 +215,13 @@ def program(kind):
 
 
 PARTS = {
-    "batches": lambda: rounds(lambda kind: batches(kind, 65, 20000, "64 KiB"), sides()),
-    "large-batches": lambda: rounds(lambda kind: batches(kind, 1000, 1300, "1 MB"), sides()),
-    "single-records": lambda: rounds(single_records, sides()),
-    "readers": lambda: rounds(cached_reads, sides()),
-    "cold-readers": lambda: rounds(cold_reads, sides()),
-    "start": lambda: rounds(startup, sides()[1:]),
-    "librdkafka": lambda: rounds(librdkafka, sides()[1:]),
-    "end-to-end": lambda: rounds(end_to_end, sides()[1:]),
-    "connections": lambda: rounds(scale, sides()[1:]),
+    "batches": lambda: rounds(lambda kind: batches(kind, 65, 20000, "64 KiB"), server_kinds()),
+    "large-batches": lambda: rounds(lambda kind: batches(kind, 1000, 1300, "1 MB"), server_kinds()),
+    "single-records": lambda: rounds(single_records, server_kinds()),
+    "readers": lambda: rounds(cached_reads, server_kinds()),
+    "cold-readers": lambda: rounds(cold_reads, server_kinds()),
+    "start": lambda: rounds(startup, server_kinds()[1:]),
+    "librdkafka": lambda: rounds(librdkafka, server_kinds()[1:]),
+    "end-to-end": lambda: rounds(end_to_end, server_kinds()[1:]),
+    "connections": lambda: rounds(scale, server_kinds()[1:]),
 }

@@ -68,7 +68,7 @@ def pinned(process, cores):
 def p99_with_consumer(node, topic):
     """Returns the p99 produce latency in microseconds while 1.2 GB of `topic` are read at 200 MB/s with a cold page cache."""
     node.stop()
-    forget(pathlib.Path(node.folder).parent)
+    forget(pathlib.Path(node.directory).parent)
     node.start()
     load(node, "produce", "small", 1, 1, 65, 10, 100, 1000)
     args = [TOOLS / "load", "fetch", node.address.split(":")[1], topic, "1048576", "1200000000", "200000000"]
@@ -102,7 +102,7 @@ def throughput(kind):
         row(f"{kind}: {GIGABYTES:g} GB written and uploaded, with five kills: MB/s",
             round(GIGABYTES * 1000 / (time.monotonic() - started)))
         row(f"{kind}: MiB on the disk, at most / at the end", f"{peak_mib} / {node.disk()}")
-        forget(pathlib.Path(node.folder).parent)
+        forget(pathlib.Path(node.directory).parent)
         read = load(node, "fetch", "old", 1 << 20, int(GIGABYTES * 1e9), 0)
         row(f"{kind}: all read from the start: MB/s", round(read["bytes"] / read["seconds"] / 1e6))
         row(f"{kind}: MiB of memory after that", round(node.memory("RssAnon")))
@@ -123,7 +123,7 @@ def many_partitions(kind):
             producer.produce("many", bytes(1000), partition=partition)
         assert producer.flush(300) == 0
         del producer
-        while len(list(pathlib.Path(node.folder).glob("many-*/local-start-offset"))) < PARTITIONS:
+        while len(list(pathlib.Path(node.directory).glob("many-*/local-start-offset"))) < PARTITIONS:
             time.sleep(5)
         node.stop()
         started = time.monotonic()

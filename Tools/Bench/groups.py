@@ -297,7 +297,7 @@ def compare_with_baseline(label, broker, pool, frames, interval):
     broker_cpu, memory = cpu_percent(broker, pool, frames, interval), broker.memory()
     pool.close()
     broker.end()
-    baseline = measuring.Server("floor-heartbeats")
+    baseline = measuring.Server("baseline-heartbeats")
     idle = ConnectionPool(baseline, count)
     row(f"{label}: % of a core", broker_cpu, cpu_percent(baseline, idle, frames, interval))
     row("after that: VmRSS MiB", memory)
@@ -305,15 +305,15 @@ def compare_with_baseline(label, broker, pool, frames, interval):
     baseline.end()
 
 
-def cpu_percent(side, connections, frames, interval):
+def cpu_percent(server_kind, connections, frames, interval):
     """Returns the CPU usage in each of ROUNDS rounds, as a percentage of one core."""
     used = []
     for _ in range(ROUNDS):
         # Warm up, so that every member was recently active and is on at least its third heartbeat.
         paced(connections, frames, interval, 2 * interval)
-        before, started = side.cpu(), time.monotonic()
+        before, started = server_kind.cpu(), time.monotonic()
         paced(connections, frames, interval, SECONDS)
-        used.append((side.cpu() - before) / (time.monotonic() - started) * 100)
+        used.append((server_kind.cpu() - before) / (time.monotonic() - started) * 100)
     return used
 
 

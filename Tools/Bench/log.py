@@ -47,7 +47,7 @@ class Node:
         while True:
             try:
                 with socket.create_connection(("127.0.0.1", self.port)) as connection:
-                    connection.sendall(bench.QUESTION)
+                    connection.sendall(bench.API_VERSIONS_REQUEST)
                     if connection.recv(4):
                         return time.monotonic() - started, self.cpu()
             except OSError:
@@ -196,14 +196,14 @@ def spread(partitions):
     """Returns the CPU seconds per GB of the C baseline and the broker for 64 KiB batches spread over `partitions`."""
     directory = pathlib.Path(tempfile.mkdtemp(prefix="martlet-bench-"))
     port = bench.free_port()
-    baseline = subprocess.Popen([bench.TOOLS / "floor", str(port), directory / "log", str(RECORDS), str(partitions)])
+    baseline = subprocess.Popen([bench.TOOLS / "baseline", str(port), directory / "log", str(RECORDS), str(partitions)])
     node = Node()
     node.start()
     node.create("bench", partitions)
     costs = []
-    for side, target in [("floor", port), ("broker", node.port)]:
+    for server_kind, target in [("baseline", port), ("broker", node.port)]:
         server = bench.Server.__new__(bench.Server)
-        server.process, server.port = (baseline if side == "floor" else node.process), target
+        server.process, server.port = (baseline if server_kind == "baseline" else node.process), target
         while True:
             try:
                 socket.create_connection(("127.0.0.1", target)).close()
@@ -276,4 +276,4 @@ def recovery():
 
 
 PARTS = {"partitions": many_partitions, "growth": growth, "scrapes": scrapes, "round-robin": round_robin, "fsync": group_commit,
-         "large-records": lambda: bench.rounds(large_records, bench.sides()), "recovery": recovery}
+         "large-records": lambda: bench.rounds(large_records, bench.server_kinds()), "recovery": recovery}

@@ -2,7 +2,7 @@
 
 Broker CPU is the user plus system time reported by the kernel. The servers run alternately on one machine and receive the
 same requests from the same load generator. The generator shares their cores, so throughput figures describe the whole
-machine. "floor" is the name of the C baseline.
+machine.
 """
 import json
 import os
@@ -26,15 +26,15 @@ HAS_OTHER = bool(OTHER or PEER)
 ROUNDS = int(os.environ.get("ROUNDS", "5"))
 # Time budget per benchmark. A round is not started if it would exceed the budget.
 PART_SECONDS = 270
-QUESTION = bytes.fromhex("0000000e00120000000000010004") + b"load"
+API_VERSIONS_REQUEST = bytes.fromhex("0000000e00120000000000010004") + b"load"
 TICK = os.sysconf("SC_CLK_TCK")
 
 
 def build():
     TOOLS.mkdir(parents=True, exist_ok=True)
     tls = ["-lssl", "-lcrypto"]
-    for name, source, flags in [("floor", "floor", []), ("floor-tls", "floor", ["-DWITH_TLS", *tls]),
-                                ("floor-heartbeats", "floor-heartbeats", []), ("load", "load", tls)]:
+    for name, source, flags in [("baseline", "baseline", []), ("baseline-tls", "baseline", ["-DWITH_TLS", *tls]),
+                                ("baseline-heartbeats", "baseline-heartbeats", []), ("load", "load", tls)]:
         subprocess.run(["gcc", "-O2", "-Wall", "-msse4.2" if platform.machine() == "x86_64" else "-march=armv8-a+crc",
                         "-I", ROOT / "Sources/Base/C/CLinux/include", "-o", TOOLS / name, ROOT / f"Tools/Bench/{source}.c",
                         ROOT / "Sources/Base/C/CLinux/crc32c.c", ROOT / "Sources/Base/C/CLinux/transfers.c",
@@ -83,9 +83,9 @@ def run_load(kind, port, topic, *arguments, **variables):
     return json.loads(subprocess.run(args, stdout=subprocess.PIPE, check=True, timeout=600, env=os.environ | variables).stdout)
 
 
-def sides():
+def server_kinds():
     """Returns the servers to compare in benchmarks that have a C baseline."""
-    return ["floor", "other", "martlet"] if OTHER else ["floor", "martlet"]
+    return ["baseline", "other", "martlet"] if OTHER else ["baseline", "martlet"]
 
 
 class Server:
@@ -94,25 +94,25 @@ class Server:
     def __init__(self, kind, records=1, size=1 << 28, key=None, settings=()):
         """`size` is the number of bytes this run will write. `key`, a file with a private key and certificate, enables TLS."""
         settle(size)
-        self.folder = pathlib.Path(tempfile.mkdtemp(prefix="martlet-bench-"))
+        self.directory = pathlib.Path(tempfile.mkdtemp(prefix="martlet-bench-"))
         self.port = free_port()
         program = OTHER if kind == "other" else BINARY
-        if kind == "floor":
-            command = [TOOLS / ("floor-tls" if key else "floor"), str(self.port), self.folder / "log", str(records)]
-        elif kind == "floor-heartbeats":
+        if kind == "baseline":
+            command = [TOOLS / ("baseline-tls" if key else "baseline"), str(self.port), self.directory / "log", str(records)]
+        elif kind == "baseline-heartbeats":
             command = [TOOLS / kind, str(self.port)]
         else:
-            settings = [f"listeners={'SSL' if key else 'PLAINTEXT'}://127.0.0.1:{self.port}", f"log.dirs={self.folder / 'data'}",
+            settings = [f"listeners={'SSL' if key else 'PLAINTEXT'}://127.0.0.1:{self.port}", f"log.dirs={self.directory / 'data'}",
                         *settings, *([f"ssl.keystore.location={key}"] if key else [])]
             command = [program, "broker", *(word for setting in settings for word in ("--set", setting))]
-        self.process = subprocess.Popen(command, stderr=subprocess.DEVNULL, env=os.environ | {"FLOOR_KEY": str(key)})
+        self.process = subprocess.Popen(command, stderr=subprocess.DEVNULL, env=os.environ | {"BASELINE_KEY": str(key)})
         while True:
             try:
                 socket.create_connection(("127.0.0.1", self.port)).close()
                 break
             except OSError:
                 time.sleep(0.001)
-        if not kind.startswith("floor"):
+        if not kind.startswith("baseline"):
             tls_options = ["-X", "security.protocol=SSL", "-X", f"ssl.ca.location={key}"] if key else []
             subprocess.run([program, "topic", "create", "bench", "--partitions", "1", "--replication-factor", "1",
                             "-b", f"127.0.0.1:{self.port}", *tls_options], check=True, capture_output=True)
@@ -131,7 +131,7 @@ class Server:
     def end(self):
         self.process.kill()
         self.process.wait()
-        shutil.rmtree(self.folder, ignore_errors=True)
+        shutil.rmtree(self.directory, ignore_errors=True)
 
 
 def rounds(run_once, kinds=("martlet",)):
@@ -153,7 +153,7 @@ def head():
     """Prints the machine description and the table header that all benchmarks share."""
     model = next((line.split(":")[1].strip() for line in open("/proc/cpuinfo") if line.startswith("model name")), "")
     print(f"{os.cpu_count()} cores ({model}), Linux {platform.release()}; medians (lowest to highest) of up to {ROUNDS} rounds.\n")
-    columns = ["figure", "floor", "other", "martlet", "to the floor", "to the other"]
+    columns = ["figure", "baseline", "other", "martlet", "to the baseline", "to the other"]
     columns = [name for name in columns if HAS_OTHER or "other" not in name]
     print(f"| {' | '.join(columns)} |\n| --- |{' ---: |' * (len(columns) - 1)}", flush=True)
 
@@ -169,14 +169,14 @@ def cell(values):
     return median if len(values) == 1 else f"{median} ({number(min(values))} to {number(max(values))})"
 
 
-def row(metric, martlet, floor=None, other=None):
+def row(metric, martlet, baseline=None, other=None):
     """Prints a table row. Each server's argument is a single value or a list with one value per round."""
-    martlet, floor, other = ([side] if isinstance(side, (int, float)) else side for side in (martlet, floor, other))
+    martlet, baseline, other = ([side] if isinstance(side, (int, float)) else side for side in (martlet, baseline, other))
 
     def ratio(side):
         return f"{statistics.median(martlet) / statistics.median(side):.2f}" if side and statistics.median(side) else ""
 
-    cells = [metric, cell(floor), cell(other), cell(martlet), ratio(floor), ratio(other)]
+    cells = [metric, cell(baseline), cell(other), cell(martlet), ratio(baseline), ratio(other)]
     if not HAS_OTHER:
         cells = [cells[column] for column in (0, 1, 3, 4)]
     print(f"| {' | '.join(cells)} |", flush=True)

@@ -19,14 +19,14 @@ NAMES = [f"queue.q{number}" for number in range(QUEUES)]
 
 
 class Node:
-    def __init__(self, folder, *settings):
-        self.folder, self.address = folder, f"127.0.0.1:{free_port()}"
+    def __init__(self, directory, *settings):
+        self.directory, self.address = directory, f"127.0.0.1:{free_port()}"
         self.flags = [word for setting in settings for word in ("--set", setting)]
 
     def start(self, queue=None):
         """Starts the broker. Returns the seconds until it is ready and `queue`, if given, responds."""
         started = time.monotonic()
-        args = [BINARY, "broker", "--set", f"listeners=PLAINTEXT://{self.address}", "--set", f"log.dirs={self.folder}"]
+        args = [BINARY, "broker", "--set", f"listeners=PLAINTEXT://{self.address}", "--set", f"log.dirs={self.directory}"]
         self.process = subprocess.Popen(args + self.flags, stderr=subprocess.PIPE, text=True)
         while "started" not in (line := self.process.stderr.readline()):
             assert line, "the broker has ended"
@@ -47,7 +47,7 @@ class Node:
             return next(int(line.split()[1]) for line in status if line.startswith(field)) / 1024
 
     def disk(self):
-        return int(subprocess.run(["du", "-sm", self.folder], capture_output=True, text=True).stdout.split()[0])
+        return int(subprocess.run(["du", "-sm", self.directory], capture_output=True, text=True).stdout.split()[0])
 
 
 def fill_and_drain(node, names):
@@ -73,8 +73,8 @@ def measure():
     def row(text, value):
         print(f"| {text} | {value:,.1f} |", flush=True)
 
-    with tempfile.TemporaryDirectory() as folder:
-        node = Node(folder)
+    with tempfile.TemporaryDirectory() as directory:
+        node = Node(directory)
         node.start()
         try:
             started = time.monotonic()

@@ -73,24 +73,24 @@ def documented_commands(name):
 
 
 class Migration:
-    def __init__(self, folder, stack):
-        self.folder, self.stack = folder, stack
+    def __init__(self, directory, stack):
+        self.directory, self.stack = directory, stack
         first = int(os.environ.get("RABBITMQ_PORT", "0"))
         self.old_port, distribution, self.epmd_port = range(first, first + 3) if first else [free_port() for _ in range(3)]
         self.new_port, kafka = free_port(), free_port()
         self.old, self.new = (f"amqp://shop:{PASSWORD}@127.0.0.1:{port}/shop" for port in (self.old_port, self.new_port))
-        (folder / "bin").mkdir()
-        (folder / "bin/martlet").symlink_to(BINARY.resolve())
-        (folder / "shop.py").write_text(APPLICATION)
-        (folder / "done.txt").touch()
-        paths = [folder / "bin", os.path.dirname(sys.executable), os.path.dirname(os.environ["RABBITMQ"]), os.environ["PATH"]]
+        (directory / "bin").mkdir()
+        (directory / "bin/martlet").symlink_to(BINARY.resolve())
+        (directory / "shop.py").write_text(APPLICATION)
+        (directory / "done.txt").touch()
+        paths = [directory / "bin", os.path.dirname(sys.executable), os.path.dirname(os.environ["RABBITMQ"]), os.environ["PATH"]]
         loopback = "-kernel inet_dist_use_interface {127,0,0,1} +sbwt none +sbwtdcpu none +sbwtdio none"
         self.variables = os.environ | {
-            "HOME": str(folder), "PATH": ":".join(map(str, paths)), "OLD": self.old, "NEW": self.new, "LANG": "C.UTF-8",
+            "HOME": str(directory), "PATH": ":".join(map(str, paths)), "OLD": self.old, "NEW": self.new, "LANG": "C.UTF-8",
             "ERL_EPMD_ADDRESS": "127.0.0.1", "ERL_EPMD_PORT": str(self.epmd_port), "RABBITMQ_NODENAME": "evening@localhost",
             "RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1", "RABBITMQ_NODE_PORT": str(self.old_port),
-            "RABBITMQ_DIST_PORT": str(distribution), "RABBITMQ_MNESIA_BASE": str(folder), "RABBITMQ_LOG_BASE": str(folder),
-            "RABBITMQ_ENABLED_PLUGINS_FILE": f"{folder}/plugins", "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": loopback,
+            "RABBITMQ_DIST_PORT": str(distribution), "RABBITMQ_MNESIA_BASE": str(directory), "RABBITMQ_LOG_BASE": str(directory),
+            "RABBITMQ_ENABLED_PLUGINS_FILE": f"{directory}/plugins", "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": loopback,
             "RABBITMQ_CTL_ERL_ARGS": loopback, "MARTLET_BROKERS": f"127.0.0.1:{kafka}"}
         self.martlet = (f"martlet broker --set listeners=PLAINTEXT://127.0.0.1:{kafka} --set log.dirs=data"
                         f" --set martlet.amqp.listeners=AMQP://127.0.0.1:{self.new_port}"
@@ -98,8 +98,8 @@ class Migration:
 
     def start(self, name, command):
         """Starts a background process. It and its children are killed when the script exits."""
-        with open(self.folder / f"{name}.log", "w") as log:
-            process = subprocess.Popen(["bash", "-c", command], cwd=self.folder, env=self.variables, stdout=log, stderr=log,
+        with open(self.directory / f"{name}.log", "w") as log:
+            process = subprocess.Popen(["bash", "-c", command], cwd=self.directory, env=self.variables, stdout=log, stderr=log,
                                        stdin=subprocess.DEVNULL, start_new_session=True)
 
         def end():
@@ -110,7 +110,7 @@ class Migration:
         return process
 
     def run(self, commands):
-        subprocess.run(["bash", "-euxo", "pipefail", "-c", commands], cwd=self.folder, env=self.variables, check=True,
+        subprocess.run(["bash", "-euxo", "pipefail", "-c", commands], cwd=self.directory, env=self.variables, check=True,
                        stdin=subprocess.DEVNULL, timeout=900)
 
     def queues(self):
@@ -118,7 +118,7 @@ class Migration:
         return {queue["name"]: queue for queue in json.loads(text)}
 
     def done(self):
-        return [line.split() for line in (self.folder / "done.txt").read_text().splitlines()]
+        return [line.split() for line in (self.directory / "done.txt").read_text().splitlines()]
 
     def start_rabbitmq(self):
         # Start epmd explicitly. Erlang would otherwise start it as a daemon that outlives this script.
@@ -165,7 +165,7 @@ def migrate(migration):
     stop.set()
     publisher.join()
     done_before = len(migration.done())
-    (migration.folder / "moved").touch()
+    (migration.directory / "moved").touch()
     publisher = threading.Thread(target=publish, args=(migration.new, remaining), daemon=True)
     publisher.start()
     migration.run(documented_commands("drain"))
@@ -176,11 +176,12 @@ def migrate(migration):
     migration.run(documented_commands("check"))
     done, queues = migration.done(), migration.queues()
     lost = set(range(JOBS)) - {int(number) for number, _ in done}
-    sides = collections.Counter(side for _, side in done)
-    print(f"{JOBS:,} jobs: {sides['old']:,} done at RabbitMQ ({sides['old'] - done_before:,} after the publishers had moved),"
-          f" {sides['new']:,} at Martlet, {len(lost)} lost, {len(done) + len(lost) - JOBS} done twice;"
+    jobs_by_broker = collections.Counter(side for _, side in done)
+    print(f"{JOBS:,} jobs: {jobs_by_broker['old']:,} done at RabbitMQ"
+          f" ({jobs_by_broker['old'] - done_before:,} after the publishers had moved),"
+          f" {jobs_by_broker['new']:,} at Martlet, {len(lost)} lost, {len(done) + len(lost) - JOBS} done twice;"
           f" {queues['failed']['ready']} of {DEAD_LETTERS} dead letters moved")
-    assert not lost and sides["new"] and queues["failed"]["ready"] == DEAD_LETTERS
+    assert not lost and jobs_by_broker["new"] and queues["failed"]["ready"] == DEAD_LETTERS
     assert (queues["invoices"]["type"], queues["events"]["type"]) == ("quorum", "stream")
 
 

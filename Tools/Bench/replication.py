@@ -12,7 +12,7 @@ import tempfile
 import time
 
 import measuring
-from measuring import Server, free_port, rounds, sides, used
+from measuring import Server, free_port, rounds, server_kinds, used
 
 sys.path.insert(0, str(measuring.ROOT / "Tests/System/support"))
 from quorum_fixtures import Node  # noqa: E402
@@ -31,10 +31,10 @@ class BenchNode(Node):
 
 
 def martlet(*args):
-    done = subprocess.run([str(measuring.BINARY), *args], capture_output=True, text=True)
-    if done.returncode:
-        sys.exit(f"martlet {' '.join(args)}: {done.stdout}{done.stderr}")
-    return done.stdout
+    result = subprocess.run([str(measuring.BINARY), *args], capture_output=True, text=True)
+    if result.returncode:
+        sys.exit(f"martlet {' '.join(args)}: {result.stdout}{result.stderr}")
+    return result.stdout
 
 
 class Cluster:
@@ -148,7 +148,7 @@ def catch_up(kind):
 
 
 PARTS = {
-    "replication": lambda: rounds(cost, sides()[1:]),
-    "replicated-records": lambda: rounds(latency, sides()[1:]),
-    "catch-up": lambda: rounds(catch_up, sides()[1:]),
+    "replication": lambda: rounds(cost, server_kinds()[1:]),
+    "replicated-records": lambda: rounds(latency, server_kinds()[1:]),
+    "catch-up": lambda: rounds(catch_up, server_kinds()[1:]),
 }

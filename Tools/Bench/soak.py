@@ -25,13 +25,13 @@ def produce(server, count, rate):
 
 
 def run_minute(server):
-    forget(server.folder / "data/bench-0")
+    forget(server.directory / "data/bench-0")
     with concurrent.futures.ThreadPoolExecutor() as pool:
         drained = pool.submit(server.load, "fetch", 1 << 20, BACKLOG, BACKLOG / PACED_SECONDS)
         paced = produce(server, RATE * PACED_SECONDS, RATE)
         assert drained.result()["bytes"] >= BACKLOG
     burst = produce(server, BURST, 0)
-    retained = sum(path.stat().st_size for path in list(server.folder.glob("data/live-*/*.log")) if path.exists())
+    retained = sum(path.stat().st_size for path in list(server.directory.glob("data/live-*/*.log")) if path.exists())
     return {f"p99 at {RATE:,} batches/s: us": paced["p99"], "at full speed: batches/s": burst["requests"] / burst["seconds"],
             "memory without files: MiB": server.memory()[1], "records on the disk: MiB": retained / (1 << 20)}
 

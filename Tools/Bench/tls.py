@@ -4,7 +4,7 @@ import pathlib
 import subprocess
 import tempfile
 
-from measuring import Server, rounds, sides
+from measuring import Server, rounds, server_kinds
 
 MEGABYTES = int(os.environ.get("MEGABYTES", "400"))
 RECORDS = 65
@@ -24,12 +24,13 @@ def run_once(kind, key):
 
 def compare_with_baseline():
     with tempfile.TemporaryDirectory() as name:
-        folder = pathlib.Path(name)
+        directory = pathlib.Path(name)
         subprocess.run(
             ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "30", "-subj", "/CN=bench", "-addext",
-             "subjectAltName=IP:127.0.0.1", "-keyout", "key", "-out", "certificate"], cwd=folder, check=True, capture_output=True)
-        (folder / "own.pem").write_text("".join((folder / part).read_text() for part in ("certificate", "key")))
-        rounds(lambda kind: run_once(kind, folder / "own.pem"), sides())
+             "subjectAltName=IP:127.0.0.1", "-keyout", "key", "-out", "certificate"], cwd=directory, check=True,
+             capture_output=True)
+        (directory / "own.pem").write_text("".join((directory / part).read_text() for part in ("certificate", "key")))
+        rounds(lambda kind: run_once(kind, directory / "own.pem"), server_kinds())
 
 
 PARTS = {"tls": compare_with_baseline}

@@ -28,17 +28,17 @@ def test_port_in_use_is_fatal_only_if_configured_explicitly(make_broker, tmp_pat
     text = log.read_text()
     assert "its usual port is taken" in text and text.count("serving AMQP") + text.count("serving no AMQP") == 2
     with socket.create_server(("127.0.0.1", port := free_port())):
-        done = subprocess.run([BINARY, "broker", "--set", f"log.dirs={tmp_path}/other", "--set",
+        result = subprocess.run([BINARY, "broker", "--set", f"log.dirs={tmp_path}/other", "--set",
                                f"listeners=PLAINTEXT://127.0.0.1:{free_port()}", "--set", "martlet.admin.listener=", "--set",
                                f"martlet.amqp.listeners=AMQP://127.0.0.1:{port}"], capture_output=True, text=True, timeout=60)
-    assert done.returncode != 0 and f"AMQP://127.0.0.1:{port}" in done.stderr
+    assert result.returncode != 0 and f"AMQP://127.0.0.1:{port}" in result.stderr
 
 
-@pytest.mark.parametrize("value, words", [("AMQPS://:5671", "AMQPS cannot have TLS"), ("5672", "such as AMQP://127.0.0.1:5672")])
-def test_invalid_listener_setting_is_explained(tmp_path, value, words):
-    done = subprocess.run([BINARY, "broker", "--set", f"log.dirs={tmp_path}", "--set", f"martlet.amqp.listeners={value}"],
+@pytest.mark.parametrize("value, expected_text", [("AMQPS://:5671", "AMQPS cannot have TLS"), ("5672", "such as AMQP://127.0.0.1:5672")])
+def test_invalid_listener_setting_is_explained(tmp_path, value, expected_text):
+    result = subprocess.run([BINARY, "broker", "--set", f"log.dirs={tmp_path}", "--set", f"martlet.amqp.listeners={value}"],
                           capture_output=True, text=True, timeout=60)
-    assert done.returncode != 0 and words in done.stderr
+    assert result.returncode != 0 and expected_text in result.stderr
 
 
 def test_guest_can_authenticate_unless_the_node_has_an_authorizer(make_amqp):
@@ -49,11 +49,11 @@ def test_guest_can_authenticate_unless_the_node_has_an_authorizer(make_amqp):
         connect(amqp, virtual_host="other")
     amqp.stop()
     amqp.log.unlink()
-    guarded = make_amqp("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    auth_broker = make_amqp("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
                         "super.users=User:ANONYMOUS", "martlet.amqp.default.user=guest")
     with pytest.raises(ProbableAuthenticationError):
-        connect(guarded)
-    assert "guest cannot log in at a node with an authorizer" in guarded.log.read_text()
+        connect(auth_broker)
+    assert "guest cannot log in at a node with an authorizer" in auth_broker.log.read_text()
 
 
 def test_wrong_protocol_header_is_answered_with_the_amqp_header(amqp):

@@ -28,9 +28,9 @@ Delivery = collections.namedtuple("Delivery", "body method properties")
 
 @pytest.fixture(scope="module")
 def shared_cluster(tmp_path_factory):
-    made = AmqpCluster(tmp_path_factory.mktemp("amqp"), has_links=False)
-    yield made
-    made.end()
+    created = AmqpCluster(tmp_path_factory.mktemp("amqp"), has_links=False)
+    yield created
+    created.end()
 
 
 @pytest.fixture
@@ -130,12 +130,12 @@ def test_binding_applies_on_all_brokers_as_soon_as_bind_ok_arrives(cluster):
     channels = [cluster.channel(node) for node in cluster.nodes]
     channels[0].exchange_declare("routes", "topic", durable=True)
     channels[1].queue_declare("routed", durable=True)
-    for turn, (binder, writer) in enumerate(list(itertools.permutations(channels, 2)) * 2):
-        binder.queue_bind("routed", "routes", f"{turn}.*")
-        publish(writer, f"{turn}.bound", [str(turn)], "routes")
-        binder.queue_unbind("routed", "routes", f"{turn}.*")
+    for iteration, (binder, writer) in enumerate(list(itertools.permutations(channels, 2)) * 2):
+        binder.queue_bind("routed", "routes", f"{iteration}.*")
+        publish(writer, f"{iteration}.bound", [str(iteration)], "routes")
+        binder.queue_unbind("routed", "routes", f"{iteration}.*")
         with pytest.raises(pika.exceptions.UnroutableError):
-            publish(writer, f"{turn}.unbound", ["astray"], "routes")
+            publish(writer, f"{iteration}.unbound", ["astray"], "routes")
     assert Consumer(channels[2], "routed").bodies(12) == numbers(12)
 
 
@@ -177,12 +177,12 @@ def test_exclusive_queue_accepts_publishes_from_any_broker_but_only_its_owner_co
 def test_direct_reply_to_works_across_brokers(cluster):
     cluster.declare("questions")
     server = Consumer(cluster.channel(cluster.nodes[0]), "questions", auto_ack=True)
-    for asked, node in enumerate(cluster.nodes, 1):
+    for node_number, node in enumerate(cluster.nodes, 1):
         client = Consumer(cluster.channel(node), REPLY_TO, auto_ack=True)
         publish(client.channel, "questions", ["which?"], reply_to=REPLY_TO)
-        server.bodies(asked)
-        server.channel.basic_publish("", server.got[-1].properties.reply_to, f"answer {asked}")
-        assert client.bodies(1) == [f"answer {asked}"]
+        server.bodies(node_number)
+        server.channel.basic_publish("", server.got[-1].properties.reply_to, f"answer {node_number}")
+        assert client.bodies(1) == [f"answer {node_number}"]
 
 
 def test_a_fanout_reaches_the_temporary_queues_of_all_brokers(cluster):
@@ -230,15 +230,15 @@ def test_broker_failure_requeues_unacked_messages_and_deletes_exclusive_queues(c
     private = [channel.queue_declare(name, exclusive=True).method.queue for name in ("", "private")]
     publish(channel, "orphans", numbers(6))
     assert Consumer(channel, "orphans", prefetch=3).bodies(3) == numbers(3)
-    heir = Consumer(cluster.channel(survivor), "orphans")
-    assert heir.bodies(3) == numbers(3, 6)
+    successor_consumer = Consumer(cluster.channel(survivor), "orphans")
+    assert successor_consumer.bodies(3) == numbers(3, 6)
 
     victim.kill()
-    assert heir.bodies(6) == numbers(3, 6) + numbers(3)
-    assert [delivery.method.redelivered for delivery in heir.got] == [False] * 3 + [True] * 3
+    assert successor_consumer.bodies(6) == numbers(3, 6) + numbers(3)
+    assert [delivery.method.redelivered for delivery in successor_consumer.got] == [False] * 3 + [True] * 3
     for queue in private:
         until(lambda: close_code(cluster.channel(survivor).queue_declare, queue, passive=True) == 404)
-    heir.channel.queue_declare("private", exclusive=True)
+    successor_consumer.channel.queue_declare("private", exclusive=True)
 
 
 def test_new_leader_expires_messages_without_consumers(cluster):
@@ -248,10 +248,10 @@ def test_new_leader_expires_messages_without_consumers(cluster):
     publish(channel, "waiting", numbers(5))
     leader.kill()
     # A message may be dead-lettered twice.
-    letters = Consumer(channel, "expired", auto_ack=True)
-    letters.wait(lambda: {letter.body for letter in letters.got} == set(numbers(5)))
-    for letter in letters.got:
-        (death,) = letter.properties.headers["x-death"]
+    dead_letters = Consumer(channel, "expired", auto_ack=True)
+    dead_letters.wait(lambda: {dead_letter.body for dead_letter in dead_letters.got} == set(numbers(5)))
+    for dead_letter in dead_letters.got:
+        (death,) = dead_letter.properties.headers["x-death"]
         assert (death["queue"], death["reason"], death["count"]) == ("waiting", "expired", 1)
     until(lambda: channel.queue_declare("waiting", passive=True).method.message_count == 0)
 
@@ -310,7 +310,7 @@ class ChaosWorkload:
         self.deliveries = []  # (body, redelivered, a time before the broker sent it, a time after it arrived)
         self.without_credit = []
         self.progress = collections.Counter()  # by client
-        self.mishaps = collections.Counter()
+        self.errors = collections.Counter()
         self.publishers, self.workers = [], []
         for queue, arguments in self.QUEUES.items():
             cluster.declare(queue, **arguments)
@@ -333,14 +333,16 @@ class ChaosWorkload:
         unanswered, tags = {}, itertools.count(1)
 
         def on_confirm(frame):
-            answer = frame.method
-            for tag in [tag for tag in unanswered if tag <= answer.delivery_tag] if answer.multiple else [answer.delivery_tag]:
+            response = frame.method
+            for tag in (
+                [tag for tag in unanswered if tag <= response.delivery_tag] if response.multiple else [response.delivery_tag]
+            ):
                 body = unanswered.pop(tag)
-                if isinstance(answer, pika.spec.Basic.Ack):
+                if isinstance(response, pika.spec.Basic.Ack):
                     self.confirmed.add(body)
                     self.progress[name] += 1
                 else:
-                    self.mishaps["nack"] += 1
+                    self.errors["nack"] += 1
 
         def send(channel):
             if not channel.is_open:
@@ -370,19 +372,19 @@ class ChaosWorkload:
                 with pika.BlockingConnection(address(node)) as connection:
                     self._work_on(connection.channel(), name, queue)
             except (AMQPError, pika.adapters.utils.connection_workflow.AMQPConnectorException) as error:
-                self.mishaps[getattr(error, "reply_text", type(error).__name__)] += 1
+                self.errors[getattr(error, "reply_text", type(error).__name__)] += 1
                 time.sleep(0.1)
 
     def _work_on(self, channel, name, queue):
         # Record when each unit of prefetch credit was granted. The delivery that uses it was sent after that time, no
         # matter how long it sat in a socket buffer.
-        began, held = next(self.clock), []
-        credit = collections.deque([began] * self.PREFETCH)
+        started, held = next(self.clock), []
+        credit = collections.deque([started] * self.PREFETCH)
 
         def on_message(_, method, __, body):
             if not credit:
                 self.without_credit.append(body.decode())
-            self.deliveries.append((body.decode(), method.redelivered, credit.popleft() if credit else began, next(self.clock)))
+            self.deliveries.append((body.decode(), method.redelivered, credit.popleft() if credit else started, next(self.clock)))
             held.append((method.delivery_tag, body.decode()))
 
         channel.tx_select()
@@ -403,7 +405,10 @@ class ChaosWorkload:
         """Waits until every client has made progress."""
         before = self.progress.copy()
         for client in self.publishers + self.workers:
-            until(lambda: self.progress[client.name] > before[client.name] or not client.is_alive(), what=f"{client.name} goes on")
+            until(
+                lambda: self.progress[client.name] > before[client.name] or not client.is_alive(),
+                description=f"{client.name} goes on",
+            )
             assert client.is_alive(), client.name
 
     def lost(self):
@@ -411,11 +416,11 @@ class ChaosWorkload:
 
     def finish(self):
         self.is_publishing = False
-        until(lambda: not any(thread.is_alive() for thread in self.publishers), what="each publish is answered")
+        until(lambda: not any(thread.is_alive() for thread in self.publishers), description="each publish is answered")
         with contextlib.suppress(TimeoutError):
             until(lambda: not self.lost())
         self.is_working = False
-        until(lambda: not any(thread.is_alive() for thread in self.workers), what="each commit is answered")
+        until(lambda: not any(thread.is_alive() for thread in self.workers), description="each commit is answered")
         # Drain the remaining messages, including any that are only redelivered now.
         channel = self.cluster.channel(self.cluster.nodes[0])
         for queue in self.QUEUES:
@@ -429,15 +434,15 @@ class ChaosWorkload:
     def violations(self):
         found = {"confirmed and lost": sorted(self.lost()), "came after its commit": [], "came again without the mark": [],
                  "came beyond the prefetch": self.without_credit}
-        first_came, unmarked = {}, set()
-        for body, redelivered, sent_after, came in sorted(self.deliveries, key=lambda delivery: delivery[3]):
-            if self.committed.get(body, came) < sent_after:
+        first_received_at, unmarked = {}, set()
+        for body, redelivered, sent_after, received_at in sorted(self.deliveries, key=lambda delivery: delivery[3]):
+            if self.committed.get(body, received_at) < sent_after:
                 found["came after its commit"].append(body)
             if not redelivered:
-                if body in unmarked or first_came.get(body, came) < sent_after:
+                if body in unmarked or first_received_at.get(body, received_at) < sent_after:
                     found["came again without the mark"].append(body)
                 unmarked.add(body)
-            first_came.setdefault(body, came)
+            first_received_at.setdefault(body, received_at)
         return {rule: (len(bodies), bodies[:10]) for rule, bodies in found.items() if bodies}
 
 
@@ -448,27 +453,27 @@ def test_random_faults_cause_no_message_loss_or_unflagged_redelivery(tmp_path):
     rng, cluster, chaos = random.Random(seed), AmqpCluster(tmp_path, has_links=True), None
     for node in cluster.nodes:
         node.settings |= SHORT_SESSION
-    troubles = {
+    fault_factories = {
         "kill": (kill, lambda node: node.start()), "stop": (stop, lambda node: node.start()), "cut": (cluster.cut, cluster.heal),
         "pause": (lambda node: pause(node.process), lambda node: resume_process(node.process))}
     try:
         cluster.start()
         chaos = ChaosWorkload(cluster)
         chaos.wait_for_progress()
-        deadline, deck = time.monotonic() + STORM_SECONDS, []
+        deadline, pending_faults = time.monotonic() + STORM_SECONDS, []
         while time.monotonic() < deadline:
-            deck = deck or [*rng.sample(list(troubles), len(troubles)), "kill"]
+            pending_faults = pending_faults or [*rng.sample(list(fault_factories), len(fault_factories)), "kill"]
             # The fault may be shorter or longer than the broker session timeout.
-            trouble, node, seconds = deck.pop(), rng.choice(cluster.nodes), rng.uniform(0.2, 6 if STORM_SECONDS > 60 else 4)
-            print(f"{time.strftime('%T', time.gmtime())} at {next(chaos.clock)}: {trouble} of node {node.number}, {seconds:.1f} s")
-            begin, end = troubles[trouble]
+            fault, node, seconds = pending_faults.pop(), rng.choice(cluster.nodes), rng.uniform(0.2, 6 if STORM_SECONDS > 60 else 4)
+            print(f"{time.strftime('%T', time.gmtime())} at {next(chaos.clock)}: {fault} of node {node.number}, {seconds:.1f} s")
+            begin, end = fault_factories[fault]
             begin(node)
             time.sleep(seconds)
             end(node)
             cluster.settle()
             chaos.wait_for_progress()
         chaos.finish()
-        print(f"{len(chaos.confirmed)} confirmed, {len(chaos.deliveries)} deliveries; {dict(chaos.mishaps)}")
+        print(f"{len(chaos.confirmed)} confirmed, {len(chaos.deliveries)} deliveries; {dict(chaos.errors)}")
         assert not (faults := chaos.violations()), str(faults)
     finally:
         if chaos:

@@ -7,7 +7,7 @@ import subprocess
 
 import pika
 import pytest
-from access_fixtures import guarded, run  # noqa: F401
+from access_fixtures import auth_broker, run  # noqa: F401
 from amqp_fixtures import amqp, channel, connect, declare, drain, make_amqp, pump  # noqa: F401
 from harness import BINARY, until
 from pika.exceptions import ChannelClosedByBroker, ConnectionClosedByBroker, ProbableAuthenticationError
@@ -20,13 +20,13 @@ pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated
 ODD = "a/b ü\x1b[2J%20?"
 
 
-def listed(broker, *words):
-    return json.loads(martlet(broker, *words, "-o", "json").stdout)
+def listed(broker, *args):
+    return json.loads(martlet(broker, *args, "-o", "json").stdout)
 
 
-def failure(broker, *words, input=""):
-    done = martlet(broker, *words, check=False, input=input)
-    return done.returncode, done.stderr
+def failure(broker, *args, input=""):
+    result = martlet(broker, *args, check=False, input=input)
+    return result.returncode, result.stderr
 
 
 def log_in(broker, user, password, host="/"):
@@ -40,35 +40,35 @@ def test_queue_commands_accept_any_name_type_and_virtual_host(amqp, channel):
     martlet(amqp, "queue", "declare", "tried", "--tries", "3")
     declare(channel, "passing", temporary=True)
     channel.basic_consume("tried", print)
-    for place in [("-p", "shop", ODD), ("passing",), ("events",)]:
-        martlet(amqp, "queue", "publish", *place, input="a\nb\nc\nd\n")
+    for location in [("-p", "shop", ODD), ("passing",), ("events",)]:
+        martlet(amqp, "queue", "publish", *location, input="a\nb\nc\nd\n")
     assert [(q["vhost"], q["name"], q["type"], q["ready"], q["consumers"]) for q in listed(amqp, "queue", "list")] == [
         ("/", "events", "stream", 4, 0), ("/", "passing", "classic", 4, 0), ("/", "tried", "classic", 0, 1),
         ("shop", ODD, "quorum", 4, 0), ("shop", "other", "quorum", 0, 0)]
-    for words in [("list", "-p", "shop"), ("describe", "-p", "shop", ODD)]:
-        text = martlet(amqp, "queue", *words).stdout
+    for args in [("list", "-p", "shop"), ("describe", "-p", "shop", ODD)]:
+        text = martlet(amqp, "queue", *args).stdout
         assert "a/b ü" in text and "\x1b" not in text and "tried" not in text
-    for place in [("-p", "shop", ODD), ("passing",)]:
-        assert martlet(amqp, "queue", "get", *place, "--requeue", "-n", "2", "-f", "%s %S,").stdout == "a 1,b 1,"
-        assert martlet(amqp, "queue", "get", *place).stdout == "a\n"
+    for location in [("-p", "shop", ODD), ("passing",)]:
+        assert martlet(amqp, "queue", "get", *location, "--requeue", "-n", "2", "-f", "%s %S,").stdout == "a 1,b 1,"
+        assert martlet(amqp, "queue", "get", *location).stdout == "a\n"
     assert "moved 2 messages" in martlet(amqp, "queue", "move", "-p", "shop", ODD, "other", "-n", "2").stderr
     assert martlet(amqp, "queue", "get", "-p", "shop", "other", "-n", "9").stdout == "b\nc\n"
     assert "martlet consume queue.events" in failure(amqp, "queue", "get", "events")[1]
     assert "inequivalent" in failure(amqp, "queue", "declare", "-p", "shop", "other", "--type", "classic")[1]
     assert failure(amqp, "queue", "get", "-p", "shop", "tried")[0] == failure(amqp, "queue", "list", "-p", "shup")[0] == 3
-    for place in [("-p", "shop", ODD), ("passing",)]:
-        martlet(amqp, "queue", "purge", *place, "-y")
-        until(lambda place=place: listed(amqp, "queue", "describe", *place)["ready"] == 0)
-        martlet(amqp, "queue", "delete", *place, "-y")
+    for location in [("-p", "shop", ODD), ("passing",)]:
+        martlet(amqp, "queue", "purge", *location, "-y")
+        until(lambda location=location: listed(amqp, "queue", "describe", *location)["ready"] == 0)
+        martlet(amqp, "queue", "delete", *location, "-y")
     martlet(amqp, "queue", "delete", "events", "none", "--if-exists", "-y")
     assert [queue["name"] for queue in listed(amqp, "queue", "list")] == ["tried", "other"]
 
 
 def test_exchange_commands_route_as_documented(amqp, channel, tmp_path):
-    done = run_example("exchanges", tmp_path, amqp.address, tmp_path, "Docs/queues.md")
-    message = json.loads(done.stdout.splitlines()[0])
+    result = run_example("exchanges", tmp_path, amqp.address, tmp_path, "Docs/queues.md")
+    message = json.loads(result.stdout.splitlines()[0])
     assert (message["key"], message["value"], message["properties"]["content_type"]) == ("eu.paid", "17", "text/plain")
-    assert drain(channel, "failed") == ["17"] and "*.paid" in done.stdout
+    assert drain(channel, "failed") == ["17"] and "*.paid" in result.stdout
     martlet(amqp, "exchange", "bind", "amq.headers", "orders", "us.#")
     martlet(amqp, "queue", "bind", "failed", "amq.headers", "--arg", "kind=x")
     (tmp_path / "body").write_bytes(b"\xff\n\0")
@@ -120,11 +120,11 @@ def test_user_permission_and_connection_commands(amqp):
     martlet(amqp, "amqp", "policy", "delete", "--operator", "most")
 
 
-def test_plain_queue_commands_need_no_cluster_acl(guarded):
-    def alice(*words, code=0):
-        return run(guarded.address, "alice", *words, code=code)
+def test_plain_queue_commands_need_no_cluster_acl(auth_broker):
+    def alice(*args, code=0):
+        return run(auth_broker.address, "alice", *args, code=code)
     for kind in ["--topic", "--group"]:
-        guarded.admin("acl", "add", "--allow", "alice", "--operation", "all", kind, "queue.jobs")
+        auth_broker.admin("acl", "add", "--allow", "alice", "--operation", "all", kind, "queue.jobs")
     alice("queue", "declare", "jobs")
     assert alice("queue", "list", "--no-headers").split() == ["jobs", "0", "0", "0", "-", "-", "-", "/"]
     assert "queue.jobs" in alice("queue", "describe", "jobs")
@@ -175,8 +175,8 @@ def test_definitions_are_planned_imported_and_exported(amqp, tmp_path):
     martlet(amqp, "amqp", "import", "-", "-p", "copy", "-y", input=martlet(amqp, "amqp", "export", "-p", "lab").stdout)
     assert [queue["name"] for queue in listed(amqp, "queue", "list", "-p", "copy")] == [ODD]
     twice = {"queues": [{"name": "q"}, {"name": "q", "arguments": {"x-max-length": 1}}], "exchages": [{}]}
-    done = martlet(amqp, "amqp", "import", "-", "-y", input=json.dumps(twice), check=False)
-    assert done.returncode == 1 and "1 failed" in done.stderr and "did you mean exchanges?" in done.stdout
+    result = martlet(amqp, "amqp", "import", "-", "-y", input=json.dumps(twice), check=False)
+    assert result.returncode == 1 and "1 failed" in result.stderr and "did you mean exchanges?" in result.stdout
 
 
 def to_lenient_json(value, rng):
@@ -204,10 +204,14 @@ def test_import_accepts_lenient_json_and_reports_the_position_of_syntax_errors(a
             path.write_text(text[:at] + rng.choice('"\\/*,\n]') + rng.choice(["", text[at + 1:]]))
             code, errors = failure(amqp, "amqp", "import", path, "--dry-run")
             assert code == 0 or code == 2 and ", column " in errors, errors
-    for text, place in [('{"queues": [\r\n {"name": "é" "x": 1}]}', "line 2, column 15"), ('{"queues": [,]}', "line 1, column 13"),
-                        ('{"queues":\n[{"name": "a}]\n}', "line 2, column 15"), ('{"queues": {}}', "line 1, column 12"),
-                        ("", "line 1, column 1")]:
-        assert place in failure(amqp, "amqp", "import", "-", input=text)[1]
+    for text, location in [
+        ('{"queues": [\r\n {"name": "é" "x": 1}]}', "line 2, column 15"),
+        ('{"queues": [,]}', "line 1, column 13"),
+        ('{"queues":\n[{"name": "a}]\n}', "line 2, column 15"),
+        ('{"queues": {}}', "line 1, column 12"),
+        ("", "line 1, column 1"),
+    ]:
+        assert location in failure(amqp, "amqp", "import", "-", input=text)[1]
 
 
 def test_rabbitmq_command_suggests_the_martlet_equivalent():
@@ -218,8 +222,8 @@ def test_rabbitmq_command_suggests_the_martlet_equivalent():
         "rabbitmqadmin definitions export": "amqp export", "rabbitmq-diagnostics -q ping": "cluster health",
         "rabbitmqctl list_operator_policies": "amqp policy list --operator", "rabbitmqctl": "amqp",
     }.items():
-        done = subprocess.run([BINARY, *typed.split()], capture_output=True, text=True)
-        assert done.returncode == 2 and f"martlet {ours} does that" in done.stderr and "secret" not in done.stderr, typed
+        result = subprocess.run([BINARY, *typed.split()], capture_output=True, text=True)
+        assert result.returncode == 2 and f"martlet {ours} does that" in result.stderr and "secret" not in result.stderr, typed
 
 
 def test_requests_and_responses_may_exceed_the_protocol_string_limit(amqp):

@@ -12,7 +12,7 @@ import pytest
 import recorded
 from amqp_fixtures import amqp, channel, connect, consume, count, declare, drain, make_amqp, publish, pump  # noqa: F401
 from harness import free_port, until
-from kafka_folders_fixtures import SETTINGS
+from kafka_log_dirs_fixtures import SETTINGS
 from pika.exceptions import AMQPConnectionError, ChannelClosedByBroker, ConnectionClosedByBroker, ProbableAuthenticationError
 from queues_fixtures import counts, kcat, take
 from share_groups import martlet, share_consumer

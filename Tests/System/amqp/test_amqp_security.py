@@ -12,7 +12,7 @@ import urllib.parse
 
 import pika
 import pytest
-from admin_listener import SETTING, admin_port, ask
+from admin_listener import SETTING, admin_port, send_request
 from harness import BINARY, SUPPORT, free_port, until
 from management import Api, request
 from pika.exceptions import AMQPConnectionError, ChannelClosedByBroker
@@ -60,10 +60,10 @@ def released_data(tmp_path):
     subprocess.run(["tar", "--zstd", "-xf", SUPPORT / "released/amqp-queue.tar.zst", "-C", tmp_path], check=True)
 
 
-def martlet(node, *words, input=None, check=True):
-    done = subprocess.run([BINARY, *words, "-b", node.address], input=input, capture_output=True, text=True, timeout=120)
-    assert done.returncode == 0 or not check, done
-    return done.stdout + done.stderr
+def martlet(node, *args, input=None, check=True):
+    result = subprocess.run([BINARY, *args, "-b", node.address], input=input, capture_output=True, text=True, timeout=120)
+    assert result.returncode == 0 or not check, result
+    return result.stdout + result.stderr
 
 
 def channel(node, user):
@@ -198,7 +198,7 @@ class ConsoleUser:
         self.cookie = (self.post("login", user=user, password=password or user).headers["Set-Cookie"] or "").split(";")[0]
 
     def get(self, screen):
-        status, _, body = ask(self.port, f"/console/{screen}", {"Cookie": self.cookie})
+        status, _, body = send_request(self.port, f"/console/{screen}", {"Cookie": self.cookie})
         return status, body.decode()
 
     def post(self, screen, **form):
@@ -229,4 +229,4 @@ def test_a_management_user_gets_no_kafka_access_on_a_node_with_sasl(start):
     node.api("PUT", "queues/%2f/payroll", {"durable": True}, user="ops")
     ops = ConsoleUser(node, "ops")
     assert "payroll" in ops.get("queues")[1] and ops.get("queue?vhost=/&name=payroll")[0] == 200 and ops.get("topics")[0] == 403
-    assert ask(admin_port(node), "/console/queues", {"Cookie": "martlet=" + ops.cookie.partition("=")[2]})[0] == 303
+    assert send_request(admin_port(node), "/console/queues", {"Cookie": "martlet=" + ops.cookie.partition("=")[2]})[0] == 303

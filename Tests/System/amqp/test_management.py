@@ -8,7 +8,7 @@ import urllib.parse
 
 import pika
 import pytest
-from admin_listener import SETTING, admin_port, ask
+from admin_listener import SETTING, admin_port, send_request
 from amqp_fixtures import connect, count, declare, drain, make_amqp, publish  # noqa: F401
 from harness import FULL, ROOT, free_port, until
 from management import Api, request
@@ -88,12 +88,12 @@ def test_queues_exchanges_and_bindings_are_created_and_deleted(amqp, api):
     api("PUT", "exchanges/%2f/logs", {"type": "topic"}, expect=201)
     assert "unknown exchange type" in api("PUT", "exchanges/%2f/odd", {"type": "odd"}, expect=400)["reason"]
     ends = f"bindings/%2f/e/logs/q/{quoted(name)}"
-    places = [request(api.port, "POST", ends, {"routing_key": "a.#", "arguments": given})[2]["Location"] for given in ({},
+    locations = [request(api.port, "POST", ends, {"routing_key": "a.#", "arguments": given})[2]["Location"] for given in ({},
         {"n": 1})]
     assert [binding["source"] for binding in api("GET", f"queues/%2f/{quoted(name)}/bindings")] == ["", "logs", "logs"]
     assert api.publish("a.b", "x", "logs") and not api.publish("b", "x", "logs")
-    for place in places:
-        api("DELETE", f"{ends}/{place.split('/')[-1]}", expect=204)
+    for location in locations:
+        api("DELETE", f"{ends}/{location.split('/')[-1]}", expect=204)
     assert api("GET", "exchanges/%2f/logs/bindings/source") == []
     api("DELETE", f"queues/%2f/{quoted(name)}?if-empty=true", expect=400)
     api("DELETE", f"queues/%2f/{quoted(name)}/contents", expect=204)
@@ -231,7 +231,7 @@ def test_cross_site_requests_are_rejected(api):
     api("GET", "queues", headers={"X-Forwarded-For": "192.0.2.1"}, expect=401)
     api("PUT", "users/keda", {"password": "keda", "tags": "monitoring"})
     assert api("GET", "queues", user="keda", headers={"Host": "rabbitmq.default.svc"}) == []
-    assert ask(api.port, "/")[1]["Location"] == "console/" and ask(api.port, "/console/login")[0] == 200
+    assert send_request(api.port, "/")[1]["Location"] == "console/" and send_request(api.port, "/console/login")[0] == 200
 
 
 def test_topic_permissions_operator_policies_and_default_queue_type_are_applied(amqp, api):
@@ -330,7 +330,7 @@ def test_fuzzed_api_requests_all_get_a_response(amqp, api):
 @pytest.mark.release
 def test_metrics_use_martlet_and_rabbitmq_names_and_escape_labels(amqp):
     port = admin_port(amqp)
-    assert b"rabbitmq_connections 0" in ask(port, "/metrics/rabbitmq")[2]
+    assert b"rabbitmq_connections 0" in send_request(port, "/metrics/rabbitmq")[2]
     channel = connect(amqp).channel()
     channel.confirm_delivery()
     name = declare(channel, 'a"b\\c', dead_letter_exchange="amq.fanout")
@@ -345,9 +345,10 @@ def test_metrics_use_martlet_and_rabbitmq_names_and_escape_labels(amqp):
             'rabbitmq_global_messages_confirmed_total{protocol="amqp091"} 3',
                                'rabbitmq_message_size_bytes_bucket{le="100.0"} 3', "rabbitmq_channels_opened_total 1"]),
     ]:
-        until(lambda: set(lines) <= set(ask(port, path)[2].decode().splitlines()))  # noqa: B023
-        checked = subprocess.run([ROOT / ".venv/prometheus/usr/bin/promtool", "check", "metrics"], input=ask(port, path)[2],
-            capture_output=True)
+        until(lambda: set(lines) <= set(send_request(port, path)[2].decode().splitlines()))  # noqa: B023
+        checked = subprocess.run(
+            [ROOT / ".venv/prometheus/usr/bin/promtool", "check", "metrics"], input=send_request(port, path)[2], capture_output=True
+        )
         # Exit code 3 means that the output is valid but a metric name violates promtool's conventions.
         assert checked.returncode in ([0] if path == "/metrics" else [0, 3]), checked.stderr
 

@@ -16,9 +16,9 @@ from tls_fixtures import certificates, make_tls_broker, openssl  # noqa: F401
 def list_topics(address, *properties, timeout="30s"):
     """Runs `topic list` and returns its exit code, the last line of stderr, and all of stderr."""
     flags = [flag for each in properties for flag in ("-X", each)]
-    done = subprocess.run(
+    result = subprocess.run(
         [str(BINARY), "topic", "list", "-b", address, "--timeout", timeout, *flags], capture_output=True, text=True, timeout=120)
-    return done.returncode, done.stderr.strip().splitlines()[-1], done.stderr
+    return result.returncode, result.stderr.strip().splitlines()[-1], result.stderr
 
 
 def test_missing_tls_or_sasl_error_names_the_client_property(make_tls_broker, tmp_path):  # noqa: F811
@@ -29,18 +29,18 @@ def test_missing_tls_or_sasl_error_names_the_client_property(make_tls_broker, tm
     code, last, _ = list_topics(secured.address, "security.protocol=SSL", timeout="3s")
     assert code == 5 and "-X security.protocol=PLAINTEXT" in last, last
     (tmp_path / "guarded").mkdir()
-    guarded = AuthBroker(tmp_path / "guarded/data").start()
+    auth_broker = AuthBroker(tmp_path / "guarded/data").start()
     try:
-        code, last, said = list_topics(guarded.guarded)
-        assert code == 5 and "-X security.protocol=SASL_PLAINTEXT" in last and said.count("\n") <= 2, said
+        code, last, output = list_topics(auth_broker.sasl_address)
+        assert code == 5 and "-X security.protocol=SASL_PLAINTEXT" in last and output.count("\n") <= 2, output
         login = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", "sasl.username=alice"]
-        code, last, _ = list_topics(guarded.guarded, *login, "sasl.password=wrong")
+        code, last, _ = list_topics(auth_broker.sasl_address, *login, "sasl.password=wrong")
         assert code == 4 and "the login failed: Authentication failed" in last, last
-        assert guarded.log.read_text().count("refused a login") == 1
-        code, last, _ = list_topics(guarded.address, *login, "sasl.password=wrong")
+        assert auth_broker.log.read_text().count("refused a login") == 1
+        code, last, _ = list_topics(auth_broker.address, *login, "sasl.password=wrong")
         assert code == 4 and "takes no logins" in last, last
     finally:
-        guarded.kill()
+        auth_broker.kill()
 
 
 def test_certificate_error_fails_fast_and_suggests_a_fix(make_tls_broker, certificates, tmp_path):  # noqa: F811
@@ -49,8 +49,8 @@ def test_certificate_error_fails_fast_and_suggests_a_fix(make_tls_broker, certif
     assert code == 5 and "-X ssl.truststore.location=FILE" in last, last
     der = tmp_path / "ca.cer"
     openssl(tmp_path, "x509", "-in", certificates / "ca.pem", "-outform", "der", "-out", der)
-    code, _, said = list_topics(secured.secure, "security.protocol=SSL", f"ssl.truststore.location={der}")
-    assert code == 2 and "openssl x509 -inform der" in said, said
+    code, _, output = list_topics(secured.secure, "security.protocol=SSL", f"ssl.truststore.location={der}")
+    assert code == 2 and "openssl x509 -inform der" in output, output
 
 
 def test_connecting_to_the_console_port_is_diagnosed_as_http(make_broker):
@@ -65,9 +65,9 @@ def test_only_unresponsive_addresses_are_reported(broker):
     """
     with contextlib.ExitStack() as stack:
         silent = [f"127.0.0.1:{stack.enter_context(socket.create_server(('127.0.0.1', 0))).getsockname()[1]}" for _ in range(4)]
-        code, _, said = list_topics(",".join([broker.address, *silent]))
-    named = re.search("no response from (.*) yet", said)
-    assert code == 0 and named and set(named[1].split(", ")) <= set(silent), said
+        code, _, output = list_topics(",".join([broker.address, *silent]))
+    named = re.search("no response from (.*) yet", output)
+    assert code == 0 and named and set(named[1].split(", ")) <= set(silent), output
 
 
 @pytest.fixture
@@ -84,19 +84,19 @@ def test_authorization_error_suggests_the_acl_command(restricted, tmp_path):
     (tmp_path / "apple").write_text("an apple")
     restricted.admin("topic", "create", "orders")
     restricted.admin("acl", "add", "--allow", "alice", "--operation", "describe", "--topic", "orders")
-    for words, cause in [
+    for args, cause in [
             (("produce", "orders", tmp_path / "apple"), "alice may not write topic orders ("),
             (("consume", "orders", "-e"), "alice may not read topic orders (TOPIC_AUTHORIZATION_FAILED)"),
             (("consume", "orders", "-g", "the bills", "-e"), "alice may not read group the bills (GROUP_AUTHORIZATION_FAILED)"),
             (("topic", "set", "orders", "flush.ms=1s"), "alice may not alter-configs topic orders (TOPIC_AUTHORIZATION_FAILED)"),
             (("topic", "create", "more"), "alice may not create topic more (TOPIC_AUTHORIZATION_FAILED)"),
             (("acl", "list"), "alice may not describe the cluster (CLUSTER_AUTHORIZATION_FAILED)")]:
-        said = run(address, "alice", *words, code=4)
-        assert cause in said, said
-        remedy = re.search("an administrator allows it by: (martlet acl add --allow alice .*)", said)[1]
+        output = run(address, "alice", *args, code=4)
+        assert cause in output, output
+        remedy = re.search("an administrator allows it by: (martlet acl add --allow alice .*)", output)[1]
         login = ["-X security.protocol=SASL_PLAINTEXT", "-X sasl.mechanism=PLAIN", "-X sasl.username=admin",
                  "-X sasl.password=top-secret"]
         subprocess.run(
             " ".join([remedy.replace("martlet", f"'{BINARY}'", 1), "-b", address, *login]), shell=True, check=True,
             capture_output=True)
-        run(address, "alice", *words)
+        run(address, "alice", *args)

@@ -14,21 +14,21 @@ from harness import BINARY, until
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
 def test_group_resumes_from_committed_offsets(cluster, protocol):
     fill(cluster, "t", 3, 1000)
-    words = ("consume", "t", "-g", "g", "-e", "-q", "--group-protocol", protocol)
-    first = martlet(cluster, *words, "-n", "400").stdout.split()
-    second = martlet(cluster, *words).stdout.split()
+    args = ("consume", "t", "-g", "g", "-e", "-q", "--group-protocol", protocol)
+    first = martlet(cluster, *args, "-n", "400").stdout.split()
+    second = martlet(cluster, *args).stdout.split()
     assert sorted(map(int, first + second)) == list(range(1000))
     assert len(first) == 400
-    assert martlet(cluster, *words).stdout == ""
+    assert martlet(cluster, *args).stdout == ""
     assert lag(cluster, "g")["lag"] == 0
 
 
-@pytest.mark.parametrize("words", [(), ("--assignor", "cooperative-sticky"), ("--group-protocol", "consumer")])
-def test_two_members_split_partitions_and_the_survivor_takes_over(cluster, tmp_path, words):
+@pytest.mark.parametrize("args", [(), ("--assignor", "cooperative-sticky"), ("--group-protocol", "consumer")])
+def test_two_members_split_partitions_and_the_survivor_takes_over(cluster, tmp_path, args):
     fill(cluster, "t", 4, 500)
     with open(tmp_path / "one", "w") as one, open(tmp_path / "two", "w") as two:
-        first = member(cluster, "g", "t", one, *words)
-        second = member(cluster, "g", "t", two, *words)
+        first = member(cluster, "g", "t", one, *args)
+        second = member(cluster, "g", "t", two, *args)
         until(lambda: sorted(len(m["assigned"]) for m in members(cluster, "g")) == [2, 2])
         until(lambda: caught_up(cluster, "g"))
         first.kill()
@@ -47,8 +47,8 @@ def test_consume_subscribes_by_regex(cluster):
     fill(cluster, "logs-a", 1, 10)
     fill(cluster, "logs-b", 1, 10)
     fill(cluster, "users", 1, 10)
-    done = martlet(cluster, "consume", "^logs-.*", "-g", "g", "-e", "-q", "--group-protocol", "consumer", "-f", "%t\n")
-    assert sorted(done.stdout.split()) == ["logs-a"] * 10 + ["logs-b"] * 10
+    result = martlet(cluster, "consume", "^logs-.*", "-g", "g", "-e", "-q", "--group-protocol", "consumer", "-f", "%t\n")
+    assert sorted(result.stdout.split()) == ["logs-a"] * 10 + ["logs-b"] * 10
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
@@ -86,16 +86,16 @@ RESETS = [
 ]
 
 
-@pytest.mark.parametrize("words,expected", RESETS, ids=[" ".join(words) for words, _ in RESETS])
-def test_reset_is_a_dry_run_without_execute(cluster, words, expected):
+@pytest.mark.parametrize("args,expected", RESETS, ids=[" ".join(args) for args, _ in RESETS])
+def test_reset_is_a_dry_run_without_execute(cluster, args, expected):
     fill(cluster, "t", 1, 100)
     martlet(cluster, "consume", "t", "-g", "g", "-e", "-q", "-n", "30")
     martlet(cluster, "consume", "t", "-g", "other", "-e", "-q", "-n", "70")
-    shown = json.loads(martlet(cluster, "group", "reset", "g", *words, "-o", "json").stdout)
+    shown = json.loads(martlet(cluster, "group", "reset", "g", *args, "-o", "json").stdout)
     assert shown["executed"] is False
     assert shown["partitions"] == [{"topic": "t", "partition": 0, "current": 30, "new": expected}]
     assert lag(cluster, "g")["partitions"][0]["committed"] == 30
-    assert json.loads(martlet(cluster, "group", "reset", "g", *words, "--execute", "-o", "json").stdout)["executed"] is True
+    assert json.loads(martlet(cluster, "group", "reset", "g", *args, "--execute", "-o", "json").stdout)["executed"] is True
     assert lag(cluster, "g")["partitions"][0]["committed"] == expected
 
 
@@ -115,8 +115,8 @@ def test_group_with_members_cannot_be_reset_or_deleted(cluster, tmp_path):
     with open(tmp_path / "out", "w") as out:
         running = member(cluster, "g", "t", out)
         until(lambda: caught_up(cluster, "g"))
-        done = martlet(cluster, "group", "reset", "g", "--to-earliest", "--execute", check=False)
-        assert done.returncode == 1 and "members" in done.stderr
+        result = martlet(cluster, "group", "reset", "g", "--to-earliest", "--execute", check=False)
+        assert result.returncode == 1 and "members" in result.stderr
         assert martlet(cluster, "group", "delete", "g", "-y", check=False).returncode == 1
         running.send_signal(signal.SIGINT)
         assert running.wait(30) == 0
@@ -127,8 +127,8 @@ def test_group_offsets_can_be_filtered_by_topic(cluster):
     for topic in ["t", "u"]:
         fill(cluster, topic, 1, 10)
     martlet(cluster, "consume", "t", "u", "-g", "g", "-e", "-q")
-    for words in [["u"], ["-t", "u"], ["--topics", "u"]]:
-        rows = json.loads(martlet(cluster, "offsets", "-g", "g", *words, "--sample", "0", "-o", "json").stdout)[0]["partitions"]
+    for args in [["u"], ["-t", "u"], ["--topics", "u"]]:
+        rows = json.loads(martlet(cluster, "offsets", "-g", "g", *args, "--sample", "0", "-o", "json").stdout)[0]["partitions"]
         assert [row["topic"] for row in rows] == ["u"]
     refused = martlet(cluster, "offsets", "u", "-g", "g", "--at", "-1h", check=False)
     assert refused.returncode == 2 and "--at cannot be combined with -g" in refused.stderr
@@ -186,12 +186,12 @@ def test_bulk_reset_does_not_add_topics_a_group_does_not_consume(cluster):
     fill(cluster, "u", 1, 100)
     martlet(cluster, "consume", "t", "-g", "a", "-e", "-q")
     martlet(cluster, "consume", "u", "-g", "b", "-e", "-q")
-    words = ("group", "reset", "--all-groups", "--topics", "t,u", "--to-earliest", "--execute")
-    martlet(cluster, *words)
+    args = ("group", "reset", "--all-groups", "--topics", "t,u", "--to-earliest", "--execute")
+    martlet(cluster, *args)
     assert commits(cluster) == {"a": {"t-0": 0}, "b": {"u-0": 0}}
     martlet(cluster, "group", "reset", "--all-groups", "--to-group", "a", "--execute")
     assert commits(cluster) == {"a": {"t-0": 0}, "b": {"u-0": 0}}
-    martlet(cluster, *words, "--allow-new-topics")
+    martlet(cluster, *args, "--allow-new-topics")
     assert commits(cluster) == {"a": {"t-0": 0, "u-0": 0}, "b": {"t-0": 0, "u-0": 0}}
     # Naming a single group and a topic is explicit enough to add the topic.
     martlet(cluster, "topic", "create", "new")
@@ -206,11 +206,11 @@ def test_failure_for_one_group_does_not_stop_the_other_groups(cluster, tmp_path)
     with open(tmp_path / "out", "w") as out:
         running = member(cluster, "b", "t", out)
         until(lambda: any(m["assigned"] for m in members(cluster, "b")))
-        done = martlet(cluster, "group", "reset", "--all-groups", "--to", "10", "--execute", check=False)
-        assert done.returncode == 1 and "group b: the group has members" in done.stderr
+        result = martlet(cluster, "group", "reset", "--all-groups", "--to", "10", "--execute", check=False)
+        assert result.returncode == 1 and "group b: the group has members" in result.stderr
         assert commits(cluster) == {"a": {"t-0": 10}, "b": {"t-0": 100}, "c": {"t-0": 10}}
-        done = martlet(cluster, "group", "delete", "--all-groups", "-y", check=False)
-        assert done.returncode == 1 and "group b: " in done.stderr
+        result = martlet(cluster, "group", "delete", "--all-groups", "-y", check=False)
+        assert result.returncode == 1 and "group b: " in result.stderr
         assert [row["group"] for row in json.loads(martlet(cluster, "group", "list", "-o", "json").stdout)] == ["b"]
         running.send_signal(signal.SIGTERM)
         assert running.wait(30) == 0
@@ -229,9 +229,9 @@ def test_unknown_topic_or_unreachable_broker_fails_before_joining_the_group(clus
 
 def test_member_leaves_the_group_when_stdout_is_closed(cluster):
     fill(cluster, "t", 1, 100_000)
-    done = subprocess.run(["bash", "-c", f"'{BINARY}' consume t -g g --from-beginning -q -b {cluster.address} | head -n 1"],
+    result = subprocess.run(["bash", "-c", f"'{BINARY}' consume t -g g --from-beginning -q -b {cluster.address} | head -n 1"],
                           check=True, capture_output=True, text=True, timeout=60)
-    assert done.stdout == "0\n"
+    assert result.stdout == "0\n"
     assert members(cluster, "g") == []
 
 
@@ -239,8 +239,8 @@ def test_shift_is_clamped_to_the_log_range_and_unknown_group_is_an_error(cluster
     fill(cluster, "t", 1, 10)
     martlet(cluster, "consume", "t", "-g", "g", "-q", "-n", "5", "--from-beginning")
     for shift, offset in ((2 ** 63 - 1, 10), (-2 ** 63, 0)):
-        done = martlet(cluster, "group", "reset", "g", f"--shift-by={shift}", "-o", "json")
-        assert json.loads(done.stdout)["partitions"][0]["new"] == offset
+        result = martlet(cluster, "group", "reset", "g", f"--shift-by={shift}", "-o", "json")
+        assert json.loads(result.stdout)["partitions"][0]["new"] == offset
     assert martlet(cluster, "group", "reset", "h", "--to-earliest", "--execute", check=False).returncode == 3
 
 

@@ -12,10 +12,10 @@ PROTOCOLS = ["classic", "consumer"]
 
 
 @contextlib.contextmanager
-def running(cluster, path, *words, group="g", topic="t", protocol="classic"):
+def running(cluster, path, *args, group="g", topic="t", protocol="classic"):
     """Runs a group member for the duration of the block and appends its output to `path`."""
     with open(path, "a") as out:
-        process = member(cluster, group, topic, out, "--group-protocol", protocol, *words)
+        process = member(cluster, group, topic, out, "--group-protocol", protocol, *args)
         try:
             yield process
         finally:
@@ -24,8 +24,8 @@ def running(cluster, path, *words, group="g", topic="t", protocol="classic"):
 
 
 def explain_group(cluster, group="g"):
-    done = martlet(cluster, "group", "explain", group, "-o", "json", check=False)
-    return json.loads(done.stdout) if done.returncode == 0 else None
+    result = martlet(cluster, "group", "explain", group, "-o", "json", check=False)
+    return json.loads(result.stdout) if result.returncode == 0 else None
 
 
 def event_types(cluster):
@@ -53,8 +53,8 @@ def test_group_explain_shows_the_event_history(cluster, tmp_path, protocol):
         until(lambda: assigned_counts(cluster) == [2])
         until(lambda: caught_up(cluster, "g"))
         until(lambda: "rebalance-ended" in event_types(cluster))
-        told = martlet(cluster, "group", "set", "g", "consumer.session.timeout.ms=50s").stderr
-        assert ("has no effect on group g, since it is a classic group" in told) == (protocol == "classic"), told
+        output = martlet(cluster, "group", "set", "g", "consumer.session.timeout.ms=50s").stderr
+        assert ("has no effect on group g, since it is a classic group" in output) == (protocol == "classic"), output
         found = until(lambda: next((m for m in members(cluster, "g") if m["last_heard_seconds"] < 3), None), 30)
         assert found["stale"] is False and found["last_heard_seconds"] >= 0
     until(lambda: "member-left" in event_types(cluster))
@@ -124,8 +124,8 @@ def test_active_group_is_reset_with_fence(cluster, tmp_path, protocol):
         until(lambda: assigned_counts(cluster) == [1, 1] and caught_up(cluster, "g"))
         refused = martlet(cluster, "group", "reset", "g", "--to-earliest", "--execute", check=False)
         assert refused.returncode == 1 and "--fence" in refused.stderr
-        done = martlet(cluster, "group", "reset", "g", "--to-earliest", "--execute", "--fence", "-o", "json")
-        assert {row["new"] for row in json.loads(done.stdout)["partitions"]} == {0}
+        result = martlet(cluster, "group", "reset", "g", "--to-earliest", "--execute", "--fence", "-o", "json")
+        assert {row["new"] for row in json.loads(result.stdout)["partitions"]} == {0}
         assert not is_paused(cluster)
         until(lambda: len(numbers(out)) >= 200 and caught_up(cluster, "g"))
     assert sorted(numbers(out)) == sorted(list(range(100)) * 2)
@@ -179,8 +179,8 @@ def test_fence_removes_unresponsive_members(cluster, tmp_path, protocol):
         until(lambda: assigned_counts(cluster) == [1, 1] and caught_up(cluster, "g"))
         pause(hung)
         try:
-            done = martlet(cluster, "group", "reset", "g", "--to-earliest", "--execute", "--fence", "--wait", "3s")
-            assert "was removed from the group" in done.stderr and not is_paused(cluster)
+            result = martlet(cluster, "group", "reset", "g", "--to-earliest", "--execute", "--fence", "--wait", "3s")
+            assert "was removed from the group" in result.stderr and not is_paused(cluster)
             until(lambda: set(numbers(out)) == set(range(10)) and assigned_counts(cluster) == [2], 20, "the other one reads all")
         finally:
             resume_process(hung)

@@ -16,24 +16,24 @@ from quorum_fixtures import cluster, live, make_node  # noqa: F401
 class Scripts:
     """Runs command lines such as `topics --list` through symlinks to the wrapper script, with `martlet` on PATH."""
 
-    def __init__(self, folder, address, options=""):
-        self.folder, self.address, self.options = folder / "bin", address, options
-        self.folder.mkdir()
-        (self.folder / "martlet").symlink_to(BINARY.resolve())
+    def __init__(self, directory, address, options=""):
+        self.directory, self.address, self.options = directory / "bin", address, options
+        self.directory.mkdir()
+        (self.directory / "martlet").symlink_to(BINARY.resolve())
 
     def __call__(self, line, input="", fails=False):
         """Returns the script's stdout, or its stderr if it is expected to fail."""
-        name, *words = shlex.split(f"{line} {self.options}")
-        link = self.folder / f"kafka-{name}.sh"
+        name, *args = shlex.split(f"{line} {self.options}")
+        link = self.directory / f"kafka-{name}.sh"
         if not link.exists():
             link.symlink_to(ROOT / "Tools/Package/image/kafka-command")
-        if not any(word.startswith(("--bootstrap-server", "--broker-list")) for word in words):
-            words = ["--bootstrap-server", self.address, *words]
-        done = subprocess.run(
-            [link, *words], input=input, capture_output=True, text=True, timeout=120,
-            env={"PATH": f"{self.folder}:{os.environ['PATH']}", "HOME": str(self.folder)})
-        assert (done.returncode != 0) == fails, done
-        return done.stderr if fails else done.stdout
+        if not any(word.startswith(("--bootstrap-server", "--broker-list")) for word in args):
+            args = ["--bootstrap-server", self.address, *args]
+        result = subprocess.run(
+            [link, *args], input=input, capture_output=True, text=True, timeout=120,
+            env={"PATH": f"{self.directory}:{os.environ['PATH']}", "HOME": str(self.directory)})
+        assert (result.returncode != 0) == fails, result
+        return result.stderr if fails else result.stdout
 
 
 @pytest.fixture
@@ -60,10 +60,10 @@ def test_topics_are_created_listed_altered_and_deleted(kafka):
     assert kafka("topics --list") == kafka("topics --list --exclude-internal") == "a.1\na.2\nb\n"
     assert kafka("topics --list --topic b") == "b\n" and kafka("topics --list --topic a") == ""
     kafka("topics --alter --topic a.1 --partitions 3")
-    told = kafka("topics --describe --topic a.1")
-    assert "partitions 3" in told and "cleanup.policy=compact,delete" in told and "topic b" not in told
-    told = kafka("topics --describe --exclude-internal")
-    assert "topic b" in told and "segment.ms=600000" in told
+    output = kafka("topics --describe --topic a.1")
+    assert "partitions 3" in output and "cleanup.policy=compact,delete" in output and "topic b" not in output
+    output = kafka("topics --describe --exclude-internal")
+    assert "topic b" in output and "segment.ms=600000" in output
     for action in ("--describe", "--delete", "--alter --partitions 3"):
         assert "missing" in kafka(f"topics {action} --topic missing", fails=True)
         assert kafka(f"topics {action} --topic missing --if-exists") == ""
@@ -119,8 +119,8 @@ def test_groups_are_listed_described_reset_and_deleted(kafka, orders, tmp_path):
         return {row[0]: int(row[5]) for row in rows if row[1:3] == ["orders", "0"]}
 
     assert lags("--group named --offsets --verbose --timeout 30000") == {"named": 2}
-    told = kafka("consumer-groups --describe --group named --state")
-    assert "Empty" in told and "named" in told and "given" not in told
+    output = kafka("consumer-groups --describe --group named --state")
+    assert "Empty" in output and "named" in output and "given" not in output
     assert "given" in kafka("consumer-groups --describe --all-groups --state")
     kafka("consumer-groups --describe --group named --members --verbose")
     kafka("consumer-groups --reset-offsets --group named --topic orders --to-earliest --execute")
@@ -196,8 +196,8 @@ def test_scripts_manage_scram_credentials_quotas_and_acls(tmp_path):
         kafka("configs --alter --entity-type clients --entity-default --add-config consumer_byte_rate=3000000")
         kafka(f"configs --alter {carol} --delete-config SCRAM-SHA-256")
         until(lambda: "SCRAM-SHA-256" not in kafka(f"configs --describe {carol}"), 30)
-        told = kafka(f"configs --describe {carol}")
-        assert "SCRAM-SHA-512" in told and "2MB/s" in told and "3MB/s" not in told
+        output = kafka(f"configs --describe {carol}")
+        assert "SCRAM-SHA-512" in output and "2MB/s" in output and "3MB/s" not in output
         assert "3MB/s" in kafka("configs --describe --entity-type clients")
         kafka(f"configs --alter {carol} --delete-config producer_byte_rate")
         until(lambda: "2MB/s" not in kafka(f"configs --describe {carol}"), 30)
@@ -218,8 +218,10 @@ def test_scripts_manage_scram_credentials_quotas_and_acls(tmp_path):
         kafka.options = ""
         file = login("carol", "c=1 x", "SCRAM-SHA-512", "scram.ScramLoginModule")
         kafka(f"console-producer --topic orders --producer.config {file}", "apple\n")
-        said = kafka(f"console-consumer --topic orders --group billing --from-beginning --max-messages 1 --consumer.config {file}")
-        assert said == "apple\n"
+        message = kafka(
+            f"console-consumer --topic orders --group billing --from-beginning --max-messages 1 --consumer.config {file}"
+        )
+        assert message == "apple\n"
     finally:
         broker.kill()
 
@@ -234,17 +236,17 @@ def test_health_checks_report_brokers_and_under_replicated_or_offline_partitions
     kafka = Scripts(tmp_path, first.address)
     kafka("topics --create --topic both --replica-assignment 1:2")
     kafka("topics --create --topic lone --replica-assignment 2")
-    told = kafka("broker-api-versions")
-    assert f"{first.address} (id: 1 rack: null" in told and f"{second.address} (id: 2 rack: null" in told
+    output = kafka("broker-api-versions")
+    assert f"{first.address} (id: 1 rack: null" in output and f"{second.address} (id: 2 rack: null" in output
     for options in ("--status", "--replication --human-readable"):
         assert "leader" in kafka(f"metadata-quorum describe {options}").lower()
     assert kafka("topics --describe --under-replicated-partitions") == kafka("topics --describe --unavailable-partitions") == ""
     second.kill()
     until(lambda: kafka("broker-api-versions").count("id:") == 1)
-    told = kafka("topics --describe --under-replicated-partitions")
-    assert "Topic: both\tPartition: 0\tLeader: 1\tReplicas: 1,2\tIsr: 1\n" in told
-    told = kafka("topics --describe --unavailable-partitions")
-    assert "Topic: lone\tPartition: 0\tLeader: none" in told and "both" not in told
+    output = kafka("topics --describe --under-replicated-partitions")
+    assert "Topic: both\tPartition: 0\tLeader: 1\tReplicas: 1,2\tIsr: 1\n" in output
+    output = kafka("topics --describe --unavailable-partitions")
+    assert "Topic: lone\tPartition: 0\tLeader: none" in output and "both" not in output
 
 
 @pytest.mark.parametrize("line", ["topics --list", "broker-api-versions", "consumer-groups --list", "get-offsets"])

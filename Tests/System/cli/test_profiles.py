@@ -15,18 +15,18 @@ def martlet(tmp_path):
     """Runs commands with a private home directory for settings and no MARTLET_ or XDG_ environment variables."""
     kept = {key: value for key, value in os.environ.items() if not key.startswith(("MARTLET_", "XDG_"))}
 
-    def run(*words, code=0, variables=None, folder=tmp_path):
-        done = subprocess.run(
-            [str(BINARY), *map(str, words)], capture_output=True, text=True, timeout=60, cwd=folder,
+    def run(*args, code=0, variables=None, directory=tmp_path):
+        result = subprocess.run(
+            [str(BINARY), *map(str, args)], capture_output=True, text=True, timeout=60, cwd=directory,
             env=kept | {"HOME": str(tmp_path / "home")} | (variables or {}))
-        assert done.returncode == code, done
-        return done.stdout if code == 0 else done.stderr
+        assert result.returncode == code, result
+        return result.stdout if code == 0 else result.stderr
 
     return run
 
 
-def modes(folder):
-    return {path.relative_to(folder).as_posix(): stat.S_IMODE(path.stat().st_mode) for path in sorted(folder.rglob("*"))}
+def modes(directory):
+    return {path.relative_to(directory).as_posix(): stat.S_IMODE(path.stat().st_mode) for path in sorted(directory.rglob("*"))}
 
 
 def test_profile_saves_credentials_for_later_commands(make_tls_broker, certificates, martlet, tmp_path):  # noqa: F811
@@ -39,7 +39,7 @@ def test_profile_saves_credentials_for_later_commands(make_tls_broker, certifica
             "ssl.keystore.password=password")
     martlet("topic", "create", "orders")
     (tmp_path / "elsewhere").mkdir()
-    assert "orders" in martlet("topic", "list", folder=tmp_path / "elsewhere")
+    assert "orders" in martlet("topic", "list", directory=tmp_path / "elsewhere")
     assert modes(tmp_path / "home") == {
         ".config": 0o700, ".config/martlet": 0o700, ".config/martlet/current": 0o600, ".config/martlet/profiles": 0o700,
         ".config/martlet/profiles/live.properties": 0o600}
@@ -78,8 +78,8 @@ def test_password_is_prompted_for_on_a_terminal(martlet, tmp_path):
         shown += os.read(ours, 1000)
     os.write(ours, "p\\w= ä\\\u0301\n".encode())
     try:
-        while piece := os.read(ours, 1000):
-            shown += piece
+        while chunk := os.read(ours, 1000):
+            shown += chunk
     except OSError:  # EIO: the other end of the pty is closed.
         pass
     os.close(ours)
@@ -90,7 +90,7 @@ def test_password_is_prompted_for_on_a_terminal(martlet, tmp_path):
     assert "ann" in martlet("profile", "list")
 
 
-@pytest.mark.parametrize("words, reason", [
+@pytest.mark.parametrize("args, reason", [
     (["add", "../x", "-b", "a:1"], "cannot be the name of a profile"),
     (["add", "x"], "-b is missing"),
     (["add", "x", "-b", "a:1", "-X", "sasl.password=secret"], "--secret sasl.password=FILE"),
@@ -104,13 +104,13 @@ def test_password_is_prompted_for_on_a_terminal(martlet, tmp_path):
     (["use", "x"], "there is no profile x; there are none"),
     (["remove", "x"], "there is no profile x"),
 ])
-def test_invalid_profile_command_fails_immediately(martlet, tmp_path, words, reason):
+def test_invalid_profile_command_fails_immediately(martlet, tmp_path, args, reason):
     (tmp_path / "empty-line").write_text("\nsecret\n")
     (tmp_path / "long").write_text("x" * 70_000)
-    done = subprocess.run(
-        [str(BINARY), "profile", *words], capture_output=True, text=True, stdin=subprocess.DEVNULL, cwd=tmp_path, timeout=60,
+    result = subprocess.run(
+        [str(BINARY), "profile", *args], capture_output=True, text=True, stdin=subprocess.DEVNULL, cwd=tmp_path, timeout=60,
         env=os.environ | {"HOME": str(tmp_path), "XDG_CONFIG_HOME": ""})
-    assert done.returncode != 0 and reason in done.stderr, done
+    assert result.returncode != 0 and reason in result.stderr, result
     assert not (tmp_path / ".config/martlet/profiles").exists()
 
 

@@ -7,15 +7,15 @@ from tour_fixtures import WAITS, run
 
 
 def test_readme_quick_start_commands_run(broker, tmp_path):
-    done = run("first", tmp_path, broker.address, tmp_path)
-    assert done.stdout == "one apple\n"
+    result = run("first", tmp_path, broker.address, tmp_path)
+    assert result.stdout == "one apple\n"
 
 
 def test_readme_tour_commands_run(broker, tmp_path):
-    done = run("tour", tmp_path, broker.address, tmp_path, first=WAITS)
-    assert "ann=one apple" in done.stdout
-    assert "bob: two pears" in done.stdout
-    assert "nothing was changed" in done.stderr
+    result = run("tour", tmp_path, broker.address, tmp_path, first=WAITS)
+    assert "ann=one apple" in result.stdout
+    assert "bob: two pears" in result.stdout
+    assert "nothing was changed" in result.stderr
 
 
 def test_cluster_tour_commands_run(tmp_path):
@@ -24,8 +24,8 @@ def test_cluster_tour_commands_run(tmp_path):
     cluster = subprocess.Popen([BINARY, "cluster", "try", "--ports", ",".join(map(str, ports))], cwd=tmp_path)
     try:
         until(lambda: all(len(live(address)) == 3 for address in addresses))
-        done = run("cluster", tmp_path, ",".join(addresses), tmp_path)
-        assert "healthy" in done.stderr and "active controller" in done.stdout and "\n2000\n" in done.stdout
+        result = run("cluster", tmp_path, ",".join(addresses), tmp_path)
+        assert "healthy" in result.stderr and "active controller" in result.stdout and "\n2000\n" in result.stdout
     finally:
         cluster.terminate()
         assert cluster.wait(timeout=90) == 0

@@ -15,12 +15,12 @@ def run_with_terminal(arguments, stdin):
     shown = b""
     while True:
         try:
-            piece = os.read(ours, 65536)
+            chunk = os.read(ours, 65536)
         except OSError:  # EIO: the other end of the pty is closed.
             break
-        if not piece:
+        if not chunk:
             break
-        shown += piece
+        shown += chunk
     os.close(ours)
     return shown.decode(), process.wait(timeout=60)
 
@@ -43,8 +43,8 @@ def test_long_produce_shows_and_then_clears_a_progress_line(broker, tmp_path):
 def test_progress_is_hidden_without_a_terminal(broker):
     bootstrap = ["-b", broker.address]
     subprocess.run([BINARY, "topic", "create", "t", *bootstrap], check=True, capture_output=True)
-    done = subprocess.run([BINARY, "produce", "t", *bootstrap], input=b"a\nb\n", capture_output=True)
-    assert (done.returncode, done.stdout, done.stderr) == (0, b"", b"")
+    result = subprocess.run([BINARY, "produce", "t", *bootstrap], input=b"a\nb\n", capture_output=True)
+    assert (result.returncode, result.stdout, result.stderr) == (0, b"", b"")
 
 
 class Terminal:
@@ -59,8 +59,8 @@ class Terminal:
 
     def read_until(self, text):
         while text not in self.shown:
-            piece = os.read(self.ours, 65536)
-            self.shown += piece.decode().replace("\r\n", "\n")
+            chunk = os.read(self.ours, 65536)
+            self.shown += chunk.decode().replace("\r\n", "\n")
         return self.shown
 
     def interrupt(self):
@@ -102,10 +102,10 @@ def test_interrupted_produce_flushes_records_and_reports_where_to_resume(broker)
     # The first delivery report means that the lines have been passed to the producer.
     first = os.read(reader.stdout.fileno(), 2)
     reader.send_signal(signal.SIGINT)
-    stored, said = reader.communicate(timeout=60)
+    stored, output = reader.communicate(timeout=60)
     os.close(theirs)
     assert reader.returncode == 130
-    assert said.decode().endswith("interrupted; 1000 records stored, up to line 1000 of the input; continue after it\n")
+    assert output.decode().endswith("interrupted; 1000 records stored, up to line 1000 of the input; continue after it\n")
     assert len((first + stored).splitlines()) == 1000
     assert martlet(broker, "consume", "t", "-e").split() == [b"%d" % number for number in range(1, 1001)]
 
@@ -131,16 +131,16 @@ def test_idle_timeout_does_not_limit_requests(broker):
 def test_member_ids_are_omitted_on_a_terminal_to_avoid_line_wrapping(broker):
     martlet(broker, "produce", "t", input=b"a\n")
     martlet(broker, "consume", "t", "-g", "g", "-e")
-    words = ["group", "describe", "g", "--sample", "0"]
-    shown = Terminal(broker, *words).read_until("CLIENT-ID")
+    args = ["group", "describe", "g", "--sample", "0"]
+    shown = Terminal(broker, *args).read_until("CLIENT-ID")
     assert "LOG-END-OFFSET" in shown and "CONSUMER-ID" not in shown, shown
-    assert b"CONSUMER-ID" in martlet(broker, *words)
+    assert b"CONSUMER-ID" in martlet(broker, *args)
 
 
 def test_consume_without_a_coordinator_times_out_with_the_reason(make_broker):
     broker = make_broker("offsets.topic.replication.factor=3")
     martlet(broker, "produce", "t", input=b"a\n")
-    done = subprocess.run([BINARY, "consume", "t", "-g", "g", "--timeout", "1s", "-b", broker.address],
+    result = subprocess.run([BINARY, "consume", "t", "-g", "g", "--timeout", "1s", "-b", broker.address],
                           capture_output=True, text=True, timeout=30)
-    assert done.returncode == 5
-    assert "offsets.topic.replication.factor=3 and the cluster has 1 broker" in done.stderr
+    assert result.returncode == 5
+    assert "offsets.topic.replication.factor=3 and the cluster has 1 broker" in result.stderr

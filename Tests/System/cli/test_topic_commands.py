@@ -15,10 +15,10 @@ RECORDS = [
 ]
 
 
-def run(broker, *words, code=0, **options):
-    done = subprocess.run([str(BINARY), *words, "-b", broker.address], capture_output=True, timeout=120, **options)
-    assert done.returncode == code, done
-    return done.stdout
+def run(broker, *args, code=0, **options):
+    result = subprocess.run([str(BINARY), *args, "-b", broker.address], capture_output=True, timeout=120, **options)
+    assert result.returncode == code, result
+    return result.stdout
 
 
 def content(broker, topic):
@@ -59,8 +59,8 @@ def test_importing_an_empty_export_creates_an_empty_topic(filled):
 
 
 def test_grep_finds_newest_first_by_value_key_header_and_time(filled):
-    def found(*words, code=0):
-        lines = run(filled, "topic", "grep", "cheese", *words, "-o", "json", code=code).splitlines()
+    def found(*args, code=0):
+        lines = run(filled, "topic", "grep", "cheese", *args, "-o", "json", code=code).splitlines()
         return [json.loads(line)["timestamp"] % 1000 for line in lines]
 
     assert found() == [5, 4, 3, 2, 1, 0] and found("-n", "2") == [5, 4]

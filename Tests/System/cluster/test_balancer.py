@@ -4,7 +4,7 @@ import subprocess
 import time
 
 import pytest
-from admin_listener import admin_port, ask
+from admin_listener import admin_port, send_request
 from confluent_kafka import Producer
 from harness import BINARY, FULL, free_port, until
 from history import Writer
@@ -23,8 +23,8 @@ def balancer_report(nodes):
     Sleeps first to limit the polling rate.
     """
     time.sleep(0.2)
-    done = subprocess.run([BINARY, "cluster", "balance", "-o", "json", "-b", addresses(nodes)], capture_output=True, timeout=120)
-    return json.loads(done.stdout) if done.returncode == 0 else {"state": None, "brokers": []}
+    result = subprocess.run([BINARY, "cluster", "balance", "-o", "json", "-b", addresses(nodes)], capture_output=True, timeout=120)
+    return json.loads(result.stdout) if result.returncode == 0 else {"state": None, "brokers": []}
 
 
 def wait_for_state(nodes, wanted, condition=lambda brokers: True):
@@ -36,9 +36,13 @@ def wait_for_state(nodes, wanted, condition=lambda brokers: True):
 
 def log_bytes(node):
     """Returns the size of the test topics on the node's disk, excluding replicas that have been moved away."""
-    folders = [folder for folder in node.folder.glob("*-*") if folder.name.split("-")[0] in ("stock", "live") and not folder.suffix]
+    directories = [
+        directory
+        for directory in node.directory.glob("*-*")
+        if directory.name.split("-")[0] in ("stock", "live") and not directory.suffix
+    ]
     try:
-        return sum(file.stat().st_size for folder in folders for file in folder.glob("*.log"))
+        return sum(file.stat().st_size for directory in directories for file in directory.glob("*.log"))
     except FileNotFoundError:
         return log_bytes(node)
 
@@ -50,7 +54,7 @@ def spread(nodes):
 
 
 def metric(node, name):
-    lines = ask(admin_port(node), "/metrics")[2].decode().splitlines()
+    lines = send_request(admin_port(node), "/metrics")[2].decode().splitlines()
     return sum(float(line.split()[-1]) for line in lines if line.startswith(name))
 
 
@@ -61,9 +65,9 @@ def test_cluster_is_rebalanced_after_adding_and_losing_a_node(make_node):
         "controller_quorum_voters": ",".join(f"{n}@127.0.0.1:{port}" for n, port in enumerate(ports, 1)),
         "martlet_admin_listener": "http://127.0.0.1:0", "martlet_amqp_listeners": "", "martlet_balance_interval_ms": 500,
         "martlet_balance_bytes_per_second": RATE, "martlet_balance_replace_after_ms": -1}
-    five = [make_node(port, martlet_balance_capacity_bytes=size * RECORDS * 1000, **common)
+    five_nodes = [make_node(port, martlet_balance_capacity_bytes=size * RECORDS * 1000, **common)
             for port, size in zip([*ports, None, None], [20, 36, 28, 24, 32])]
-    four, new = five[:4], five[4]
+    four, new = five_nodes[:4], five_nodes[4]
     for node in four:
         node.start()
     for node in four:
@@ -80,7 +84,7 @@ def test_cluster_is_rebalanced_after_adding_and_losing_a_node(make_node):
     try:
         assert "the balance is off\nfor a plan that moves nothing" in martlet(four, "cluster", "balance")
         add_node(four, new)
-        rest = lose_node(five)
+        rest = lose_node(five_nodes)
     finally:
         for writer in writers:
             writer.stopping.set()
@@ -89,33 +93,33 @@ def test_cluster_is_rebalanced_after_adding_and_losing_a_node(make_node):
 
 
 def add_node(four, new):
-    five = [*four, new]
+    five_nodes = [*four, new]
     new.start()
     until(lambda: len(live(new.address)) == 5)
     martlet(four, "cluster", "set", "martlet.balance=suggest")
-    plan = wait_for_state(five, "suggesting", lambda brokers: len(brokers) == 5)
+    plan = wait_for_state(five_nodes, "suggesting", lambda brokers: len(brokers) == 5)
     assert plan["cost"]["bytes"] == sum(move["bytes"] for move in plan["moves"]) > 0
     assert any(move["to"] == 5 and move["reason"] == "disk" for move in plan["moves"]) and log_bytes(new) == 0
     until(lambda: all(text in martlet([new], "cluster", "balance") for text in ("0.0% -> ", "disk: broker ", "cost: ")))
-    until(lambda: "The balance suggests to move" in ask(admin_port(new), "/console/balance")[2].decode())
-    begun = time.monotonic()
+    until(lambda: "The balance suggests to move" in send_request(admin_port(new), "/console/balance")[2].decode())
+    started = time.monotonic()
     martlet(four, "cluster", "set", "martlet.balance=on")
 
     def is_balanced():
         # A slow machine cannot make this check fail. Each of the four replica copies may run 0.1 s ahead of the
         # throttle.
-        assert log_bytes(new) <= RATE * (time.monotonic() - begun + 0.5)
-        return balancer_report(five)["state"] == "balanced" and spread(five) <= 10 and log_bytes(new) > 0
+        assert log_bytes(new) <= RATE * (time.monotonic() - started + 0.5)
+        return balancer_report(five_nodes)["state"] == "balanced" and spread(five_nodes) <= 10 and log_bytes(new) > 0
 
     until(is_balanced, 600 if FULL else 120)
     assert metric(new, "martlet_balance_copied_bytes_total") > RECORDS * 5000
-    until(lambda: sum(metric(node, "martlet_balance_state{state=\"balanced\"}") for node in five) == 1)
+    until(lambda: sum(metric(node, "martlet_balance_state{state=\"balanced\"}") for node in five_nodes) == 1)
 
 
-def lose_node(five):
-    lost = until(lambda: next((node for node in five if node.is_quorum_leader()), None))
+def lose_node(five_nodes):
+    lost = until(lambda: next((node for node in five_nodes if node.is_quorum_leader()), None))
     lost.kill()
-    rest = [node for node in five if node is not lost]
+    rest = [node for node in five_nodes if node is not lost]
     until(lambda: balancer_report(rest).get("reason") == f"broker {lost.number} is down")
     martlet(rest, "cluster", "set", "martlet.balance.replace.after.ms=3000")
     wait_for_state(rest, "balanced", lambda brokers: brokers[lost.number]["now"]["replicas"] == 0)

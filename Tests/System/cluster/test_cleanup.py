@@ -51,7 +51,7 @@ def test_shutdown_during_log_loading_is_graceful(broker):
     while not has_signal_handlers(broker.process):
         assert broker.is_running()
     broker.stop()
-    assert (broker.folder / ".kafka_cleanshutdown").exists()
+    assert (broker.directory / ".kafka_cleanshutdown").exists()
     broker.start()
 
 

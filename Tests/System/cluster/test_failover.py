@@ -6,9 +6,9 @@ from failover import move_leader_off, cluster, committed, controller, coordinato
 @pytest.fixture
 def nodes(tmp_path):
     # No session expires during the test, so each step completes only if the cluster notices that the process has died.
-    made = cluster(tmp_path, {"broker.session.timeout.ms": 3_600_000})
-    yield made
-    made.end()
+    created = cluster(tmp_path, {"broker.session.timeout.ms": 3_600_000})
+    yield created
+    created.end()
 
 
 def test_killed_leader_coordinator_and_controller_fail_over_before_the_session_timeout(nodes):

@@ -6,10 +6,10 @@ from harness import BINARY, free_port, until
 
 def startup_error(broker, *settings):
     """Starts a broker on the given broker's log directory, expects it to fail, and returns its stderr."""
-    words = [str(BINARY), "broker", "--set", f"listeners=PLAINTEXT://{broker.address}", "--set", f"log.dirs={broker.folder}"]
-    done = subprocess.run(words + [f"--set={setting}" for setting in settings], capture_output=True, text=True, timeout=30)
-    assert done.returncode == 1, done.stderr
-    return done.stderr
+    args = [str(BINARY), "broker", "--set", f"listeners=PLAINTEXT://{broker.address}", "--set", f"log.dirs={broker.directory}"]
+    result = subprocess.run(args + [f"--set={setting}" for setting in settings], capture_output=True, text=True, timeout=30)
+    assert result.returncode == 1, result.stderr
+    return result.stderr
 
 
 def test_log_directory_of_another_node_or_cluster_is_rejected(make_broker):
@@ -17,9 +17,9 @@ def test_log_directory_of_another_node_or_cluster_is_rejected(make_broker):
     assert "use" in startup_error(broker)
     broker.stop()
     remedy = ". If a node ran here alone and nobody needs its topics, stop it and empty the directory"
-    assert f"{broker.folder} belongs to node 1, but node.id is 7{remedy}" in startup_error(broker, "node.id=7")
-    said = startup_error(broker, "cluster.id=AAAAAAAAAAAAAAAAAAAAAQ")
-    assert f"{broker.folder} belongs to cluster " in said and f"but cluster.id is AAAAAAAAAAAAAAAAAAAAAQ{remedy}" in said
+    assert f"{broker.directory} belongs to node 1, but node.id is 7{remedy}" in startup_error(broker, "node.id=7")
+    output = startup_error(broker, "cluster.id=AAAAAAAAAAAAAAAAAAAAAQ")
+    assert f"{broker.directory} belongs to cluster " in output and f"but cluster.id is AAAAAAAAAAAAAAAAAAAAAQ{remedy}" in output
     broker.start()
     broker.stop()
 
@@ -82,10 +82,10 @@ log.retention.check.interval.ms=300000
 def test_default_kafka_server_properties_are_accepted(tmp_path):
     file = tmp_path / "server.properties"
     file.write_text(KAFKA_DEFAULT_CONFIG.format(port=free_port(), controller=free_port(), folder=tmp_path / "data"))
-    done = subprocess.run([str(BINARY), "config", "check", str(file)], capture_output=True, text=True, timeout=30)
-    assert done.returncode == 0, done.stdout + done.stderr
+    result = subprocess.run([str(BINARY), "config", "check", str(file)], capture_output=True, text=True, timeout=30)
+    assert result.returncode == 0, result.stdout + result.stderr
     cluster = subprocess.run([str(BINARY), "storage", "random-uuid"], capture_output=True, text=True, check=True).stdout.strip()
-    done = subprocess.run(
+    result = subprocess.run(
         [str(BINARY), "storage", "format", "--standalone", "--cluster-id", cluster, "--config", str(file)],
         capture_output=True, text=True, timeout=30)
-    assert done.returncode == 0, done.stderr
+    assert result.returncode == 0, result.stderr

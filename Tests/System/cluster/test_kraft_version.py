@@ -6,7 +6,7 @@ from harness import BINARY, until
 from kafka.admin import KafkaAdminClient
 from operations_fixtures import healthy, martlet
 from quorum_fixtures import cluster, create, live, make_node, nodes  # noqa: F401
-from replication_fixtures import three  # noqa: F401
+from replication_fixtures import three_nodes  # noqa: F401
 
 
 def kraft_version(node):
@@ -24,34 +24,35 @@ def directories(nodes):
     return {entry["node"]: entry["directory"] for entry in replicas if entry["role"] != "observer"}
 
 
-def test_static_quorum_is_upgraded_to_dynamic_voters(three):
-    assert [kraft_version(node) for node in three] == [0, 0, 0]
-    admin = KafkaAdminClient(bootstrap_servers=three[0].address)
+def test_static_quorum_is_upgraded_to_dynamic_voters(three_nodes):
+    assert [kraft_version(node) for node in three_nodes] == [0, 0, 0]
+    admin = KafkaAdminClient(bootstrap_servers=three_nodes[0].address)
     assert admin.update_features({"kraft.version": 1}) == {"kraft.version": "OK"}
-    until(lambda: [kraft_version(node) for node in three] == [1, 1, 1])
+    until(lambda: [kraft_version(node) for node in three_nodes] == [1, 1, 1])
     assert admin.update_features({"kraft.version": 1}) == {"kraft.version": "OK"}
     admin.close()
-    named = directories(three)
+    named = directories(three_nodes)
     assert sorted(named) == [1, 2, 3] and len(set(named.values())) == 3
-    create(three[1], "after")
-    for node in three:
+    create(three_nodes[1], "after")
+    for node in three_nodes:
         node.kill()
-    for node in three:
+    for node in three_nodes:
         node.start()
-    healthy(three)
-    assert [kraft_version(node) for node in three] == [1, 1, 1] and directories(three) == named
-    for node in three:
+    healthy(three_nodes)
+    assert [kraft_version(node) for node in three_nodes] == [1, 1, 1] and directories(three_nodes) == named
+    for node in three_nodes:
         found = json.loads(subprocess.run(
-            [str(BINARY), "cluster", "image", str(node.folder), "-o", "json"], capture_output=True, text=True, check=True).stdout)
+            [str(BINARY), "cluster", "image", str(node.directory), "-o", "json"], capture_output=True, text=True,
+            check=True).stdout)
         assert found["kraftVersion"] == 1 and {voter["id"]: voter["directoryId"] for voter in found["voters"]} == named
 
 
 def test_storage_format_validates_and_applies_kraft_version(make_node, cluster):
     node = make_node(20000, controller_quorum_voters="1@127.0.0.1:20000")
 
-    def format(*words):
+    def format(*args):
         return subprocess.run(
-            [str(BINARY), "storage", "format", "-t", cluster, "-c", "/dev/null", *node.flags, *words],
+            [str(BINARY), "storage", "format", "-t", cluster, "-c", "/dev/null", *node.flags, *args],
             capture_output=True, text=True)
 
     refused = format("--feature", "kraft.version=0", "--standalone")
@@ -60,8 +61,8 @@ def test_storage_format_validates_and_applies_kraft_version(make_node, cluster):
     assert refused.returncode != 0 and "--standalone" in refused.stderr
     refused = format("--feature", "kraft.version=2", "--standalone")
     assert refused.returncode != 0 and "levels 0 to 1" in refused.stderr
-    done = format("--feature", "kraft.version=0")
-    assert done.returncode == 0, done.stderr
+    result = format("--feature", "kraft.version=0")
+    assert result.returncode == 0, result.stderr
     found = json.loads(subprocess.run(
-        [str(BINARY), "cluster", "image", str(node.folder), "-o", "json"], capture_output=True, text=True, check=True).stdout)
+        [str(BINARY), "cluster", "image", str(node.directory), "-o", "json"], capture_output=True, text=True, check=True).stdout)
     assert found["kraftVersion"] == 0 and found["voters"] == []

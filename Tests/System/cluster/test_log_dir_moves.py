@@ -101,20 +101,20 @@ class JbodBroker:
         (dir_info,) = admin.describe_log_dirs()
         admin.close()
         return sorted(
-            (folder["log_dir"], log["is_future_key"], log["offset_lag"])
-            for folder in dir_info["log_dirs"] for topic in folder["topics"] if topic["name"] == TOPIC
+            (directory["log_dir"], log["is_future_key"], log["offset_lag"])
+            for directory in dir_info["log_dirs"] for topic in directory["topics"] if topic["name"] == TOPIC
             for log in topic["partitions"])
 
     def current_dir(self):
         """Returns the log directory that currently serves the partition."""
         (path,) = (path for path, is_future, _ in self.logs() if not is_future)
-        return next(folder for folder in self.paths if str(folder) == path)
+        return next(directory for directory in self.paths if str(directory) == path)
 
     def other_dir(self):
-        return next(folder for folder in self.paths if folder != self.current_dir())
+        return next(directory for directory in self.paths if directory != self.current_dir())
 
-    def is_only_in(self, folder):
-        return self.logs() == [(str(folder), False, 0)]
+    def is_only_in(self, directory):
+        return self.logs() == [(str(directory), False, 0)]
 
 
 @pytest.fixture
@@ -284,16 +284,16 @@ def jbod_cluster(make_node, tmp_path):
     """Three nodes with two log directories each. The metadata log is in the first directory."""
     controllers = [free_port() for _ in range(3)]
     voters = ",".join(f"{n}@127.0.0.1:{port}" for n, port in enumerate(controllers, 1))
-    made = []
+    created = []
     for number, port in enumerate(controllers, 1):
         paths = [tmp_path / f"{number}-{name}" for name in ("a", "b")]
-        made.append(make_node(
+        created.append(make_node(
             port, controller_quorum_voters=voters, log_dirs=",".join(map(str, paths)), log_segment_bytes=1048576,
             replica_alter_log_dirs_io_max_bytes_per_second=3_000_000))
-        made[-1].paths = paths
-        made[-1].start()
-    until(lambda: all(len(live(node.address)) == 3 for node in made))
-    return made
+        created[-1].paths = paths
+        created[-1].start()
+    until(lambda: all(len(live(node.address)) == 3 for node in created))
+    return created
 
 
 def directory_ids(node):
@@ -316,16 +316,16 @@ def test_leader_and_follower_move_under_load_and_lose_nothing(jbod_cluster):
     make(nodes, TOPIC, 1, 3, min_insync_replicas="2")
     fill(addresses(nodes), 8000)
     stream = BackgroundProducer(addresses(nodes))
-    places = {}
+    locations = {}
     for node in nodes:
         (home,) = (path for path in node.paths if (path / f"{TOPIC}-0").is_dir())
-        places[node.number] = next(path for path in node.paths if path != home)
+        locations[node.number] = next(path for path in node.paths if path != home)
     admin = KafkaAdminClient(bootstrap_servers=[node.address for node in nodes])
-    answers = admin.alter_replica_log_dirs({(TOPIC, 0, number): str(path) for number, path in places.items()})
+    responses = admin.alter_replica_log_dirs({(TOPIC, 0, number): str(path) for number, path in locations.items()})
     admin.close()
-    assert set(answers.values()) == {errors.NoError}
+    assert set(responses.values()) == {errors.NoError}
     for node in nodes:
-        target = places[node.number]
+        target = locations[node.number]
         until(lambda: (target / f"{TOPIC}-0").is_dir(), 90)
         until(lambda: assigned_directory_id(node, node.number) == directory_ids(node)[node.paths.index(target)])
     known = len(stream.acknowledged)

@@ -24,9 +24,9 @@ def request(correlation):
 def receive(connection, count):
     data = b""
     while len(data) < count:
-        piece = connection.recv(min(count - len(data), 1 << 20))
-        assert piece, "the connection ended"
-        data += piece
+        chunk = connection.recv(min(count - len(data), 1 << 20))
+        assert chunk, "the connection ended"
+        data += chunk
     return data
 
 

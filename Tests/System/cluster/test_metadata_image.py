@@ -9,10 +9,10 @@ from harness import BINARY
 TOPIC, BROKER, CLIENT_METRICS, GROUP = 2, 4, 16, 32
 
 
-def image(folder):
-    done = subprocess.run([str(BINARY), "cluster", "image", str(folder), "-o", "json"], capture_output=True, text=True)
-    assert done.returncode == 0, done.stderr
-    return json.loads(done.stdout)
+def image(directory):
+    result = subprocess.run([str(BINARY), "cluster", "image", str(directory), "-o", "json"], capture_output=True, text=True)
+    assert result.returncode == 0, result.stderr
+    return json.loads(result.stdout)
 
 
 def configs(found, kind):
@@ -24,8 +24,8 @@ def image_and_responses(request, tmp_path):
     """The metadata image of a data directory, and the recorded responses of the Kafka broker that ran on it."""
     recorded.unpack(f"data-{request.param}", tmp_path)
     suffix = "" if request.param == "clean" else "-crashed"
-    admin = json.loads((recorded.FOLDER / f"expected-admin{suffix}.json").read_text())
-    offsets = json.loads((recorded.FOLDER / f"expected-offsets{suffix}.json").read_text())
+    admin = json.loads((recorded.DIRECTORY / f"expected-admin{suffix}.json").read_text())
+    offsets = json.loads((recorded.DIRECTORY / f"expected-offsets{suffix}.json").read_text())
     return image(tmp_path / "data"), admin, offsets
 
 
@@ -95,8 +95,8 @@ def test_delegation_tokens_match_kafka(image_and_responses):
 
 def test_multi_node_cluster_metadata_is_read_completely(tmp_path):
     recorded.unpack("metadata-cluster", tmp_path)
-    (folder,) = tmp_path.rglob("__cluster_metadata-0")
-    found = image(folder)
+    (directory,) = tmp_path.rglob("__cluster_metadata-0")
+    found = image(directory)
     assert found["snapshotEnd"] > 0 and found["endOffset"] > found["snapshotEnd"]
     assert len(found["brokers"]) >= 4 and len(found["voters"]) >= 3 and found["kraftVersion"] == 1
     known = {broker["id"] for broker in found["brokers"]}
@@ -109,5 +109,5 @@ def test_multi_node_cluster_metadata_is_read_completely(tmp_path):
 
 
 def test_directory_without_metadata_is_reported(tmp_path):
-    done = subprocess.run([str(BINARY), "cluster", "image", str(tmp_path)], capture_output=True, text=True)
-    assert done.returncode != 0 and "no metadata log" in done.stderr
+    result = subprocess.run([str(BINARY), "cluster", "image", str(tmp_path)], capture_output=True, text=True)
+    assert result.returncode != 0 and "no metadata log" in result.stderr

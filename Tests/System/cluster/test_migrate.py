@@ -34,8 +34,8 @@ martlet offsets -g readers
 """
 
 
-def martlet(*words):
-    return subprocess.run([str(BINARY), *map(str, words)], capture_output=True, text=True, check=True).stdout.strip()
+def martlet(*args):
+    return subprocess.run([str(BINARY), *map(str, args)], capture_output=True, text=True, check=True).stdout.strip()
 
 
 def test_new_nodes_take_over_a_running_cluster(tmp_path):
@@ -48,17 +48,17 @@ def test_new_nodes_take_over_a_running_cluster(tmp_path):
     processes = []
     try:
         for node, port in ports.items():
-            folder = tmp_path / f"old{node}"
-            folder.mkdir()
-            file = folder / "server.properties"
-            file.write_text(SETTINGS.format(node=node, port=port, controller=port + 1, controllers=controllers, folder=folder))
+            directory = tmp_path / f"old{node}"
+            directory.mkdir()
+            file = directory / "server.properties"
+            file.write_text(SETTINGS.format(node=node, port=port, controller=port + 1, controllers=controllers, folder=directory))
             martlet("storage", "format", "-t", cluster, "-c", file, "--initial-controllers", voters)
-            process = subprocess.Popen([str(BINARY), "broker", str(file)], stderr=open(folder / "log", "wb"))
-            (folder / "pid").write_text(f"{process.pid}\n")
+            process = subprocess.Popen([str(BINARY), "broker", str(file)], stderr=open(directory / "log", "wb"))
+            (directory / "pid").write_text(f"{process.pid}\n")
             processes.append(process)
-        done = run("migrate", tmp_path, brokers, tmp_path, page="Docs/migrate.md", before=BEFORE.format(controllers=controllers),
+        result = run("migrate", tmp_path, brokers, tmp_path, page="Docs/migrate.md", before=BEFORE.format(controllers=controllers),
                    after=AFTER)
-        assert "readers" in done.stdout
+        assert "readers" in result.stdout
         assert [process.wait(timeout=60) for process in processes] == [0, 0, 0]
     finally:
         for process in processes:

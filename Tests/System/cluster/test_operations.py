@@ -6,72 +6,72 @@ import subprocess
 import sys
 
 import pytest
-from admin_listener import admin_port, ask
+from admin_listener import admin_port, send_request
 from confluent_kafka import Producer
 from harness import BINARY, FULL, ROOT, free_port, resume_process, pause, until
 from history import Writer
 from missing_records_fixtures import stop
 from operations_fixtures import check, healthy, martlet, node_of
 from quorum_fixtures import cluster, is_open, live, make_node, nodes, topics  # noqa: F401
-from replication_fixtures import addresses, consume, described, in_sync, make, produce, three  # noqa: F401
+from replication_fixtures import addresses, consume, described, in_sync, make, produce, three_nodes  # noqa: F401
 
 CHAOS_SECONDS = 1800 if FULL else 160
 
 
-def test_a_leader_killed_under_load_loses_nothing(three):
-    make(three, "load", 3, min_insync_replicas="2")
-    in_sync(three, "load", 3)
-    writers = [Writer(addresses(three), "load", partition) for partition in range(3)]
+def test_a_leader_killed_under_load_loses_nothing(three_nodes):
+    make(three_nodes, "load", 3, min_insync_replicas="2")
+    in_sync(three_nodes, "load", 3)
+    writers = [Writer(addresses(three_nodes), "load", partition) for partition in range(3)]
     for _ in range(2):
         known = len(writers[0].acknowledged)
         until(lambda: len(writers[0].acknowledged) > known + 300, 60)
-        victim = node_of(three, described(three, "load")[0].leader)
+        victim = node_of(three_nodes, described(three_nodes, "load")[0].leader)
         victim.kill()
-        others = [node for node in three if node is not victim]
+        others = [node for node in three_nodes if node is not victim]
         until(lambda: described(others, "load")[0].leader not in (victim.number, -1))
         victim.start()
-        healthy(three)
-    check(writers, three)
+        healthy(three_nodes)
+    check(writers, three_nodes)
 
 
-def test_rolling_restart_causes_only_retriable_errors(three):
-    make(three, "rolling", 3, min_insync_replicas="2")
-    in_sync(three, "rolling", 3)
-    writers = [Writer(addresses(three), "rolling", partition) for partition in range(3)]
-    for node in three:
+def test_rolling_restart_causes_only_retriable_errors(three_nodes):
+    make(three_nodes, "rolling", 3, min_insync_replicas="2")
+    in_sync(three_nodes, "rolling", 3)
+    writers = [Writer(addresses(three_nodes), "rolling", partition) for partition in range(3)]
+    for node in three_nodes:
         node.process.send_signal(signal.SIGTERM)
         assert node.process.wait(timeout=60) == 0, node.log.read_text()
         node.start()
-        healthy(three)
-    check(writers, three)
+        healthy(three_nodes)
+    check(writers, three_nodes)
 
 
 @pytest.mark.parametrize("role", ["leader", "controller"])
-def test_a_stalled_node_is_replaced_and_comes_back(three, role):
-    make(three, "stalled", 3, min_insync_replicas="2")
-    in_sync(three, "stalled", 3)
-    writers = [Writer(addresses(three), "stalled", partition) for partition in range(3)]
+def test_a_stalled_node_is_replaced_and_comes_back(three_nodes, role):
+    make(three_nodes, "stalled", 3, min_insync_replicas="2")
+    in_sync(three_nodes, "stalled", 3)
+    writers = [Writer(addresses(three_nodes), "stalled", partition) for partition in range(3)]
     if role == "leader":
-        victim = node_of(three, described(three, "stalled")[0].leader)
+        victim = node_of(three_nodes, described(three_nodes, "stalled")[0].leader)
     else:
-        victim = node_of(three, json.loads(martlet(three, "cluster", "quorum", "-o", "json"))["leader"])
+        victim = node_of(three_nodes, json.loads(martlet(three_nodes, "cluster", "quorum", "-o", "json"))["leader"])
     pause(victim.process)
-    others = [node for node in three if node is not victim]
+    others = [node for node in three_nodes if node is not victim]
     until(lambda: all(p.leader not in (victim.number, -1) for p in described(others, "stalled").values()), 60)
     resume_process(victim.process)
-    healthy(three)
-    check(writers, three)
+    healthy(three_nodes)
+    check(writers, three_nodes)
 
 
-def test_two_of_three_down_refuses_writes_and_serves_reads(three):
-    make(three, "lone", 1, min_insync_replicas="2")
-    in_sync(three, "lone", 3)
-    produce(three, "lone", range(100))
+def test_two_of_three_down_refuses_writes_and_serves_reads(three_nodes):
+    make(three_nodes, "lone", 1, min_insync_replicas="2")
+    in_sync(three_nodes, "lone", 3)
+    produce(three_nodes, "lone", range(100))
     # The ISR can shrink only while the quorum is available, so stop the brokers one at a time and then read from the
     # survivor.
-    number = described(three, "lone")[0].leader
-    leader = node_of(three, number)
-    others = [node for node in three if node is not leader]
+    number = described(three_nodes, "lone")[0].leader
+    leader = node_of(three_nodes, number)
+    others = [node for node in three_nodes if node is not leader]
     others[0].kill()
     in_sync([leader, others[1]], "lone", 2)
     pause(others[1].process)
@@ -83,33 +83,33 @@ def test_two_of_three_down_refuses_writes_and_serves_reads(three):
     assert consume([leader], "lone", 100) == list(range(100))
     resume_process(others[1].process)
     others[0].start()
-    healthy(three)
-    produce(three, "lone", range(200, 300))
+    healthy(three_nodes)
+    produce(three_nodes, "lone", range(200, 300))
 
 
-def test_health_exit_code_reflects_the_problem(three):
-    make(three, "health", 3, min_insync_replicas="2")
-    in_sync(three, "health", 3)
-    make(three, "single", 3, 1)
-    assert json.loads(martlet(three, "cluster", "health", "-o", "json"))["healthy"]
-    victim = three[0]
+def test_health_exit_code_reflects_the_problem(three_nodes):
+    make(three_nodes, "health", 3, min_insync_replicas="2")
+    in_sync(three_nodes, "health", 3)
+    make(three_nodes, "single", 3, 1)
+    assert json.loads(martlet(three_nodes, "cluster", "health", "-o", "json"))["healthy"]
+    victim = three_nodes[0]
     victim.kill()
-    others = three[1:]
+    others = three_nodes[1:]
     until(lambda: all(len(live(node.address)) == 2 for node in others))
     in_sync(others, "health", 2)
-    said = json.loads(martlet(others, "cluster", "health", "-o", "json", code=11))
-    assert {problem["kind"] for problem in said["problems"]} >= {"offline-partition", "fenced-broker", "under-replicated"}
+    report = json.loads(martlet(others, "cluster", "health", "-o", "json", code=11))
+    assert {problem["kind"] for problem in report["problems"]} >= {"offline-partition", "fenced-broker", "under-replicated"}
     martlet(others, "topic", "delete", "single", "-y")
     until(lambda: all("single" not in topics(node) for node in others))
     martlet(others, "cluster", "health", code=10)
     others[0].kill()
     # If the survivor is the quorum leader, it resigns after not hearing from a majority for a while.
     until(lambda: subprocess.run(
-        [str(BINARY), "cluster", "health", "--timeout", "4s", "-b", addresses(three)], capture_output=True).returncode == 12)
+        [str(BINARY), "cluster", "health", "--timeout", "4s", "-b", addresses(three_nodes)], capture_output=True).returncode == 12)
     victim.start()
     others[0].start()
-    healthy(three)
-    assert json.loads(martlet(three, "cluster", "status", "-o", "json"))["brokers"] == 3
+    healthy(three_nodes)
+    assert json.loads(martlet(three_nodes, "cluster", "status", "-o", "json"))["brokers"] == 3
 
 
 def test_node_waiting_for_quorum_reports_the_missing_voters(make_node):
@@ -118,71 +118,71 @@ def test_node_waiting_for_quorum_reports_the_missing_voters(make_node):
     node = make_node(ports[0], controller_quorum_voters=voters)
     node.start()
     until(lambda: is_open(ports[0]))
-    said = json.loads(martlet([node], "cluster", "health", "--timeout", "1s", "-o", "json", code=12))
-    assert [problem["kind"] for problem in said["problems"]] == ["no-quorum"] and node.address in said["problems"][0]["text"]
+    report = json.loads(martlet([node], "cluster", "health", "--timeout", "1s", "-o", "json", code=12))
+    assert [problem["kind"] for problem in report["problems"]] == ["no-quorum"] and node.address in report["problems"][0]["text"]
     missing = f"voters that do not respond: 2 (127.0.0.1:{ports[1]}), 3 (127.0.0.1:{ports[2]})"
     until(lambda: missing in node.log.read_text(), 30)
 
 
 def test_health_reports_full_disks_and_offline_log_directories(make_broker_on, tmp_path):
     full = make_broker_on(tmp_path / "full", f"martlet.disk.reserve.bytes={2 ** 60}")
-    said = until(lambda: json.loads(subprocess.run(
+    report = until(lambda: json.loads(subprocess.run(
         [BINARY, "cluster", "health", "-o", "json", "-b", full.address], capture_output=True).stdout)["problems"])
-    assert [problem["kind"] for problem in said] == ["full-disk"] and str(tmp_path / "full") in said[0]["text"]
+    assert [problem["kind"] for problem in report] == ["full-disk"] and str(tmp_path / "full") in report[0]["text"]
     martlet([full], "cluster", "health", code=11)
-    lame = make_broker_on(tmp_path / "good", f"log.dirs={tmp_path}/good,{tmp_path}/file")
-    lame.stop()
+    degraded = make_broker_on(tmp_path / "good", f"log.dirs={tmp_path}/good,{tmp_path}/file")
+    degraded.stop()
     # Replace the log directory with a regular file.
     shutil.rmtree(tmp_path / "file")
     (tmp_path / "file").write_text("")
-    lame.start()
-    said = json.loads(martlet([lame], "cluster", "health", "-o", "json", code=10))["problems"]
-    assert [problem["kind"] for problem in said] == ["offline-folder"] and str(tmp_path / "file") in said[0]["text"]
+    degraded.start()
+    report = json.loads(martlet([degraded], "cluster", "health", "-o", "json", code=10))["problems"]
+    assert [problem["kind"] for problem in report] == ["offline-folder"] and str(tmp_path / "file") in report[0]["text"]
 
 
-def test_drain_moves_leadership_and_decommission_removes_the_broker(three, make_node):
-    servers = three[0].settings["controller.quorum.voters"].split(",")
+def test_drain_moves_leadership_and_decommission_removes_the_broker(three_nodes, make_node):
+    servers = three_nodes[0].settings["controller.quorum.voters"].split(",")
     fourth = make_node(controller_quorum_bootstrap_servers=",".join(server.split("@")[1] for server in servers))
     fourth.start()
-    until(lambda: len(live(three[0].address)) == 4)
-    make(three, "work", 8, 3, min_insync_replicas="2")
-    produce(three, "work", range(1000))
-    assert json.loads(martlet(three, "cluster", "drain", "4", "-o", "json"))["executed"] is False
-    assert any(p.leader == 4 for p in described(three, "work").values())
-    martlet(three, "cluster", "drain", "4", "--execute")
+    until(lambda: len(live(three_nodes[0].address)) == 4)
+    make(three_nodes, "work", 8, 3, min_insync_replicas="2")
+    produce(three_nodes, "work", range(1000))
+    assert json.loads(martlet(three_nodes, "cluster", "drain", "4", "-o", "json"))["executed"] is False
+    assert any(p.leader == 4 for p in described(three_nodes, "work").values())
+    martlet(three_nodes, "cluster", "drain", "4", "--execute")
     # The broker that responds may lag slightly behind the one that the command checked.
-    until(lambda: all(p.leader != 4 and p.replicas[0] != 4 for p in described(three, "work").values()))
-    martlet(three, "cluster", "drain", "4", "--replicas", "--execute")
-    until(lambda: all(4 not in p.replicas for p in described(three, "work").values()))
+    until(lambda: all(p.leader != 4 and p.replicas[0] != 4 for p in described(three_nodes, "work").values()))
+    martlet(three_nodes, "cluster", "drain", "4", "--replicas", "--execute")
+    until(lambda: all(4 not in p.replicas for p in described(three_nodes, "work").values()))
     removal = subprocess.Popen(
-        [str(BINARY), "cluster", "decommission", "4", "--execute", "-b", addresses(three)], stderr=subprocess.PIPE, text=True)
+        [str(BINARY), "cluster", "decommission", "4", "--execute", "-b", addresses(three_nodes)], stderr=subprocess.PIPE, text=True)
     for line in removal.stderr:
         if "stop its process now" in line:
             fourth.process.terminate()
     assert removal.wait(timeout=60) == 0
-    until(lambda: [row["node"] for row in json.loads(martlet(three, "cluster", "nodes", "-o", "json"))] == [1, 2, 3])
-    martlet(three, "cluster", "reassign", "work", "--to", "1,9", code=3)
-    martlet(three, "cluster", "elect", "preferred", "work:0:1", code=2)
+    until(lambda: [row["node"] for row in json.loads(martlet(three_nodes, "cluster", "nodes", "-o", "json"))] == [1, 2, 3])
+    martlet(three_nodes, "cluster", "reassign", "work", "--to", "1,9", code=3)
+    martlet(three_nodes, "cluster", "elect", "preferred", "work:0:1", code=2)
     # An unclean election needs confirmation, and there is no terminal to prompt on.
-    martlet(three, "cluster", "elect", "unclean", "work", code=2)
-    martlet(three, "cluster", "reassign", "work", "--to", "1,2", "-r", "2", "--execute")
-    until(lambda: all(sorted(p.replicas) == [1, 2] for p in described(three, "work").values()))
-    assert sorted(consume(three, "work", 1000, 8)) == list(range(1000))
+    martlet(three_nodes, "cluster", "elect", "unclean", "work", code=2)
+    martlet(three_nodes, "cluster", "reassign", "work", "--to", "1,2", "-r", "2", "--execute")
+    until(lambda: all(sorted(p.replicas) == [1, 2] for p in described(three_nodes, "work").values()))
+    assert sorted(consume(three_nodes, "work", 1000, 8)) == list(range(1000))
 
 
-def test_manual_unclean_election_immediately_elects_an_out_of_sync_replica(three):
-    make(three, "work", factor=2, min_insync_replicas="1")
-    in_sync(three, "work", 2)
-    produce(three, "work", range(100))
-    found = described(three, "work")[0]
-    leader = node_of(three, found.leader)
-    follower = node_of(three, next(number for number in found.replicas if number != found.leader))
+def test_manual_unclean_election_immediately_elects_an_out_of_sync_replica(three_nodes):
+    make(three_nodes, "work", factor=2, min_insync_replicas="1")
+    in_sync(three_nodes, "work", 2)
+    produce(three_nodes, "work", range(100))
+    found = described(three_nodes, "work")[0]
+    leader = node_of(three_nodes, found.leader)
+    follower = node_of(three_nodes, next(number for number in found.replicas if number != found.leader))
     stop(follower)
-    in_sync([node for node in three if node is not follower], "work", 1)
+    in_sync([node for node in three_nodes if node is not follower], "work", 1)
     produce([leader], "work", range(100, 200))
     leader.kill()
     follower.start()
-    rest = [node for node in three if node is not leader]
+    rest = [node for node in three_nodes if node is not leader]
     until(lambda: described(rest, "work")[0].leader == -1)
     # Only a broker that is no longer fenced can be elected.
     until(lambda: all(follower.number in live(node.address) for node in rest))
@@ -194,16 +194,16 @@ def test_manual_unclean_election_immediately_elects_an_out_of_sync_replica(three
 
 @pytest.mark.release
 def test_node_network_and_disk_faults_lose_no_records():
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, str(ROOT / "Tools/scripts/chaos"), str(CHAOS_SECONDS), "20261121"], capture_output=True, text=True,
         timeout=CHAOS_SECONDS + 600)
-    if "takes root" in done.stderr:
-        pytest.skip(done.stderr.strip())
-    assert done.returncode == 0, done.stdout + done.stderr
+    if "takes root" in result.stderr:
+        pytest.skip(result.stderr.strip())
+    assert result.returncode == 0, result.stdout + result.stderr
 
 
 def console(node):
-    return ask(admin_port(node), "/console/")[2].decode()
+    return send_request(admin_port(node), "/console/")[2].decode()
 
 
 def voter_silence(nodes, voter):
@@ -226,22 +226,22 @@ def test_lost_voter_is_reported_by_console_health_doctor_and_metrics(make_node):
     voter.kill()
     lost = until(lambda: (page := console(brokers[0])) and "Voter 3 does not follow" in page and page, 60)
     assert "All is well" not in lost
-    said = json.loads(martlet(brokers, "cluster", "health", "-o", "json", code=10))
-    assert [problem["kind"] for problem in said["problems"]] == ["silent-voter"]
+    report = json.loads(martlet(brokers, "cluster", "health", "-o", "json", code=10))
+    assert [problem["kind"] for problem in report["problems"]] == ["silent-voter"]
     assert "the cluster has 1 problem at the moment: voter 3 does not follow" in martlet(brokers, "doctor", code=1)
     # If the lost voter was the quorum leader, its successor measures the silence from its own election.
     until(lambda: voter_silence(brokers, 3) > 10, 60)
 
 
-def test_health_summarizes_a_down_broker_in_a_few_lines(three):
-    make(three, "wide", 40)
-    in_sync(three, "wide", 3)
-    three[2].kill()
-    until(lambda: all(len(live(node.address)) == 2 for node in three[:2]))
-    in_sync(three[:2], "wide", 2)
+def test_health_summarizes_a_down_broker_in_a_few_lines(three_nodes):
+    make(three_nodes, "wide", 40)
+    in_sync(three_nodes, "wide", 3)
+    three_nodes[2].kill()
+    until(lambda: all(len(live(node.address)) == 2 for node in three_nodes[:2]))
+    in_sync(three_nodes[:2], "wide", 2)
     kinds = ["fenced-broker", "silent-voter", "under-replicated"]
-    told = until(lambda: (lines := martlet(three[:2], "cluster", "health", "--no-headers", code=10).splitlines())
+    output = until(lambda: (lines := martlet(three_nodes[:2], "cluster", "health", "--no-headers", code=10).splitlines())
                  and [line.split()[0] for line in lines] == kinds and lines, 60)
-    assert "40 partitions lack the replica on broker 3" in told[2] and "look at its log, and start it" in told[0]
-    every = martlet(three[:2], "cluster", "health", "--all", "--no-headers", code=10).splitlines()
+    assert "40 partitions lack the replica on broker 3" in output[2] and "look at its log, and start it" in output[0]
+    every = martlet(three_nodes[:2], "cluster", "health", "--all", "--no-headers", code=10).splitlines()
     assert len(every) == 42 and "wide-7 lacks the replica on broker 3" in "\n".join(every)

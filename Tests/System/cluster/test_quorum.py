@@ -36,12 +36,14 @@ def test_command_sent_to_a_controller_port_explains_the_mistake(make_node):
     node.start()
     until(lambda: live(node.address))
 
-    def run_on_controller(*words):
-        return subprocess.run([str(BINARY), *words, "-b", f"127.0.0.1:{port}"], capture_output=True, text=True, timeout=30)
+    def run_on_controller(*args):
+        return subprocess.run([str(BINARY), *args, "-b", f"127.0.0.1:{port}"], capture_output=True, text=True, timeout=30)
 
-    for words in (["cluster", "health"], ["topic", "list"], ["consume", "t", "-e"], ["consume", "t", "-g", "g"]):
-        done = run_on_controller(*words)
-        assert done.returncode == 2 and "port of a controller" in done.stderr and "martlet cluster quorum" in done.stderr, done
+    for args in (["cluster", "health"], ["topic", "list"], ["consume", "t", "-e"], ["consume", "t", "-g", "g"]):
+        result = run_on_controller(*args)
+        assert result.returncode == 2 and "port of a controller" in result.stderr and "martlet cluster quorum" in result.stderr, (
+            result
+        )
     assert "leader" in run_on_controller("cluster", "quorum").stdout
 
 
@@ -56,7 +58,7 @@ def test_node_waiting_for_quorum_shuts_down_gracefully(make_node):
         until(lambda: has_signal_handlers(node.process) and is_waiting())
         node.process.terminate()
         assert node.process.wait(timeout=30) == 0
-        assert (node.folder / ".kafka_cleanshutdown").exists()
+        assert (node.directory / ".kafka_cleanshutdown").exists()
 
 
 def test_paused_controller_is_replaced_and_resumes_as_a_follower(nodes):
@@ -85,7 +87,7 @@ def test_late_broker_catches_up_from_a_snapshot(nodes, make_node):
         create(nodes[number % 3], f"topic-{number}")
     # Create topics until the first metadata segment has been deleted.
     first = "__cluster_metadata-0/00000000000000000000.log"
-    until(lambda: not any((node.folder / first).exists() for node in nodes) or create_more(nodes))
+    until(lambda: not any((node.directory / first).exists() for node in nodes) or create_more(nodes))
     servers = nodes[0].settings["controller.quorum.voters"].split(",")
     late = make_node(controller_quorum_bootstrap_servers=",".join(server.split("@")[1] for server in servers))
     late.start()
@@ -95,13 +97,13 @@ def test_late_broker_catches_up_from_a_snapshot(nodes, make_node):
     create(late, "made-by-the-late-one")
 
 
-made_more = [0]
+created_more = [0]
 
 
 def create_more(nodes):
     """Creates another topic to grow the metadata log."""
-    made_more[0] += 1
-    create(nodes[0], f"more-{made_more[0]}")
+    created_more[0] += 1
+    create(nodes[0], f"more-{created_more[0]}")
 
 
 def test_dynamic_voters_are_formatted_described_and_removed(make_node, cluster):
@@ -113,7 +115,7 @@ def test_dynamic_voters_are_formatted_described_and_removed(make_node, cluster):
     initial = ",".join(f"{n}@127.0.0.1:{port}:{directory}" for n, (port, directory) in enumerate(zip(ports, directories), 1))
     nodes = [make_node(port, controller_quorum_bootstrap_servers=servers) for port in ports]
     for node in nodes:
-        properties = node.folder.parent / f"node-{node.number}.properties"
+        properties = node.directory.parent / f"node-{node.number}.properties"
         properties.write_text("".join(f"{key}={value}\n" for key, value in node.settings.items()))
         subprocess.run(
             [str(BINARY), "storage", "format", "-t", cluster, "-c", str(properties), "--initial-controllers", initial], check=True)
@@ -121,23 +123,23 @@ def test_dynamic_voters_are_formatted_described_and_removed(make_node, cluster):
     for node in nodes:
         until(lambda: len(live(node.address)) == 3)
     create(nodes[2], "made")
-    said = subprocess.run(
+    result = subprocess.run(
         [str(BINARY), "cluster", "quorum", "--bootstrap-server", nodes[0].address], capture_output=True, text=True, check=True)
-    rows = [line.split() for line in said.stdout.splitlines()[1:]]
+    rows = [line.split() for line in result.stdout.splitlines()[1:]]
     assert sorted(row[1] for row in rows) == ["follower", "follower", "leader"]
     assert {row[5] for row in rows} == set(directories)
     # Decommissioning a node also removes it from the voter set.
     removal = subprocess.Popen(
         [str(BINARY), "cluster", "decommission", "3", "--execute", "-b", nodes[0].address], stderr=subprocess.PIPE, text=True)
-    told = []
+    reports = []
     for line in removal.stderr:
-        told.append(line)
+        reports.append(line)
         if "stop its process now" in line:
             nodes[2].process.terminate()
-    assert removal.wait(timeout=60) == 0 and "node 3 is no longer a voter\n" in told, told
-    said = subprocess.run(
+    assert removal.wait(timeout=60) == 0 and "node 3 is no longer a voter\n" in reports, reports
+    result = subprocess.run(
         [str(BINARY), "cluster", "quorum", "--bootstrap-server", nodes[0].address], capture_output=True, text=True, check=True)
-    assert sorted(line.split()[:2] for line in said.stdout.splitlines()[1:] if line.split()[1] != "observer") in (
+    assert sorted(line.split()[:2] for line in result.stdout.splitlines()[1:] if line.split()[1] != "observer") in (
         [["1", "leader"], ["2", "follower"]], [["1", "follower"], ["2", "leader"]])
 
 
@@ -160,15 +162,15 @@ def test_observer_controller_auto_joins_the_voters(make_node, cluster):
     nodes = [
         make_node(port, controller_quorum_bootstrap_servers=servers, controller_quorum_auto_join_enable="true") for port in ports]
     for node, choice in zip(nodes, ("--standalone", "--no-initial-controllers")):
-        properties = node.folder.parent / f"node-{node.number}.properties"
+        properties = node.directory.parent / f"node-{node.number}.properties"
         properties.write_text("".join(f"{key}={value}\n" for key, value in node.settings.items()))
         subprocess.run([str(BINARY), "storage", "format", "-t", cluster, "-c", str(properties), choice], check=True)
         node.start()
 
     def roles():
-        said = subprocess.run(
+        result = subprocess.run(
             [str(BINARY), "cluster", "quorum", "--bootstrap-server", nodes[1].address], capture_output=True, text=True)
-        return sorted(line.split()[1] for line in said.stdout.splitlines()[1:])
+        return sorted(line.split()[1] for line in result.stdout.splitlines()[1:])
 
     until(lambda: len(live(nodes[1].address)) == 2)
     until(lambda: roles() == ["follower", "leader"])

@@ -10,7 +10,7 @@ from harness import free_port, resume_process, pause, until
 from kafka import TopicPartition as KafkaPartition
 from kafka.admin import KafkaAdminClient
 from quorum_fixtures import cluster, live, make_node, nodes, topics  # noqa: F401
-from replication_fixtures import addresses, consume, described, in_sync, make, is_transient, produce, three  # noqa: F401
+from replication_fixtures import addresses, consume, described, in_sync, make, is_transient, produce, three_nodes  # noqa: F401
 
 
 class CapturingLogger(logging.Logger):
@@ -32,14 +32,14 @@ def end_offset(nodes, topic, partition=0):
     return found
 
 
-def test_followers_replicate_and_take_over_leadership(three):
-    make(three, "copied", 3, min_insync_replicas="2")
-    in_sync(three, "copied", 3)
-    acknowledged = produce(three, "copied", range(3000))
-    until(lambda: len({p.leader for p in described(three, "copied").values()}) == 3)
-    for round_number, victim in enumerate(three):
+def test_followers_replicate_and_take_over_leadership(three_nodes):
+    make(three_nodes, "copied", 3, min_insync_replicas="2")
+    in_sync(three_nodes, "copied", 3)
+    acknowledged = produce(three_nodes, "copied", range(3000))
+    until(lambda: len({p.leader for p in described(three_nodes, "copied").values()}) == 3)
+    for round_number, victim in enumerate(three_nodes):
         victim.kill()
-        others = [node for node in three if node is not victim]
+        others = [node for node in three_nodes if node is not victim]
         start = 3000 * (round_number + 1)
         acknowledged += produce(others, "copied", range(start, start + 3000))
         # The responding broker may have stale metadata, and the records may not have gone to the killed broker's
@@ -47,19 +47,19 @@ def test_followers_replicate_and_take_over_leadership(three):
         until(lambda: victim.number not in {p.leader for p in described(others, "copied").values()}, 60)
         victim.start()
         until(lambda: len(live(victim.address)) == 3)
-        in_sync(three, "copied", 3)
-    values = consume(three, "copied", len(acknowledged), 3)
+        in_sync(three_nodes, "copied", 3)
+    values = consume(three_nodes, "copied", len(acknowledged), 3)
     assert sorted(values) == sorted(acknowledged) == list(range(12000))
 
 
-def test_produce_fails_below_min_insync_replicas(three):
-    make(three, "strict", 1, min_insync_replicas="3")
-    in_sync(three, "strict", 3)
-    produce(three, "strict", range(10))
-    leader = described(three, "strict")[0].leader
-    victim = next(node for node in three if node.number != leader)
+def test_produce_fails_below_min_insync_replicas(three_nodes):
+    make(three_nodes, "strict", 1, min_insync_replicas="3")
+    in_sync(three_nodes, "strict", 3)
+    produce(three_nodes, "strict", range(10))
+    leader = described(three_nodes, "strict")[0].leader
+    victim = next(node for node in three_nodes if node.number != leader)
     victim.kill()
-    others = [node for node in three if node is not victim]
+    others = [node for node in three_nodes if node is not victim]
     in_sync(others, "strict", 2)
     producer = Producer({
         "bootstrap.servers": addresses(others), "acks": "all", "retries": 0, "message.timeout.ms": 8000})
@@ -69,18 +69,18 @@ def test_produce_fails_below_min_insync_replicas(three):
     assert errors and errors[0] is not None
     victim.start()
     until(lambda: len(live(victim.address)) == 3)
-    in_sync(three, "strict", 3)
-    produce(three, "strict", range(10, 20))
-    assert consume(three, "strict", 20)[:10] == list(range(10))
+    in_sync(three_nodes, "strict", 3)
+    produce(three_nodes, "strict", range(10, 20))
+    assert consume(three_nodes, "strict", 20)[:10] == list(range(10))
 
 
-def test_former_leader_truncates_unreplicated_records(three):
-    make(three, "cut", 1, min_insync_replicas="2")
-    in_sync(three, "cut", 3)
-    produce(three, "cut", range(100))
-    number = described(three, "cut")[0].leader
-    leader = next(node for node in three if node.number == number)
-    others = [node for node in three if node is not leader]
+def test_former_leader_truncates_unreplicated_records(three_nodes):
+    make(three_nodes, "cut", 1, min_insync_replicas="2")
+    in_sync(three_nodes, "cut", 3)
+    produce(three_nodes, "cut", range(100))
+    number = described(three_nodes, "cut")[0].leader
+    leader = next(node for node in three_nodes if node.number == number)
+    others = [node for node in three_nodes if node is not leader]
     for node in others:
         pause(node.process)
     # Records written only to the leader have no durability guarantee.
@@ -95,10 +95,10 @@ def test_former_leader_truncates_unreplicated_records(three):
     produce(others, "cut", range(100, 200))
     leader.start()
     until(lambda: len(live(leader.address)) == 3)
-    in_sync(three, "cut", 3)
+    in_sync(three_nodes, "cut", 3)
     # A fetch that was pending when the followers were paused returned the first of those records, and the followers
     # read that response when they resumed.
-    copied = end_offset(three, "cut") - 200
+    copied = end_offset(three_nodes, "cut") - 200
     assert copied < 50
     due = [*range(100), *range(1000, 1000 + copied), *range(100, 200)]
     for node in others:
@@ -108,17 +108,17 @@ def test_former_leader_truncates_unreplicated_records(three):
         until(lambda: described([leader], "cut")[0].leader != node.number, 60)
         node.start()
         until(lambda: len(live(node.address)) == 3)
-        in_sync(three, "cut", 3)
-    assert consume(three, "cut", len(due)) == due
+        in_sync(three_nodes, "cut", 3)
+    assert consume(three_nodes, "cut", len(due)) == due
 
 
-def test_lagging_follower_restarts_from_the_leader_log_start_offset(three):
-    make(three, "anew", 1, min_insync_replicas="2")
-    in_sync(three, "anew", 3)
-    number = described(three, "anew")[0].leader
-    victim = next(node for node in three if node.number != number)
+def test_lagging_follower_restarts_from_the_leader_log_start_offset(three_nodes):
+    make(three_nodes, "anew", 1, min_insync_replicas="2")
+    in_sync(three_nodes, "anew", 3)
+    number = described(three_nodes, "anew")[0].leader
+    victim = next(node for node in three_nodes if node.number != number)
     victim.kill()
-    others = [node for node in three if node is not victim]
+    others = [node for node in three_nodes if node is not victim]
     in_sync(others, "anew", 2)
     produce(others, "anew", range(300))
     admin = AdminClient({"bootstrap.servers": addresses(others)})
@@ -126,7 +126,7 @@ def test_lagging_follower_restarts_from_the_leader_log_start_offset(three):
         assert result.result(timeout=20).low_watermark == 250
     victim.start()
     until(lambda: len(live(victim.address)) == 3)
-    in_sync(three, "anew", 3)
+    in_sync(three_nodes, "anew", 3)
     # Kill the other nodes one at a time, so that the follower whose log was reset becomes leader at some point.
     for node in others:
         node.kill()
@@ -134,66 +134,66 @@ def test_lagging_follower_restarts_from_the_leader_log_start_offset(three):
         assert consume([victim], "anew", 50) == list(range(250, 300))
         node.start()
         until(lambda: len(live(victim.address)) == 3)
-        in_sync(three, "anew", 3)
-    assert consume(three, "anew", 50) == list(range(250, 300))
+        in_sync(three_nodes, "anew", 3)
+    assert consume(three_nodes, "anew", 50) == list(range(250, 300))
 
 
-def test_controlled_shutdown_transfers_leadership(three):
-    make(three, "handed", 3, min_insync_replicas="2")
-    in_sync(three, "handed", 3)
-    produce(three, "handed", range(300))
-    victim = three[0]
+def test_controlled_shutdown_transfers_leadership(three_nodes):
+    make(three_nodes, "handed", 3, min_insync_replicas="2")
+    in_sync(three_nodes, "handed", 3)
+    produce(three_nodes, "handed", range(300))
+    victim = three_nodes[0]
     victim.process.terminate()
     victim.process.wait(timeout=30)
-    others = three[1:]
+    others = three_nodes[1:]
     partitions = described(others, "handed").values()
     assert victim.number not in {p.leader for p in partitions} and all(p.leader > 0 for p in partitions)
     produce(others, "handed", range(300, 600))
     victim.start()
     until(lambda: len(live(victim.address)) == 3)
-    in_sync(three, "handed", 3)
-    admin = AdminClient({"bootstrap.servers": addresses(three)})
+    in_sync(three_nodes, "handed", 3)
+    admin = AdminClient({"bootstrap.servers": addresses(three_nodes)})
     admin.elect_leaders(ElectionType.PREFERRED, None).result(timeout=20)
     # The responding broker may have slightly stale metadata.
-    until(lambda: {p.leader for p in described(three, "handed").values()} == {1, 2, 3})
-    assert sorted(consume(three, "handed", 600, 3)) == list(range(600))
+    until(lambda: {p.leader for p in described(three_nodes, "handed").values()} == {1, 2, 3})
+    assert sorted(consume(three_nodes, "handed", 600, 3)) == list(range(600))
 
 
-def test_reassignment_moves_a_partition_and_deletes_the_old_replica(three):
-    make(three, "moved", 1, 1)
-    produce(three, "moved", range(500))
-    former = described(three, "moved")[0].leader
-    others = [node.number for node in three if node.number != former]
-    admin = KafkaAdminClient(bootstrap_servers=[node.address for node in three])
+def test_reassignment_moves_a_partition_and_deletes_the_old_replica(three_nodes):
+    make(three_nodes, "moved", 1, 1)
+    produce(three_nodes, "moved", range(500))
+    previous = described(three_nodes, "moved")[0].leader
+    others = [node.number for node in three_nodes if node.number != previous]
+    admin = KafkaAdminClient(bootstrap_servers=[node.address for node in three_nodes])
     admin.alter_partition_reassignments({KafkaPartition("moved", 0): others})
-    until(lambda: sorted(described(three, "moved")[0].replicas) == sorted(others), 60)
-    in_sync(three, "moved", 2)
-    until(lambda: all(described([node], "moved")[0].leader in others for node in three))
+    until(lambda: sorted(described(three_nodes, "moved")[0].replicas) == sorted(others), 60)
+    in_sync(three_nodes, "moved", 2)
+    until(lambda: all(described([node], "moved")[0].leader in others for node in three_nodes))
     until(lambda: not admin.list_partition_reassignments())
     admin.close()
-    produce(three, "moved", range(500, 600))
-    assert consume(three, "moved", 600) == list(range(600))
-    folder = next(node.folder for node in three if node.number == former)
-    until(lambda: not (folder / "moved-0").exists())
+    produce(three_nodes, "moved", range(500, 600))
+    assert consume(three_nodes, "moved", 600) == list(range(600))
+    directory = next(node.directory for node in three_nodes if node.number == previous)
+    until(lambda: not (directory / "moved-0").exists())
 
 
-def test_a_consumer_reads_from_the_replica_in_its_rack(three):
-    for node in three:
+def test_a_consumer_reads_from_the_replica_in_its_rack(three_nodes):
+    for node in three_nodes:
         node.kill()
         node.settings["broker.rack"] = f"rack-{node.number}"
         node.settings["replica.selector.class"] = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
-    for node in three:
+    for node in three_nodes:
         node.start()
-    for node in three:
+    for node in three_nodes:
         until(lambda: len(live(node.address)) == 3, 60)
-    make(three, "near", 1, min_insync_replicas="2")
-    in_sync(three, "near", 3)
-    produce(three, "near", range(500))
-    leader = described(three, "near")[0].leader
-    near = next(node.number for node in three if node.number != leader)
+    make(three_nodes, "near", 1, min_insync_replicas="2")
+    in_sync(three_nodes, "near", 3)
+    produce(three_nodes, "near", range(500))
+    leader = described(three_nodes, "near")[0].leader
+    near = next(node.number for node in three_nodes if node.number != leader)
     log = []
     consumer = Consumer({
-        "bootstrap.servers": addresses(three), "group.id": "none", "auto.offset.reset": "error",
+        "bootstrap.servers": addresses(three_nodes), "group.id": "none", "auto.offset.reset": "error",
         "enable.auto.commit": False, "client.rack": f"rack-{near}", "debug": "fetch",
         "logger": CapturingLogger(log)})
     consumer.assign([TopicPartition("near", 0, 0)])
@@ -205,7 +205,7 @@ def test_a_consumer_reads_from_the_replica_in_its_rack(three):
         assert not message.error(), message.error()
         values.append(int(message.value()))
         if len(values) == 500:
-            produce(three, "near", range(500, 700))
+            produce(three_nodes, "near", range(500, 700))
     consumer.close()
     assert values == list(range(700))
     assert any("preferred" in line.lower() and f"to {near}" in line for line in log), [
@@ -247,12 +247,12 @@ def test_not_enough_replicas_is_reported_before_and_after_append(make_node):
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
-def test_group_continues_after_its_coordinator_is_killed(three, protocol):
-    make(three, "shared", 1, min_insync_replicas="2")
-    in_sync(three, "shared", 3)
-    produce(three, "shared", range(100))
+def test_group_continues_after_its_coordinator_is_killed(three_nodes, protocol):
+    make(three_nodes, "shared", 1, min_insync_replicas="2")
+    in_sync(three_nodes, "shared", 3)
+    produce(three_nodes, "shared", range(100))
     settings = {
-        "bootstrap.servers": addresses(three), "group.id": "g", "group.protocol": protocol, "auto.offset.reset": "earliest",
+        "bootstrap.servers": addresses(three_nodes), "group.id": "g", "group.protocol": protocol, "auto.offset.reset": "earliest",
         "enable.auto.commit": False}
     consumer = Consumer(settings)
     consumer.subscribe(["shared"])
@@ -274,24 +274,24 @@ def test_group_continues_after_its_coordinator_is_killed(three, protocol):
 
     read(50)
     # Wait until all replicas of the offsets topic have the commit.
-    until(lambda: all(len(p.isrs) == 3 for p in described(three, "__consumer_offsets").values()), 60)
-    admin = AdminClient({"bootstrap.servers": addresses(three)})
+    until(lambda: all(len(p.isrs) == 3 for p in described(three_nodes, "__consumer_offsets").values()), 60)
+    admin = AdminClient({"bootstrap.servers": addresses(three_nodes)})
     number = admin.describe_consumer_groups(["g"])["g"].result(timeout=30).coordinator.id
-    victim = next(node for node in three if node.number == number)
+    victim = next(node for node in three_nodes if node.number == number)
     victim.kill()
     read(100)
     consumer.close()
-    others = [node for node in three if node is not victim]
+    others = [node for node in three_nodes if node is not victim]
     again = Consumer(settings | {"bootstrap.servers": addresses(others)})
     (position,) = again.committed([TopicPartition("shared", 0)], timeout=60)
     assert position.offset == 100
     again.close()
 
 
-def test_a_consumer_finds_its_offsets_when_the_coordinator_has_moved(three):
-    make(three, "kept", 1)
-    produce(three, "kept", range(10))
-    consumer = Consumer({"bootstrap.servers": addresses(three), "group.id": "g", "enable.auto.commit": False})
+def test_a_consumer_finds_its_offsets_when_the_coordinator_has_moved(three_nodes):
+    make(three_nodes, "kept", 1)
+    produce(three_nodes, "kept", range(10))
+    consumer = Consumer({"bootstrap.servers": addresses(three_nodes), "group.id": "g", "enable.auto.commit": False})
 
     def try_commit():
         try:
@@ -303,13 +303,13 @@ def test_a_consumer_finds_its_offsets_when_the_coordinator_has_moved(three):
     until(try_commit, 60)
     # The partition of the offsets topic that this group ID hashes to.
     offsets = KafkaPartition("__consumer_offsets", ord("g") % 50)
-    former = described(three, offsets.topic)[offsets.partition].leader
-    admin = KafkaAdminClient(bootstrap_servers=[node.address for node in three])
-    admin.alter_partition_reassignments({offsets: [node.number for node in three if node.number != former] + [former]})
+    previous = described(three_nodes, offsets.topic)[offsets.partition].leader
+    admin = KafkaAdminClient(bootstrap_servers=[node.address for node in three_nodes])
+    admin.alter_partition_reassignments({offsets: [node.number for node in three_nodes if node.number != previous] + [previous]})
     admin.close()
-    mover = AdminClient({"bootstrap.servers": addresses(three)})
+    mover = AdminClient({"bootstrap.servers": addresses(three_nodes)})
     mover.elect_leaders(ElectionType.PREFERRED, [TopicPartition(*offsets)]).result(timeout=20)
-    until(lambda: all(described([node], offsets.topic)[offsets.partition].leader != former for node in three))
+    until(lambda: all(described([node], offsets.topic)[offsets.partition].leader != previous for node in three_nodes))
     # The consumer starts from its committed offset, which it first requests from the old coordinator.
     consumer.assign([TopicPartition("kept", 0)])
     message = consumer.poll(20)

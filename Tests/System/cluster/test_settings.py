@@ -10,15 +10,15 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 from harness import BINARY, free_port, until
 
 
-def martlet(*words, environment=None, folder=None):
+def martlet(*args, environment=None, directory=None):
     return subprocess.run(
-        [str(BINARY), *map(str, words)], capture_output=True, text=True, timeout=60, cwd=folder,
+        [str(BINARY), *map(str, args)], capture_output=True, text=True, timeout=60, cwd=directory,
         env=os.environ | (environment or {}))
 
 
-def changed(done):
-    assert done.returncode == 0, done.stderr
-    return {entry["name"]: entry["value"] for entry in json.loads(done.stdout)["values"]}
+def changed(result):
+    assert result.returncode == 0, result.stderr
+    return {entry["name"]: entry["value"] for entry in json.loads(result.stdout)["values"]}
 
 
 SAVED = "# Größe\r\nnum.partitions=3\r\nbroker.rack=ä\r\n"
@@ -35,8 +35,8 @@ def test_config_file_may_use_crlf_a_bom_or_utf16(tmp_path, encoding):
 def test_unsupported_encoding_is_reported_with_the_line_number(tmp_path):
     file = tmp_path / "server.properties"
     file.write_bytes(SAVED.encode("latin-1"))
-    done = martlet("config", "check", file)
-    assert done.returncode == 1 and f"{file}: line 3 is not UTF-8" in done.stderr
+    result = martlet("config", "check", file)
+    assert result.returncode == 1 and f"{file}: line 3 is not UTF-8" in result.stderr
 
 
 def test_a_pipe_is_read_like_a_file(tmp_path):
@@ -49,23 +49,23 @@ def test_a_pipe_is_read_like_a_file(tmp_path):
 def test_all_config_errors_are_reported_at_once_and_as_json(tmp_path):
     file = tmp_path / "server.properties"
     file.write_text("num.partition=3\nlog.segment.bytes=1GB\nzookeeper.connect=localhost:2181\nlog.dirs=~/data\n")
-    done = martlet("config", "check", file, "-o", "json")
-    assert done.returncode == 1
-    assert "write log.segment.bytes=1073741824" in done.stderr and f"{file}:4: log.dirs" in done.stderr
-    errors = json.loads(done.stdout)["errors"]
+    result = martlet("config", "check", file, "-o", "json")
+    assert result.returncode == 1
+    assert "write log.segment.bytes=1073741824" in result.stderr and f"{file}:4: log.dirs" in result.stderr
+    errors = json.loads(result.stdout)["errors"]
     assert [error["place"] for error in errors] == [f"{file}:{line}" for line in (1, 2, 3, 4)]
     # Starting a broker with this file creates nothing on disk.
-    assert martlet("broker", file, folder=tmp_path).returncode == 1
+    assert martlet("broker", file, directory=tmp_path).returncode == 1
     assert [each.name for each in tmp_path.iterdir()] == ["server.properties"]
 
 
 def test_unknown_settings_share_one_warning_and_fail_in_strict_mode(tmp_path):
     file = tmp_path / "server.properties"
     file.write_text("offsets.topic.min.isr=1\nown.plug.in=secret\n")
-    done = martlet("config", "check", file, "--changed", "-o", "json")
-    assert done.returncode == 0 and done.stderr.count("unknown") == 1, done
-    assert "offsets.topic.min.isr, own.plug.in: unknown" in done.stderr and "secret" not in done.stdout
-    values = {value["name"]: value["support"] for value in json.loads(done.stdout)["values"]}
+    result = martlet("config", "check", file, "--changed", "-o", "json")
+    assert result.returncode == 0 and result.stderr.count("unknown") == 1, result
+    assert "offsets.topic.min.isr, own.plug.in: unknown" in result.stderr and "secret" not in result.stdout
+    values = {value["name"]: value["support"] for value in json.loads(result.stdout)["values"]}
     assert values["own.plug.in"] == "unknown"
     strict = martlet("config", "check", file, "--strict")
     assert strict.returncode == 1 and f"{file}:1: offsets.topic.min.isr: is an unknown key" in strict.stderr, strict
@@ -75,10 +75,10 @@ def test_kubernetes_and_container_image_environment_variables_are_accepted(tmp_p
     environment = {
         "KAFKA_PORT": "tcp://10.0.0.1:9092", "KAFKA_SERVICE_HOST": "10.0.0.1", "KAFKA_PORT_9092_TCP_ADDR": "10.0.0.1",
         "CLUSTER_ID": "4L6g3nShT-eMCtK--X86sw", "KAFKA_NODE_ID": "1", "KAFKA_NUM_PARTITIONS": "3"}
-    done = martlet("config", "check", "--changed", "-o", "json", environment=environment, folder=tmp_path)
-    values = changed(done)
+    result = martlet("config", "check", "--changed", "-o", "json", environment=environment, directory=tmp_path)
+    values = changed(result)
     assert values["num.partitions"] == "3" and values["cluster.id"] == "4L6g3nShT-eMCtK--X86sw"
-    assert "KAFKA_PORT" not in done.stderr and "KAFKA_SERVICE" not in done.stderr
+    assert "KAFKA_PORT" not in result.stderr and "KAFKA_SERVICE" not in result.stderr
 
 
 def test_port_in_use_is_reported_before_storage_is_formatted(tmp_path):
@@ -87,8 +87,8 @@ def test_port_in_use_is_reported_before_storage_is_formatted(tmp_path):
         other.listen()
         port = other.getsockname()[1]
         data = tmp_path / "data"
-        done = martlet("broker", "--set", f"log.dirs={data}", "--set", f"listeners=PLAINTEXT://127.0.0.1:{port}")
-    assert done.returncode == 1 and f"127.0.0.1:{port}" in done.stderr and "another process uses the port" in done.stderr
+        result = martlet("broker", "--set", f"log.dirs={data}", "--set", f"listeners=PLAINTEXT://127.0.0.1:{port}")
+    assert result.returncode == 1 and f"127.0.0.1:{port}" in result.stderr and "another process uses the port" in result.stderr
     assert not (data / "meta.properties").exists() and not (data / "__cluster_metadata-0").exists()
 
 
@@ -114,9 +114,9 @@ def test_plugin_settings_are_stored_and_misspelled_settings_are_rejected(make_br
     assert "unclean.leader.election.interval.ms" not in entries
 
 
-def start_cluster(folder, ports):
+def start_cluster(directory, ports):
     return subprocess.Popen(
-        [BINARY, "cluster", "try", "--ports", ",".join(map(str, ports))], cwd=folder, stdout=subprocess.PIPE,
+        [BINARY, "cluster", "try", "--ports", ",".join(map(str, ports))], cwd=directory, stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT, text=True)
 
 
@@ -126,8 +126,8 @@ def test_cluster_try_reports_which_port_is_in_use(tmp_path):
         other.bind(("127.0.0.1", ports[1]))
         other.listen()
         cluster = start_cluster(tmp_path, ports)
-        said, _ = cluster.communicate(timeout=60)
-    assert cluster.returncode == 1 and f"port {ports[1]}" in said and "--ports" in said
+        output, _ = cluster.communicate(timeout=60)
+    assert cluster.returncode == 1 and f"port {ports[1]}" in output and "--ports" in output
     assert not list(tmp_path.iterdir())
 
 

@@ -12,11 +12,11 @@ from harness import BINARY, Broker, free_port, until
 def test_two_paths_to_the_same_log_directory_are_rejected(tmp_path):
     (tmp_path / "data").mkdir()
     (tmp_path / "link").symlink_to(tmp_path / "data")
-    said = subprocess.run(
+    result = subprocess.run(
         [str(BINARY), "broker", "--set", f"log.dirs={tmp_path}/data,{tmp_path}/link", "--set",
          f"listeners=PLAINTEXT://127.0.0.1:{free_port()}"], capture_output=True, text=True, timeout=30)
-    assert said.returncode == 1
-    assert f"{tmp_path}/data and {tmp_path}/link are the same directory" in said.stderr, said.stderr
+    assert result.returncode == 1
+    assert f"{tmp_path}/data and {tmp_path}/link are the same directory" in result.stderr, result.stderr
 
 
 @pytest.mark.parametrize("first, second", [("[::]", "0.0.0.0"), ("0.0.0.0", "[::]"), ("[::]", "127.0.0.1")])

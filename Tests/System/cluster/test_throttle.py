@@ -8,7 +8,7 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 from harness import resume_process, pause, until
 from operations_fixtures import martlet
 from quorum_fixtures import cluster, live, make_node, nodes  # noqa: F401
-from replication_fixtures import addresses, described, in_sync, make, produce, three  # noqa: F401
+from replication_fixtures import addresses, described, in_sync, make, produce, three_nodes  # noqa: F401
 
 RATES = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
 LISTS = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")
@@ -38,54 +38,54 @@ def alter(nodes, kind, name, values):
 
 
 @pytest.mark.parametrize("side", ["leader", "follower"])
-def test_leader_and_follower_throttles_slow_down_replication(three, side):
-    make(three, "slow", 1, 1)
-    fill(three, "slow", 6000, 1000)
-    number = described(three, "slow")[0].leader
-    other = next(node.number for node in three if node.number != number)
+def test_leader_and_follower_throttles_slow_down_replication(three_nodes, side):
+    make(three_nodes, "slow", 1, 1)
+    fill(three_nodes, "slow", 6000, 1000)
+    number = described(three_nodes, "slow")[0].leader
+    other = next(node.number for node in three_nodes if node.number != number)
     throttled = number if side == "leader" else other
-    alter(three, ResourceType.TOPIC, "slow", {f"{side}.replication.throttled.replicas": f"0:{throttled}"})
-    alter(three, ResourceType.BROKER, str(throttled), {f"{side}.replication.throttled.rate": "1000000"})
-    begun = time.monotonic()
-    martlet(three, "cluster", "reassign", "--assign", f"slow:0={number},{other}", "--execute", "--wait", "60s")
+    alter(three_nodes, ResourceType.TOPIC, "slow", {f"{side}.replication.throttled.replicas": f"0:{throttled}"})
+    alter(three_nodes, ResourceType.BROKER, str(throttled), {f"{side}.replication.throttled.rate": "1000000"})
+    started = time.monotonic()
+    martlet(three_nodes, "cluster", "reassign", "--assign", f"slow:0={number},{other}", "--execute", "--wait", "60s")
     # 6 MB at 1 MB/s. At most one 1 MB response per sample is sent before the rate is first checked.
-    assert time.monotonic() - begun > 2
-    until(lambda: len(described(three, "slow")[0].isrs) == 2)
+    assert time.monotonic() - started > 2
+    until(lambda: len(described(three_nodes, "slow")[0].isrs) == 2)
 
 
-def test_reassign_sets_and_clears_the_throttle(three):
-    make(three, "held", 1, 1)
-    fill(three, "held", 6000, 1000)
-    number = described(three, "held")[0].leader
-    other = next(node.number for node in three if node.number != number)
+def test_reassign_sets_and_clears_the_throttle(three_nodes):
+    make(three_nodes, "held", 1, 1)
+    fill(three_nodes, "held", 6000, 1000)
+    number = described(three_nodes, "held")[0].leader
+    other = next(node.number for node in three_nodes if node.number != number)
     assign = ("cluster", "reassign", "--assign", f"held:0={other}", "--throttle", "512K", "--execute")
-    martlet(three, *assign, "--wait", "0")
-    until(lambda: [settings(three, ResourceType.TOPIC, "held")[key] for key in LISTS] == [f"0:{number}", f"0:{other}"])
+    martlet(three_nodes, *assign, "--wait", "0")
+    until(lambda: [settings(three_nodes, ResourceType.TOPIC, "held")[key] for key in LISTS] == [f"0:{number}", f"0:{other}"])
     for broker in (number, other):
-        until(lambda: all(settings(three, ResourceType.BROKER, str(broker))[rate] == "524288" for rate in RATES))
-    assert json.loads(martlet(three, "cluster", "reassign", "-o", "json"))
-    begun = time.monotonic()
-    until(lambda: not json.loads(martlet(three, "cluster", "reassign", "-o", "json")), 60)
-    assert time.monotonic() - begun > 1
+        until(lambda: all(settings(three_nodes, ResourceType.BROKER, str(broker))[rate] == "524288" for rate in RATES))
+    assert json.loads(martlet(three_nodes, "cluster", "reassign", "-o", "json"))
+    started = time.monotonic()
+    until(lambda: not json.loads(martlet(three_nodes, "cluster", "reassign", "-o", "json")), 60)
+    assert time.monotonic() - started > 1
     # A broker's rate limit is kept while it still throttles another topic.
-    make(three, "other", 1, 1)
-    alter(three, ResourceType.TOPIC, "other", {LISTS[0]: f"0:{number}"})
-    martlet(three, "cluster", "reassign", "--clear-throttle", "held")
-    until(lambda: not any(settings(three, ResourceType.TOPIC, "held")[key] for key in LISTS))
-    until(lambda: settings(three, ResourceType.BROKER, str(other))[RATES[0]] == str(2**63 - 1))
-    assert settings(three, ResourceType.BROKER, str(number))[RATES[0]] == "524288"
-    martlet(three, "cluster", "reassign", "--clear-throttle")
+    make(three_nodes, "other", 1, 1)
+    alter(three_nodes, ResourceType.TOPIC, "other", {LISTS[0]: f"0:{number}"})
+    martlet(three_nodes, "cluster", "reassign", "--clear-throttle", "held")
+    until(lambda: not any(settings(three_nodes, ResourceType.TOPIC, "held")[key] for key in LISTS))
+    until(lambda: settings(three_nodes, ResourceType.BROKER, str(other))[RATES[0]] == str(2**63 - 1))
+    assert settings(three_nodes, ResourceType.BROKER, str(number))[RATES[0]] == "524288"
+    martlet(three_nodes, "cluster", "reassign", "--clear-throttle")
     for broker in (number, other):
-        until(lambda: all(settings(three, ResourceType.BROKER, str(broker))[rate] == str(2**63 - 1) for rate in RATES))
-    martlet(three, "cluster", "reassign", "--assign", f"held:0={number}", "--throttle", "100M", "--execute")
-    until(lambda: not any(settings(three, ResourceType.TOPIC, "held")[key] for key in LISTS))
+        until(lambda: all(settings(three_nodes, ResourceType.BROKER, str(broker))[rate] == str(2**63 - 1) for rate in RATES))
+    martlet(three_nodes, "cluster", "reassign", "--assign", f"held:0={number}", "--throttle", "100M", "--execute")
+    until(lambda: not any(settings(three_nodes, ResourceType.TOPIC, "held")[key] for key in LISTS))
 
 
-def test_malformed_throttled_replica_list_is_rejected(three):
-    make(three, "named", 1, 3)
+def test_malformed_throttled_replica_list_is_rejected(three_nodes):
+    make(three_nodes, "named", 1, 3)
     with pytest.raises(KafkaException, match="list of replicas"):
-        alter(three, ResourceType.TOPIC, "named", {LISTS[0]: "0-1"})
-    alter(three, ResourceType.TOPIC, "named", {LISTS[0]: "*"})
+        alter(three_nodes, ResourceType.TOPIC, "named", {LISTS[0]: "0-1"})
+    alter(three_nodes, ResourceType.TOPIC, "named", {LISTS[0]: "*"})
 
 
 def delete(nodes, topic, offset, timeout):
@@ -95,23 +95,23 @@ def delete(nodes, topic, offset, timeout):
     return done.result(timeout=40).low_watermark
 
 
-def test_delete_records_waits_for_all_live_replicas(three):
-    make(three, "cut", 1, 3)
-    in_sync(three, "cut", 3)
-    produce(three, "cut", range(1000))
-    assert delete(three, "cut", 600, 20) == 600
+def test_delete_records_waits_for_all_live_replicas(three_nodes):
+    make(three_nodes, "cut", 1, 3)
+    in_sync(three_nodes, "cut", 3)
+    produce(three_nodes, "cut", range(1000))
+    assert delete(three_nodes, "cut", 600, 20) == 600
     # A paused follower is considered live until its session expires, but it cannot delete anything.
-    leader = described(three, "cut")[0].leader
-    victim = next(node for node in three if node.number != leader and not node.is_quorum_leader())
+    leader = described(three_nodes, "cut")[0].leader
+    victim = next(node for node in three_nodes if node.number != leader and not node.is_quorum_leader())
     pause(victim.process)
     try:
         with pytest.raises(KafkaException) as raised:
-            delete([node for node in three if node is not victim], "cut", 700, 0.1)
+            delete([node for node in three_nodes if node is not victim], "cut", 700, 0.1)
         assert "TIMED_OUT" in raised.value.args[0].name() or "timed out" in raised.value.args[0].str().lower()
-        rest = [node for node in three if node is not victim]
+        rest = [node for node in three_nodes if node is not victim]
         until(lambda: victim.number not in live(rest[0].address), 60)
         assert delete(rest, "cut", 800, 20) == 800
     finally:
         resume_process(victim.process)
-    in_sync(three, "cut", 3)
-    assert delete(three, "cut", 900, 20) == 900
+    in_sync(three_nodes, "cut", 3)
+    assert delete(three_nodes, "cut", 900, 20) == 900

@@ -6,7 +6,7 @@ import socket
 import subprocess
 
 import pytest
-from admin_listener import SETTING, admin_port, ask
+from admin_listener import SETTING, admin_port, send_request
 from harness import BINARY, free_port, resume_process, pause, until
 from quorum_fixtures import cluster, make_node  # noqa: F401
 
@@ -17,35 +17,35 @@ def port(make_broker):
 
 
 def test_metrics_use_the_content_types_prometheus_expects(port):
-    status, headers, text = ask(port, "/metrics")
+    status, headers, text = send_request(port, "/metrics")
     assert status == 200 and headers["Content-Type"] == "text/plain; version=0.0.4; charset=utf-8"
     assert b"# TYPE martlet_connections gauge\nmartlet_connections " in text
     accept = "application/openmetrics-text;version=1.0.0;q=0.6,text/plain;version=0.0.4;q=0.5,*/*;q=0.1"
-    status, headers, text = ask(port, "/metrics", {"Accept": accept, "Accept-Encoding": "gzip"})
+    status, headers, text = send_request(port, "/metrics", {"Accept": accept, "Accept-Encoding": "gzip"})
     assert headers["Content-Type"] == "application/openmetrics-text; version=1.0.0; charset=utf-8"
     assert headers["Content-Encoding"] == "gzip" and gzip.decompress(text).endswith(b"\n# EOF\n")
 
 
 def test_head_request_returns_only_headers(port):
-    status, headers, text = ask(port, "/metrics", method="HEAD")
+    status, headers, text = send_request(port, "/metrics", method="HEAD")
     assert status == 200 and int(headers["Content-Length"]) > 1000 and text == b""
 
 
 def test_invalid_requests_get_the_right_http_status(port):
-    assert ask(port, "/nothing")[0] == 404
-    status, headers, _ = ask(port, "/metrics", method="POST")
+    assert send_request(port, "/nothing")[0] == 404
+    status, headers, _ = send_request(port, "/metrics", method="POST")
     assert status == 405 and headers["Allow"] == "GET, HEAD"
-    assert ask(port, "/metrics", {"Host": "elsewhere.example:9644"})[0] == 403
-    assert ask(port, "/metrics", {"Host": "localhost:9644"})[0] == 200
-    assert ask(port, "/metrics", {"X-Long": "x" * 17_000})[0] == 400
-    assert ask(port, "/metrics", {"Content-Length": "2000000"}, method="POST")[0] == 413
+    assert send_request(port, "/metrics", {"Host": "elsewhere.example:9644"})[0] == 403
+    assert send_request(port, "/metrics", {"Host": "localhost:9644"})[0] == 200
+    assert send_request(port, "/metrics", {"X-Long": "x" * 17_000})[0] == 400
+    assert send_request(port, "/metrics", {"Content-Length": "2000000"}, method="POST")[0] == 413
 
 
 def test_idle_connections_are_evicted_for_new_clients(port):
     """Kubernetes restarts a node whose liveness probe hangs."""
     silent = [socket.create_connection(("127.0.0.1", port), timeout=30) for _ in range(300)]
     for _ in range(3):
-        assert ask(port, "/healthz/live")[0] == 200
+        assert send_request(port, "/healthz/live")[0] == 200
         assert silent.pop(0).recv(100).startswith(b"HTTP/1.1 408 ")
     # The newest idle connections are still served when they send a request.
     silent[-1].sendall(b"GET /healthz/live HTTP/1.1\r\nHost: localhost\r\n\r\n")
@@ -70,15 +70,15 @@ def test_input_is_bounded_while_a_response_is_being_sent(make_broker):
         while sent < 200_000_000 and select.select([], [client], [], 3)[1]:
             sent += client.send(b"x" * 65536, socket.MSG_DONTWAIT)
     assert sent < 50_000_000
-    assert ask(port, "/healthz/live")[0] == 200
+    assert send_request(port, "/healthz/live")[0] == 200
 
 
 def test_running_node_is_ready_live_and_started(make_broker):
     broker = make_broker(SETTING)
     port = admin_port(broker)
-    until(lambda: ask(port, "/healthz/ready")[0] == 200)
-    assert ask(port, "/healthz/live")[::2] == (200, b"live\n")
-    assert ask(port, "/healthz/started")[::2] == (200, b"started\n")
+    until(lambda: send_request(port, "/healthz/ready")[0] == 200)
+    assert send_request(port, "/healthz/live")[::2] == (200, b"live\n")
+    assert send_request(port, "/healthz/started")[::2] == (200, b"started\n")
 
 
 def probe(port, *arguments):
@@ -91,12 +91,12 @@ def test_health_command_probes_a_single_node(make_broker):
     port = admin_port(broker)
     until(lambda: probe(port).returncode == 0)
     assert probe(port).stdout == "ready\n" and probe(port, "--probe", "live").stdout == "live\n"
-    done = subprocess.run([BINARY, "cluster", "health", "--node", "-q"],
+    result = subprocess.run([BINARY, "cluster", "health", "--node", "-q"],
                           env={**os.environ, "MARTLET_ADMIN_LISTENER": f"http://0.0.0.0:{port}"}, capture_output=True)
-    assert done.returncode == 0 and done.stdout == b""
+    assert result.returncode == 0 and result.stdout == b""
     pause(broker.process)
-    done = probe(port)
-    assert done.returncode == 1 and done.stdout == f"no response from http://127.0.0.1:{port}\n"
+    result = probe(port)
+    assert result.returncode == 1 and result.stdout == f"no response from http://127.0.0.1:{port}\n"
     resume_process(broker.process)
     broker.stop()
     assert probe(port).returncode == 1
@@ -105,10 +105,10 @@ def test_health_command_probes_a_single_node(make_broker):
 def test_port_conflict_is_fatal_only_for_an_explicitly_configured_port(make_broker, tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as other:
         taken = other.getsockname()[1]
-        done = subprocess.run([BINARY, "broker", "--set", f"log.dirs={tmp_path}/x", "--set", "listeners=PLAINTEXT://127.0.0.1:0",
+        result = subprocess.run([BINARY, "broker", "--set", f"log.dirs={tmp_path}/x", "--set", "listeners=PLAINTEXT://127.0.0.1:0",
                                "--set", f"martlet.admin.listener=http://127.0.0.1:{taken}"], capture_output=True, text=True)
-    assert done.returncode == 1 and f"http://127.0.0.1:{taken} (martlet.admin.listener)" in done.stderr
-    assert "another process uses the port" in done.stderr and not (tmp_path / "x").exists()
+    assert result.returncode == 1 and f"http://127.0.0.1:{taken} (martlet.admin.listener)" in result.stderr
+    assert "another process uses the port" in result.stderr and not (tmp_path / "x").exists()
     first, second = make_broker(), make_broker()
     assert first.is_running() and second.is_running()
     until(lambda: "runs without metrics and health by HTTP" in second.log.read_text())
@@ -120,9 +120,9 @@ def test_port_conflict_is_fatal_only_for_an_explicitly_configured_port(make_brok
 def test_node_with_a_full_disk_is_live_but_not_ready(make_broker):
     broker = make_broker(SETTING, "martlet.disk.reserve.bytes=9000000000000000000")
     port = admin_port(broker)
-    status, _, text = until(lambda: (a := ask(port, "/healthz/ready")) and b"full" in a[2] and a)
+    status, _, text = until(lambda: (a := send_request(port, "/healthz/ready")) and b"full" in a[2] and a)
     assert status == 503 and b"producers are refused" in text
-    assert ask(port, "/healthz/live")[0] == 200
+    assert send_request(port, "/healthz/live")[0] == 200
 
 
 def test_node_without_a_quorum_is_live_but_not_ready(make_node):  # noqa: F811
@@ -131,7 +131,7 @@ def test_node_without_a_quorum_is_live_but_not_ready(make_node):  # noqa: F811
     node = make_node(controllers[0], controller_quorum_voters=voters, martlet_admin_listener="http://127.0.0.1:0")
     node.start()
     port = admin_port(node)
-    until(lambda: ask(port, "/healthz/started")[0] == 200)
-    assert ask(port, "/healthz/live")[0] == 200
-    status, _, text = ask(port, "/healthz/ready")
+    until(lambda: send_request(port, "/healthz/started")[0] == 200)
+    assert send_request(port, "/healthz/live")[0] == 200
+    status, _, text = send_request(port, "/healthz/ready")
     assert status == 503 and b"waits for the controller" in text

@@ -10,10 +10,10 @@ import time
 import urllib.parse
 
 import pytest
-from admin_listener import SETTING, admin_port, ask
+from admin_listener import SETTING, admin_port, send_request
 from browser import Browser
 from confluent_kafka import AcknowledgeType, Consumer, Producer, TopicPartition
-from console_fixtures import MARKUP, browser, guarded, log_in, port, post, record, run, shop  # noqa: F401
+from console_fixtures import MARKUP, browser, auth_broker, log_in, port, post, record, run, shop  # noqa: F401
 from harness import BINARY, FULL, until
 from share_groups import SETTINGS as SHARE_SETTINGS
 from share_groups import produce, share_consumer
@@ -33,15 +33,15 @@ def test_every_page_opens_without_browser_errors(shop, browser):
         "transactions": "No producer uses transactions", "access": "Everybody may do everything", "users": "New user",
         "quotas": "New limit", "clients": "martlet-console", "client-metrics": "Clients are not asked", "events": "orders.dlq",
     }
-    pictures = os.environ.get("CONSOLE_PICTURES")
-    for number, (screen, words) in enumerate(screens.items()):
+    screenshot_dir = os.environ.get("CONSOLE_PICTURES")
+    for number, (screen, expected_text) in enumerate(screens.items()):
         for kind, width, is_dark in [("wide", 1280, False), ("wide-dark", 1280, True), ("narrow", 360, False)]:
             browser.set_viewport(width, is_dark)
             browser.open(shop.console + screen)
-            assert words in browser.text(), f"{screen}: {browser.text()}"
+            assert expected_text in browser.text(), f"{screen}: {browser.text()}"
             assert browser.run("document.documentElement.scrollWidth <= innerWidth"), f"{screen} is wider than the window: {kind}"
-            if pictures:
-                browser.screenshot(f"{pictures}/{number:02}-{screen.split('?')[0] or 'overview'}-{kind}.png")
+            if screenshot_dir:
+                browser.screenshot(f"{screenshot_dir}/{number:02}-{screen.split('?')[0] or 'overview'}-{kind}.png")
         unnamed = browser.run("[...document.querySelectorAll('input:not([type=hidden]), select, textarea, button, a')].filter("
                               "e => !(e.ariaLabel || e.labels?.length || e.innerText.trim())).map(e => e.outerHTML)")
         assert unnamed == [], f"{screen} has fields without a name"
@@ -78,14 +78,14 @@ def test_record_navigation_skips_transaction_markers(shop):
     run(shop, "produce", "ledger", "--transactional-id", "books", "--commit-every", "1", input="first\nsecond\n")
 
     def linked_offset(offset, title):
-        page = ask(port(shop), f"/console/record?name=ledger&partition=0&offset={offset}")[2].decode()
+        page = send_request(port(shop), f"/console/record?name=ledger&partition=0&offset={offset}")[2].decode()
         link = re.search(rf'href="[^"]+offset=(\d+)">{title}</a>', page)
         return link and int(link[1])
 
     # The page's search for the previous record has a short time limit, so retry.
     wanted = {(0, "Older"): None, (0, "Newer"): 2, (2, "Older"): 0, (2, "Newer"): None}
     until(lambda: {link: linked_offset(*link) for link in wanted} == wanted, 60, "each record leads to its neighbour")
-    until(lambda: re.search(r">books</a>.*?>committed<", ask(port(shop), "/console/transactions")[2].decode()), 60,
+    until(lambda: re.search(r">books</a>.*?>committed<", send_request(port(shop), "/console/transactions")[2].decode()), 60,
           "the end of the transaction is called committed")
 
 
@@ -134,9 +134,9 @@ def test_redrive_limit_excludes_individually_redriven_records(shop):
     assert redrive_counts() == [0, 1, 0, 0]
     # The internal group that tracks redriven records consumes nothing, so it is not shown as lagging.
     assert "orders.dlq.redrive" in run(shop, "group", "list", "--internal")
-    assert b"billing" in ask(port(shop), "/console/groups")[2]
+    assert b"billing" in send_request(port(shop), "/console/groups")[2]
     for screen in ["", "groups", "topic-groups?name=orders.dlq"]:
-        status, _, page = ask(port(shop), f"/console/{screen}")
+        status, _, page = send_request(port(shop), f"/console/{screen}")
         assert status == 200 and b"group?name=orders.dlq.redrive" not in page, screen
     run(shop, "dlq", "redrive", "orders.dlq", "-n", "2", "--execute")
     assert redrive_counts() == [1, 1, 1, 0]
@@ -165,10 +165,10 @@ def test_share_group_pages_show_record_states_and_redrive_dead_letters(make_brok
         return "its next try in 59m" in browser.text() or "its next try in 1h" in browser.text()
 
     until(is_shown, 60, "the page names the delayed record")
-    facts = browser.run("Object.fromEntries([...document.querySelectorAll('dl div')].map(d => "
+    details = browser.run("Object.fromEntries([...document.querySelectorAll('dl div')].map(d => "
                         "[d.querySelector('dt').innerText, d.querySelector('dd').innerText]))")
-    assert facts["Delayed"] == "1" and facts["Members"] == "1" and int(facts["Unacked"]) == len(taken) - 2, facts
-    assert int(facts["Ready"]) == 5 - len(taken), facts
+    assert details["Delayed"] == "1" and details["Members"] == "1" and int(details["Unacked"]) == len(taken) - 2, details
+    assert int(details["Ready"]) == 5 - len(taken), details
     until(lambda: browser.open(console + "dead-letters?name=dlq.jobs") or "Put all 1 back" in browser.text(), 60)
     assert "a member of workers rejected it" in browser.text() and "jobs-0 offset 0" in browser.text()
     browser.open(console + "record?name=dlq.jobs&partition=0&offset=0")
@@ -195,7 +195,7 @@ def test_reset_offsets_of_a_group_with_active_members(shop):
                          "session.timeout.ms": 6000, "heartbeat.interval.ms": 300, "auto.commit.interval.ms": 200})
     consumer.subscribe(["orders"])
     until(lambda: consumer.poll(0.1), 60)
-    page = ask(port(shop), "/console/group-offsets?name=busy&topic=orders&to=end")[2].decode()
+    page = send_request(port(shop), "/console/group-offsets?name=busy&topic=orders&to=end")[2].decode()
     moves = re.search(r'name="moves" value="([^"]*)"', page)[1]
     result = []
 
@@ -208,7 +208,7 @@ def test_reset_offsets_of_a_group_with_active_members(shop):
         consumer.poll(0.05)
     assert result == [303]
     until(lambda: consumer.poll(0.2) is None and consumer.position(consumer.assignment()) and sum(
-        place.offset for place in consumer.committed(consumer.assignment(), 10)) == 1000, 60, "it reads on behind the end")
+        location.offset for location in consumer.committed(consumer.assignment(), 10)) == 1000, 60, "it reads on behind the end")
     consumer.close()
 
 
@@ -230,13 +230,16 @@ def committed(broker, group, partition):
 def test_stale_reset_preview_does_not_rewind_the_group(shop):
     """Since the preview, the group has consumed past the record that the operator wanted to skip."""
     run(shop, "group", "reset", "billing", "orders:1", "--to-offset", "7", "--execute")
-    page = ask(port(shop), "/console/group-offsets?name=billing&topic=orders&partition=1&to=shift&shift=1")[2].decode()
+    page = send_request(port(shop), "/console/group-offsets?name=billing&topic=orders&partition=1&to=shift&shift=1")[2].decode()
     form = dict(re.findall(r'name="(moves|seen)" value="([^"]*)"', page))
     assert form == {"moves": "1 8 orders", "seen": "1 7 orders"}
     run(shop, "group", "reset", "billing", "orders:1", "--to-offset", "50", "--execute")
     assert post(shop, "group-offsets?name=billing", **form)[1]["Location"] == "group?name=billing&moved=0&passed=1"
     assert committed(shop, "billing", 1) == 50
-    assert "the group had read further meanwhile" in ask(port(shop), "/console/group?name=billing&moved=0&passed=1")[2].decode()
+    assert (
+        "the group had read further meanwhile"
+        in send_request(port(shop), "/console/group?name=billing&moved=0&passed=1")[2].decode()
+    )
 
 
 def test_group_page_does_not_count_a_transaction_marker_as_lag(shop):
@@ -246,7 +249,7 @@ def test_group_page_does_not_count_a_transaction_marker_as_lag(shop):
     # The marker is written after the producer receives its response.
     row = until(lambda: (found := run(shop, "offsets", "-g", "auditors", "--no-headers").split())[4] == "3" and found, 60)
     assert row[3:6] == ["2", "3", "0"]
-    assert "Up to date." in ask(port(shop), "/console/group?name=auditors")[2].decode()
+    assert "Up to date." in send_request(port(shop), "/console/group?name=auditors")[2].decode()
 
 
 def test_group_page_identifies_the_record_that_blocks_a_consumer(shop):
@@ -265,7 +268,7 @@ def test_group_page_identifies_the_record_that_blocks_a_consumer(shop):
                 consumer.seek(TopicPartition("bills", 1, 7))
             elif message:
                 consumer.commit(message, asynchronous=False)
-        page = ask(port(shop), "/console/group?name=printers")[2].decode()
+        page = send_request(port(shop), "/console/group?name=printers")[2].decode()
         return "stands still" in page and "bills-1 offset 7</a>, or soon after it" in page
 
     until(page_shows_blocking_record, 120, "the page names the record")
@@ -299,15 +302,15 @@ def test_hung_member_is_identified_and_does_not_block_an_offset_reset(shop):
         return len(hung.assignment()) == len(healthy.assignment()) == 2 and seen == set(range(4))
 
     until(both_are_consuming, 60, "both members read")
-    places = {place.partition for place in hung.assignment()}
+    partitions = {location.partition for location in hung.assignment()}
     for partition in range(4):
         run(shop, "produce", "bills", "-p", str(partition), input="".join(f"{number}\n" for number in range(5)))
 
     def page_with_hung_member():
         read(healthy)
-        page = ask(port(shop), "/console/group?name=printers")[2].decode()
+        page = send_request(port(shop), "/console/group?name=printers")[2].decode()
         named = {int(number) for number in re.findall(r">bills-(\d) offset \d+</a>", page)}
-        return "hung-printer stands still" in page and named == places and page
+        return "hung-printer stands still" in page and named == partitions and page
 
     found = until(page_with_hung_member, 60, "the page names the member with its partitions")
     assert "one of these records" in found and re.search(r"since\s<time.*?, for \d\d(\.\d)?s", found)
@@ -320,7 +323,7 @@ def test_hung_member_is_identified_and_does_not_block_an_offset_reset(shop):
     last = []
     until(lambda: last.append(read(healthy)) or not thread.is_alive(), 60)
     assert result[0][0] == 303 and result[0][1]["Location"] == "group?name=printers&moved=4&removed=1"
-    page = ask(port(shop), "/console/group?name=printers&moved=4&removed=1")[2].decode()
+    page = send_request(port(shop), "/console/group?name=printers&moved=4&removed=1")[2].decode()
     assert "4 offsets moved." in page and "hung-printer" in page.split("and was removed")[0]
 
     def has_read_all_partitions():
@@ -341,17 +344,17 @@ def test_group_with_crash_looping_members_is_not_shown_as_idle(shop):
         while (message := until(lambda: consumer.poll(0.5), 60)).offset() != 7:
             consumer.commit(message, asynchronous=False)
         consumer.close()
-    page = ask(port(shop), "/console/group?name=printers")[2].decode()
+    page = send_request(port(shop), "/console/group?name=printers")[2].decode()
     assert "Members fail again and again." in page and "bills-1 offset 7</a>, or soon after it" in page
 
 
 def test_preview_a_reset_to_a_specific_offset(shop):
-    page = ask(port(shop), "/console/group-offsets?name=billing&topic=orders&partition=1&offset=7&preview=1")[2].decode()
+    page = send_request(port(shop), "/console/group-offsets?name=billing&topic=orders&partition=1&offset=7&preview=1")[2].decode()
     assert re.search(r'name="moves" value="([^"]*)"', page)[1] == "1 7 orders"
 
 
 def test_preview_skipping_one_record_of_one_partition(shop):
-    page = ask(port(shop), "/console/group-offsets?name=billing&topic=orders&partition=1&to=shift&shift=1")[2].decode()
+    page = send_request(port(shop), "/console/group-offsets?name=billing&topic=orders&partition=1&to=shift&shift=1")[2].decode()
     before = {line.split()[2]: int(line.split()[3].replace("-", "0"))
               for line in run(shop, "offsets", "-g", "billing", "--no-headers").splitlines()}
     assert re.search(r'name="moves" value="([^"]*)"', page)[1] == f"1 {before.get('1', 0) + 1} orders"
@@ -375,7 +378,7 @@ def test_search_shows_progress_and_stops_when_its_page_is_left(make_broker, brow
     browser.open(console + "topics")
 
     def fetches():
-        return re.search(rb'martlet_requests_total{api="Fetch"} (\d+)', ask(admin_port(broker), "/metrics")[2])[1]
+        return re.search(rb'martlet_requests_total{api="Fetch"} (\d+)', send_request(admin_port(broker), "/metrics")[2])[1]
 
     time.sleep(1)
     before = fetches()
@@ -385,17 +388,20 @@ def test_search_shows_progress_and_stops_when_its_page_is_left(make_broker, brow
 
 def test_search_filters_by_key_header_time_and_partition(shop):
     def found(**query):
-        pages = [ask(port(shop), "/console/topic?" + urllib.parse.urlencode({"name": "orders", **query}))[2].decode()]
+        pages = [send_request(port(shop), "/console/topic?" + urllib.parse.urlencode({"name": "orders", **query}))[2].decode()]
         # Each request searches for a limited time, and the browser then requests the continuation.
         while more := re.search(r'data-goes-on data-next="([^"]+)"', pages[-1]):
-            pages.append(ask(port(shop), "/console/topic" + more[1].replace("&amp;", "&"))[2].decode())
+            pages.append(send_request(port(shop), "/console/topic" + more[1].replace("&amp;", "&"))[2].decode())
         return re.findall(r'<span class="data">(order \d+)</span>', "".join(pages))
 
     assert found(header="trace=00042") == ["order 42"] and found(text="order 999") == ["order 999"]
     of_customer = found(key="customer-3")
     assert set(of_customer) <= {f"order {number}" for number in range(3, 1000, 7)} and len(of_customer) == 50
     assert found(**{"from": "-1h", "text": "order 5", "header": "trace=00005"}) == ["order 5"] and found(to="-1h") == []
-    assert found(header="missing") == [] and "no partition" in ask(port(shop), "/console/topic?name=orders&partition=9")[2].decode()
+    assert (
+        found(header="missing") == []
+        and "no partition" in send_request(port(shop), "/console/topic?name=orders&partition=9")[2].decode()
+    )
 
 
 def test_search_fetches_only_matching_batches(make_broker):
@@ -406,16 +412,18 @@ def test_search_fetches_only_matching_batches(make_broker):
     run(broker, "produce", "logs", input="\n".join([*lines[:20_000], "the needle", *lines[20_000:]]))
 
     def sent():
-        found = re.findall(rb'martlet_topic_sent_bytes_total\{topic="logs"\} (\d+)', ask(admin_port(broker), "/metrics")[2])
+        found = re.findall(
+            rb'martlet_topic_sent_bytes_total\{topic="logs"\} (\d+)', send_request(admin_port(broker), "/metrics")[2]
+        )
         return int(found[0]) if found else 0
 
     assert run(broker, "topic", "grep", "logs", "the needle", "-f", "%s\n") == "the needle\n"
     # A batch is at most 1 MiB, and reaches that size only on a busy machine.
     assert sent() < 1_100_000, "of more than 5 MB"
     assert len(run(broker, "topic", "grep", "logs", "99 x", "-f", "%s\n").splitlines()) == 500
-    pages = [ask(port(broker), "/console/topic?name=logs&text=the+needle")[2]]
+    pages = [send_request(port(broker), "/console/topic?name=logs&text=the+needle")[2]]
     while found := re.search(rb'data-goes-on data-next="([^"]+)"', pages[-1]):
-        pages.append(ask(port(broker), "/console/topic" + found[1].decode().replace("&amp;", "&"))[2])
+        pages.append(send_request(port(broker), "/console/topic" + found[1].decode().replace("&amp;", "&"))[2])
     assert sum(page.count(b'<span class="data">the needle') for page in pages) == 1
 
 
@@ -431,8 +439,8 @@ def test_search_request_rejects_duplicate_partitions(shop):
         frame += struct.pack(">i", len(keys)) + b"".join(map(text, keys)) + b"\0"
         with socket.create_connection(("127.0.0.1", shop.port), 10) as connection:
             connection.sendall(struct.pack(">i", len(frame)) + frame)
-            answer = connection.makefile("rb").read(18)
-        return struct.unpack(">iiiih", answer)[4]
+            response = connection.makefile("rb").read(18)
+        return struct.unpack(">iiiih", response)[4]
 
     assert error(b"block=0:0:9", b"block=1:0:9") == 0
     assert error(b"block=0:0:9", b"block=0:0:9") == 3, "UNKNOWN_TOPIC_OR_PARTITION"
@@ -441,7 +449,7 @@ def test_search_request_rejects_duplicate_partitions(shop):
 def test_nested_url_path_redirects_to_a_page(make_broker):
     admin = admin_port(make_broker(SETTING))
     for address, target in (("groups/billing", "../groups"), ("a/b/c", "../../"), ("topics/", "../topics")):
-        status, headers, _ = ask(admin, f"/console/{address}")
+        status, headers, _ = send_request(admin, f"/console/{address}")
         assert status in (302, 303) and {name.lower(): value for name, value in headers.items()}["location"] == target
 
 
@@ -449,11 +457,11 @@ def test_out_of_range_url_parameters_are_harmless(shop):
     run(shop, "topic", "delete-records", "orders", "--before", "10", "--execute", check=False)
     for query in ["searched=9223372036854775807", "at=0.-1y2p0ij32e8e8", "at=0.1y2p0ij32e8e7,1.zz", "want=-9223372036854775808",
                   "page=9223372036854775807", "from=99999999999999999999", "partition=-1", "partition=2147483648"]:
-        assert ask(port(shop), f"/console/topic?name=orders&text=order&{query}")[0] in (200, 400), query
+        assert send_request(port(shop), f"/console/topic?name=orders&text=order&{query}")[0] in (200, 400), query
     for screen in ["record?name=orders&partition=0&offset=9223372036854775807", "record?name=orders&partition=0&offset=-5",
                    "topics?page=9223372036854775807", "groups?page=-9223372036854775808", "clients?page=9223372036854775807",
                    "group-offsets?name=billing&topic=orders&to=shift&shift=-9223372036854775808"]:
-        assert ask(port(shop), f"/console/{screen}")[0] < 500, screen
+        assert send_request(port(shop), f"/console/{screen}")[0] < 500, screen
 
 
 # Clients
@@ -465,11 +473,11 @@ def test_list_clients_and_close_a_connection(shop, browser):
     until(lambda: consumer.poll(0.1) or consumer.assignment(), 60, "the consumer is a member")
     browser.open(shop.console + "clients?q=till")
     assert "till-7" in browser.text() and "confluent-kafka" in browser.text()
-    page = ask(port(shop), "/console/clients?q=till")[2].decode()
+    page = send_request(port(shop), "/console/clients?q=till")[2].decode()
     fields = dict(re.findall(r'name="(broker|number)" value="(\d+)"', page))
     assert post(shop, "clients", action="close", **fields)[0] == 303
     assert post(shop, "clients", action="close", **fields)[0] == 400, "it has ended before"
-    assert f'name="number" value="{fields["number"]}"' not in ask(port(shop), "/console/clients?q=till")[2].decode()
+    assert f'name="number" value="{fields["number"]}"' not in send_request(port(shop), "/console/clients?q=till")[2].decode()
     consumer.close()
 
 
@@ -493,19 +501,19 @@ def test_client_metrics_page_shows_the_latest_values(shop, browser):
     assert "producer.connection.creation.total" in browser.text() and "Sent every" in browser.text()
     del producer, producers
     assert post(shop, "client-metrics", action="delete", name="all")[0] == 303
-    assert "Clients are not asked" in ask(port(shop), "/console/client-metrics")[2].decode()
+    assert "Clients are not asked" in send_request(port(shop), "/console/client-metrics")[2].decode()
 
 
 def test_group_pause_event_is_found_by_group_name(shop):
     run(shop, "group", "pause", "billing")
-    found = until(lambda: "paused" in (page := ask(port(shop), "/console/events?q=billing")[2].decode()) and page)
+    found = until(lambda: "paused" in (page := send_request(port(shop), "/console/events?q=billing")[2].decode()) and page)
     assert "martlet.paused" not in found
 
 
 def test_events_page_lists_cluster_changes_with_new_values(shop):
     run(shop, "topic", "delete", "orders.dlq", "--yes")
     run(shop, "topic", "set", "orders", "retention.ms=86400000")
-    page = ask(port(shop), "/console/events")[2].decode()
+    page = send_request(port(shop), "/console/events")[2].decode()
     assert re.search(r"orders\.dlq.*?deleted.*?orders\.dlq.*?created", page, re.S)
     assert re.search(r"<td[^>]*><div>topic orders</div></td><td[^>]*><div>retention\.ms = 86400000 \(1d\)</div>", page)
     assert "broker 1" in page and "has started" in page
@@ -516,11 +524,11 @@ def test_list_of_ten_thousand_topics_loads_within_300_ms(make_broker):
     broker = make_broker(SETTING)
     for start in range(0, 10_000, 500):
         run(broker, "topic", "create", *[f"topic-{number:05}" for number in range(start, start + 500)])
-    ask(admin_port(broker), "/console/topics")
+    send_request(admin_port(broker), "/console/topics")
     times = []
     for _ in range(5):
         begin = time.monotonic()
-        assert b"10,000 topics" in ask(admin_port(broker), "/console/topics")[2]
+        assert b"10,000 topics" in send_request(admin_port(broker), "/console/topics")[2]
         times.append(time.monotonic() - begin)
     assert sorted(times)[2] < 0.3, times
 
@@ -535,10 +543,20 @@ def test_markup_in_names_and_records_is_escaped(shop, browser):
     until(lambda: consumer.poll(0.1), 60)
     consumer.commit(asynchronous=False)
     name = urllib.parse.quote(MARKUP)
-    place = json.loads(run(shop, "topic", "grep", "orders", "onerror", "-o", "json"))
-    for screen in ["topic?name=orders", f"record?name=orders&partition={place['partition']}&offset={place['offset']}", "groups", "",
-                   f"group?name={name}", f"group-offsets?name={name}", f"topics?q={name}", f"topic?name=orders&text={name}",
-                   f"topic?name={name}", f"topic-settings?name=orders&key={name}", f"transaction?id={name}"]:
+    location = json.loads(run(shop, "topic", "grep", "orders", "onerror", "-o", "json"))
+    for screen in [
+        "topic?name=orders",
+        f"record?name=orders&partition={location['partition']}&offset={location['offset']}",
+        "groups",
+        "",
+        f"group?name={name}",
+        f"group-offsets?name={name}",
+        f"topics?q={name}",
+        f"topic?name=orders&text={name}",
+        f"topic?name={name}",
+        f"topic-settings?name=orders&key={name}",
+        f"transaction?id={name}",
+    ]:
         browser.open(shop.console + screen)
         if screen:
             fields = browser.run("[...document.querySelectorAll('input')].map(field => field.value).join()")
@@ -560,16 +578,16 @@ def test_cross_origin_form_is_rejected(shop):
 
 
 def test_pages_have_security_headers(shop):
-    status, headers, _ = ask(port(shop), "/console/")
+    status, headers, _ = send_request(port(shop), "/console/")
     assert status == 200 and headers["X-Content-Type-Options"] == "nosniff" and headers["Cache-Control"] == "no-store"
     assert "frame-ancestors 'none'" in headers["Content-Security-Policy"] and "unsafe" not in headers["Content-Security-Policy"]
-    assert ask(port(shop), "/console/", {"Host": "rebound.example"})[0] == 403
-    assert ask(port(shop), "/")[1]["Location"] == "console/"
+    assert send_request(port(shop), "/console/", {"Host": "rebound.example"})[0] == 403
+    assert send_request(port(shop), "/")[1]["Location"] == "console/"
 
 
 def test_stylesheet_is_cacheable(shop):
-    tag = ask(port(shop), "/console/console.css")[1]["ETag"]
-    status, headers, text = ask(port(shop), "/console/console.css", {"If-None-Match": tag})
+    tag = send_request(port(shop), "/console/console.css")[1]["ETag"]
+    status, headers, text = send_request(port(shop), "/console/console.css", {"If-None-Match": tag})
     assert status == 304 and text == b"" and headers["Content-Length"] is None
 
 
@@ -588,44 +606,44 @@ def test_forms_work_over_plain_http_from_a_remote_host(make_broker):
         browser.close()
 
 
-def test_logged_in_users_have_only_their_own_permissions(guarded):
-    assert ask(port(guarded), "/console/topics")[1]["Location"] == "login?next=topics"
-    status, _, text, cookie = log_in(guarded, "alice", "wrong")
+def test_logged_in_users_have_only_their_own_permissions(auth_broker):
+    assert send_request(port(auth_broker), "/console/topics")[1]["Location"] == "login?next=topics"
+    status, _, text, cookie = log_in(auth_broker, "alice", "wrong")
     assert status == 403 and "is wrong" in text and not cookie
-    guarded.admin("topic", "create", "orders")
-    guarded.admin("topic", "create", "salaries")
-    guarded.admin("acl", "add", "--allow", "alice", "--operation", "describe,read", "--topic", "orders")
-    status, headers, _, cookie = log_in(guarded, "alice", "a-secret")
+    auth_broker.admin("topic", "create", "orders")
+    auth_broker.admin("topic", "create", "salaries")
+    auth_broker.admin("acl", "add", "--allow", "alice", "--operation", "describe,read", "--topic", "orders")
+    status, headers, _, cookie = log_in(auth_broker, "alice", "a-secret")
     assert status == 303 and headers["Location"] == "topics"
     assert "HttpOnly" in headers["Set-Cookie"] and "SameSite=Strict" in headers["Set-Cookie"]
-    page = ask(port(guarded), "/console/topics", {"Cookie": cookie})[2].decode()
+    page = send_request(port(auth_broker), "/console/topics", {"Cookie": cookie})[2].decode()
     assert "orders" in page and "salaries" not in page and "alice" in page
     for screen in ["", "groups", "brokers", "transactions"]:
-        assert ask(port(guarded), f"/console/{screen}", {"Cookie": cookie})[0] == 200, screen
-    assert ask(port(guarded), "/console/topic?name=salaries", {"Cookie": cookie})[0] in (403, 404)
-    status, _, text = post(guarded, "topic-delete?name=orders", cookie=cookie, topic="orders")
-    assert status == 403 and "not allowed" in text and "orders" in guarded.admin("topic", "list")
-    assert post(guarded, "clients", cookie=cookie, action="close", broker=1, number=1)[0] == 403
-    assert post(guarded, "logout", cookie=cookie)[0] == 303
-    assert ask(port(guarded), "/console/topics", {"Cookie": cookie})[0] == 303
+        assert send_request(port(auth_broker), f"/console/{screen}", {"Cookie": cookie})[0] == 200, screen
+    assert send_request(port(auth_broker), "/console/topic?name=salaries", {"Cookie": cookie})[0] in (403, 404)
+    status, _, text = post(auth_broker, "topic-delete?name=orders", cookie=cookie, topic="orders")
+    assert status == 403 and "not allowed" in text and "orders" in auth_broker.admin("topic", "list")
+    assert post(auth_broker, "clients", cookie=cookie, action="close", broker=1, number=1)[0] == 403
+    assert post(auth_broker, "logout", cookie=cookie)[0] == 303
+    assert send_request(port(auth_broker), "/console/topics", {"Cookie": cookie})[0] == 303
     # An ACL administrator can see which requests were denied, and why.
-    cookie = log_in(guarded, "admin", "top-secret")[3]
-    page = ask(port(guarded), "/console/access", {"Cookie": cookie})[2].decode()
+    cookie = log_in(auth_broker, "admin", "top-secret")[3]
+    page = send_request(port(auth_broker), "/console/access", {"Cookie": cookie})[2].decode()
     link = re.search(r'User:alice.*?delete topic orders.*?href="([^"]+)">Why\?', page, re.S)[1].replace("&amp;", "&")
-    answer = ask(port(guarded), f"/console/{link}", {"Cookie": cookie})[2].decode()
-    assert "<strong>No:</strong> User:alice, delete topic orders" in answer
+    response = send_request(port(auth_broker), f"/console/{link}", {"Cookie": cookie})[2].decode()
+    assert "<strong>No:</strong> User:alice, delete topic orders" in response
 
 
-def test_login_has_no_open_redirect(guarded):
-    for place in ["//elsewhere.example", "https://elsewhere.example/x", "/metrics", "topics\r\nX: y", "javascript:alert(1)"]:
-        status, headers, _ = post(guarded, "login", user="alice", password="a-secret", next=place)
-        assert status == 303 and headers["Location"] == "./", place
+def test_login_has_no_open_redirect(auth_broker):
+    for location in ["//elsewhere.example", "https://elsewhere.example/x", "/metrics", "topics\r\nX: y", "javascript:alert(1)"]:
+        status, headers, _ = post(auth_broker, "login", user="alice", password="a-secret", next=location)
+        assert status == 303 and headers["Location"] == "./", location
 
 
-def test_failed_logins_are_increasingly_delayed(guarded):
+def test_failed_logins_are_increasingly_delayed(auth_broker):
     def seconds():
         begin = time.monotonic()
-        assert log_in(guarded, "alice", "wrong")[0] == 403
+        assert log_in(auth_broker, "alice", "wrong")[0] == 403
         return time.monotonic() - begin
 
     times = [seconds() for _ in range(5)]
@@ -636,18 +654,18 @@ def test_console_connects_to_a_tls_listener(make_tls_broker, certificates):  # n
     """Without a truststore, the console trusts only the broker's own certificate."""
     for settings in [(), (f"ssl.truststore.location={certificates}/ca.pem",)]:
         broker = make_tls_broker(SETTING, "martlet.console.listener=SSL", *settings)
-        assert b"New topic" in ask(port(broker), "/console/topics")[2]
+        assert b"New topic" in send_request(port(broker), "/console/topics")[2]
 
 
 def test_console_on_a_wildcard_address_requires_opt_in(make_broker):
     closed = make_broker("martlet.admin.listener=http://0.0.0.0:0")
     number = int(until(lambda: re.search(r"address=http://0\.0\.0\.0:(\d+)", closed.log.read_text()), 30)[1])
-    status, _, text = ask(number, "/console/")
-    assert status == 503 and b"martlet.console=all" in text and ask(number, "/metrics")[0] == 200
+    status, _, text = send_request(number, "/console/")
+    assert status == 503 and b"martlet.console=all" in text and send_request(number, "/metrics")[0] == 200
 
 
 def test_console_can_be_disabled(make_broker):
-    assert ask(admin_port(make_broker(SETTING, "martlet.console=off")), "/console/")[0] == 404
+    assert send_request(admin_port(make_broker(SETTING, "martlet.console=off")), "/console/")[0] == 404
 
 
 def test_searches_do_not_block_producers(shop):
@@ -656,7 +674,7 @@ def test_searches_do_not_block_producers(shop):
 
     def search():
         while not stopped.is_set():
-            ask(port(shop), "/console/topic?name=orders&text=nothing-like-this")
+            send_request(port(shop), "/console/topic?name=orders&text=nothing-like-this")
 
     producer = Producer({"bootstrap.servers": shop.address, "linger.ms": 0})
 

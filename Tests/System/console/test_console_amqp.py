@@ -5,9 +5,9 @@ import re
 import urllib.parse
 
 import pytest
-from admin_listener import SETTING, ask
+from admin_listener import SETTING, send_request
 from amqp_fixtures import connect, count, drain, make_amqp, publish, pump  # noqa: F401
-from console_fixtures import MARKUP, browser, guarded, log_in, port, post, run  # noqa: F401
+from console_fixtures import MARKUP, browser, auth_broker, log_in, port, post, run  # noqa: F401
 from console_pages_fixtures import page, rows
 from harness import until
 from pika.exceptions import ConnectionClosedByBroker
@@ -48,15 +48,15 @@ def summary_fields(text):
     return dict(re.findall(r"<dt>([^<]*)</dt><dd>(.*?)</dd>", text))
 
 
-def tab_to(browser, words):  # noqa: F811
+def tab_to(browser, args):  # noqa: F811
     """Tabs to an element. On a newly loaded page, starts after the menu, as "Skip to the content" does."""
     browser.run("if (document.activeElement === document.body) (e => (e.tabIndex = -1, e.focus()))(document.querySelector('main'))")
-    browser.tab_to(words)
+    browser.tab_to(args)
 
 
 def follow(browser, *steps):  # noqa: F811
-    for words in steps:
-        tab_to(browser, words)
+    for args in steps:
+        tab_to(browser, args)
         browser.press_and_wait()
 
 
@@ -81,22 +81,22 @@ def test_every_page_opens_and_escapes_user_input(jobs_broker, browser):  # noqa:
         "exchange-bind?name=events": "Its name", "amqp-connections": MARKUP, "amqp-channels": "confirm",
         "queue-messages" + odd: "puts them back",
     }
-    pictures = os.environ.get("CONSOLE_PICTURES")
+    screenshot_dir = os.environ.get("CONSOLE_PICTURES")
 
-    def check(name, words):
-        for width in (360, 1280) if pictures else (360,):
+    def check(name, expected_text):
+        for width in (360, 1280) if screenshot_dir else (360,):
             browser.set_viewport(width)
             assert browser.run("document.documentElement.scrollWidth <= innerWidth"), f"{name} is wider than {width}"
-            if pictures:
-                browser.screenshot(f"{pictures}/amqp-{re.sub('[^a-z]+', '-', name)[:24]}-{width}.png")
-        assert words in browser.text(), f"{name}: {browser.text()}"
+            if screenshot_dir:
+                browser.screenshot(f"{screenshot_dir}/amqp-{re.sub('[^a-z]+', '-', name)[:24]}-{width}.png")
+        assert expected_text in browser.text(), f"{name}: {browser.text()}"
         assert browser.run("!window.isBroken && !document.querySelector('main img, main script')"), name
         assert browser.run("[...document.querySelectorAll('input:not([type=hidden]), select, textarea, button, a')].every("
                            "e => e.ariaLabel || e.labels?.length || e.innerText.trim())"), f"{name} has fields without a name"
 
-    for screen, words in screens.items():
+    for screen, expected_text in screens.items():
         browser.open(jobs_broker.console + screen)
-        check(screen, words)
+        check(screen, expected_text)
     fill(browser, **{"How many": "3"})
     browser.press_and_wait()
     check("got", "Got 3 messages and put them back.")
@@ -111,7 +111,7 @@ def test_every_page_opens_and_escapes_user_input(jobs_broker, browser):  # noqa:
 def test_publish_get_move_and_purge_messages_by_keyboard(jobs_broker, browser):  # noqa: F811
     browser.open(jobs_broker.console)
     follow(browser, "queues", "jobs", "Messages", "Get messages and put them back")
-    assert all(words in browser.text() for words in ("job 3", "t-17", "text/plain"))
+    assert all(expected_text in browser.text() for expected_text in ("job 3", "t-17", "text/plain"))
     follow(browser, "Move")
     fill(browser, **{"To the queue": "parked", "How many": "2"})
     browser.press_and_wait()
@@ -134,11 +134,11 @@ def test_publish_get_move_and_purge_messages_by_keyboard(jobs_broker, browser): 
     fill(browser, **{"Its name": "parked", "Routing key": "late.#"})
     browser.press_and_wait()
     assert "late.#" in browser.text()
-    for key, words in [("late.again", "Published and routed"), ("other", "Not routed")]:
+    for key, expected_text in [("late.again", "Published and routed"), ("other", "Not routed")]:
         follow(browser, "Publish")
         fill(browser, Routing=key, Body=key)
         follow(browser, "Publish the message")
-        assert words in browser.text()
+        assert expected_text in browser.text()
     assert drain(jobs_broker.channel, "parked") == ["late.again"]
 
     follow(browser, "Exchanges", "Connections", "Close the connection night worker")
@@ -177,32 +177,34 @@ def test_lists_show_statistics_and_support_filtering_sorting_and_paging(jobs_bro
 
 def test_invalid_input_is_reported_and_changes_nothing(jobs_broker):
     for screen in ["queue?name=none", "queue", "queue?name=jobs&vhost=none", "exchange?name=none", "queues?vhost=none"]:
-        assert ask(port(jobs_broker), f"/console/{screen}")[0] == 404, screen
-    for screen, form, words in [
+        assert send_request(port(jobs_broker), f"/console/{screen}")[0] == 404, screen
+    for screen, form, expected_text in [
         ("queue-move", {"destination": "none"}, "no queue 'none'"), ("queue-move", {"destination": "jobs"}, "the queue itself"),
         ("queue-move", {"destination": "parked", "count": "two"}, "in digits"), ("queue-messages", {"count": 51}, "from 1 to 50"),
         ("queue-publish", {"body": "typed at length", "properties": "trace"}, "typed at length"),
         ("queue-publish", {"properties": "colour=red"}, "is no property"), ("queue-bind", {"other": "none"}, "no exchange 'none'"),
     ]:
         status, _, text = post(jobs_broker, f"{screen}?name=jobs", **form)
-        assert status == 400 and words in html.unescape(text), (screen, form, text)
+        assert status == 400 and expected_text in html.unescape(text), (screen, form, text)
     assert count(jobs_broker.channel, "jobs") == 7
     assert post(jobs_broker, "queue-publish?name=parked", body="y" * 40_000)[0] == 200
     assert drain(jobs_broker.channel, "parked") == ["y" * 40_000]
 
 
-def test_amqp_pages_enforce_user_permissions(guarded):  # noqa: F811
-    admin, alice = log_in(guarded, "admin", "top-secret")[3], log_in(guarded, "alice", "a-secret")[3]
-    assert "unacked" not in page(guarded, "", Cookie=admin)
-    assert "martlet_amqp_channels" not in ask(port(guarded), "/metrics")[2].decode(), "the Overview has started nothing"
-    guarded.admin("queue", "create", "jobs")
-    guarded.admin("acl", "add", "--allow", "alice", "--operation", "all", "--topic", "queue.jobs", "--group", "queue.jobs")
-    until(lambda: [row["Queue"] for row in cells(page(guarded, "queues", Cookie=alice))] == ["jobs"], 30)
-    assert ask(port(guarded), "/console/queue?name=jobs", {"Cookie": alice})[0] == 403
-    guarded.admin("acl", "add", "--allow", "alice", "--operation", "describe-configs", "--cluster")
-    until(lambda: "Exchanges" in page(guarded, "queues", Cookie=alice), 30)
-    assert post(guarded, "queue-publish?name=jobs", cookie=admin, body="a secret")[0] == 200
+def test_amqp_pages_enforce_user_permissions(auth_broker):  # noqa: F811
+    admin, alice = log_in(auth_broker, "admin", "top-secret")[3], log_in(auth_broker, "alice", "a-secret")[3]
+    assert "unacked" not in page(auth_broker, "", Cookie=admin)
+    assert "martlet_amqp_channels" not in send_request(port(auth_broker), "/metrics")[2].decode(), (
+        "the Overview has started nothing"
+    )
+    auth_broker.admin("queue", "create", "jobs")
+    auth_broker.admin("acl", "add", "--allow", "alice", "--operation", "all", "--topic", "queue.jobs", "--group", "queue.jobs")
+    until(lambda: [row["Queue"] for row in cells(page(auth_broker, "queues", Cookie=alice))] == ["jobs"], 30)
+    assert send_request(port(auth_broker), "/console/queue?name=jobs", {"Cookie": alice})[0] == 403
+    auth_broker.admin("acl", "add", "--allow", "alice", "--operation", "describe-configs", "--cluster")
+    until(lambda: "Exchanges" in page(auth_broker, "queues", Cookie=alice), 30)
+    assert post(auth_broker, "queue-publish?name=jobs", cookie=admin, body="a secret")[0] == 200
     for screen in ("queue-messages", "queue-publish", "queue-purge"):
-        status, _, text = post(guarded, f"{screen}?name=jobs", cookie=alice, count=1)
+        status, _, text = post(auth_broker, f"{screen}?name=jobs", cookie=alice, count=1)
         assert status == 403 and "a secret" not in text, screen
-    assert summary_fields(page(guarded, "queue?name=jobs", Cookie=alice))["Ready"] == "1"
+    assert summary_fields(page(auth_broker, "queue?name=jobs", Cookie=alice))["Ready"] == "1"

@@ -5,9 +5,9 @@ import re
 import struct
 
 import pytest
-from admin_listener import SETTING, ask
+from admin_listener import SETTING, send_request
 from confluent_kafka import Consumer, Producer, TopicPartition
-from console_fixtures import browser, guarded, log_in, port, post, run, shop  # noqa: F401
+from console_fixtures import browser, auth_broker, log_in, port, post, run, shop  # noqa: F401
 from console_pages_fixtures import page, rows
 from harness import free_port, until
 from quorum_fixtures import cluster, live, make_node  # noqa: F401
@@ -82,8 +82,8 @@ def test_topic_list_shows_size_and_recent_traffic(shop):  # noqa: F811
 
 def test_topic_page_shows_record_count_and_retention(shop):  # noqa: F811
     run(shop, "topic", "set", "orders", "retention.ms=172800000")
-    facts = dict(re.findall(r"<dt>([^<]*)</dt><dd>(.*?)</dd>", page(shop, "topic?name=orders")))
-    assert facts["Records"] == "1,000" and facts["Kept"] == "2d" and facts["Partitions"] == "3"
+    details = dict(re.findall(r"<dt>([^<]*)</dt><dd>(.*?)</dd>", page(shop, "topic?name=orders")))
+    assert details["Records"] == "1,000" and details["Kept"] == "2d" and details["Partitions"] == "3"
     assert setting(shop, "topic-settings?name=orders", "retention.ms") == ("172800000", "this topic")
     assert setting(shop, "topic-settings?name=orders.dlq", "retention.ms") == ("604800000", "default")
 
@@ -102,7 +102,7 @@ def test_setting_that_deletes_records_requires_confirmation(shop, screen, key, l
 
 
 def test_search_results_can_be_downloaded(shop):  # noqa: F811
-    status, headers, found = ask(port(shop), "/console/topic?name=orders&key=customer-3&file=1")
+    status, headers, found = send_request(port(shop), "/console/topic?name=orders&key=customer-3&file=1")
     assert status == 200 and 'filename="orders.ndjson"' in headers["Content-Disposition"]
     lines = [json.loads(line) for line in found.splitlines()]
     assert {line["value"] for line in lines} == {f"order {number}" for number in range(3, 1000, 7)}
@@ -140,8 +140,8 @@ def test_validation_error_is_shown_at_its_field(shop, browser):  # noqa: F811
 
 
 def test_dead_letters_can_be_deleted(shop):  # noqa: F811
-    asked = page(shop, "dead-letters?name=orders.dlq&delete=1")
-    ends = re.search(r'name="ends" value="([^"]+)"', asked)[1]
+    confirmation = page(shop, "dead-letters?name=orders.dlq&delete=1")
+    ends = re.search(r'name="ends" value="([^"]+)"', confirmation)[1]
     run(shop, "produce", "orders.dlq", input="a later one\n")
     assert "are deleted" in post(shop, "dead-letters?name=orders.dlq", action="delete", ends=ends)[2]
     assert run(shop, "consume", "orders.dlq", "--offset", "start", "-e") == "a later one\n"
@@ -244,15 +244,18 @@ def test_times_can_be_shown_in_the_browser_time_zone(shop, browser):  # noqa: F8
 
 # Limited permissions
 
-def test_write_only_user_sees_the_topic_but_no_misleading_totals(guarded):  # noqa: F811
-    guarded.admin("topic", "create", "orders")
-    assert post(guarded, "topic-produce?name=orders", cookie=log_in(guarded, "admin", "top-secret")[3], value="a secret")[0] == 200
-    guarded.admin("acl", "add", "--allow", "alice", "--operation", "describe,write", "--topic", "orders")
-    cookie = log_in(guarded, "alice", "a-secret")[3]
-    status, _, text = ask(port(guarded), "/console/topic?name=orders", {"Cookie": cookie})
+def test_write_only_user_sees_the_topic_but_no_misleading_totals(auth_broker):  # noqa: F811
+    auth_broker.admin("topic", "create", "orders")
+    assert (
+        post(auth_broker, "topic-produce?name=orders", cookie=log_in(auth_broker, "admin", "top-secret")[3], value="a secret")[0]
+        == 200
+    )
+    auth_broker.admin("acl", "add", "--allow", "alice", "--operation", "describe,write", "--topic", "orders")
+    cookie = log_in(auth_broker, "alice", "a-secret")[3]
+    status, _, text = send_request(port(auth_broker), "/console/topic?name=orders", {"Cookie": cookie})
     text = text.decode()
     assert "You may not read the records of orders." in text and "topic-produce?name=orders" in text and status == 403
     assert "martlet acl add --allow alice --operation read --topic orders" in text
-    overview = page(guarded, "", Cookie=cookie)
+    overview = page(auth_broker, "", Cookie=cookie)
     assert "<dt>Brokers</dt>" in overview and "<dt>Partitions</dt>" not in overview and "<dt>Size</dt>" not in overview
     assert "All is well" in overview and "log director" not in overview.lower(), overview

@@ -7,7 +7,7 @@ import time
 from confluent_kafka import Producer
 from cost_fixtures import array, data, text
 from harness import BINARY, until
-from metrics_fixtures import figures
+from metrics_fixtures import read_metrics
 
 
 def produce(broker, topic, count):
@@ -20,40 +20,40 @@ def test_unsynced_bytes_and_their_age(broker):
     subprocess.run([BINARY, "topic", "create", "cached", "-b", broker.address], check=True, capture_output=True)
     subprocess.run([BINARY, "topic", "create", "synced", "-c", "durability=fsync", "-b", broker.address], check=True,
                    capture_output=True)
-    before = figures(broker)
+    before = read_metrics(broker)
     assert before["martlet_log_unsynced_bytes"] == 0
     assert before["martlet_log_unsynced_age_seconds"] == 0
     produce(broker, "synced", 100)
-    after = figures(broker)
+    after = read_metrics(broker)
     assert after["martlet_log_unsynced_bytes"] == 0
     assert after["martlet_log_bytes"] > before["martlet_log_bytes"]
     assert sum(value for name, value in after.items() if name.startswith("martlet_folder_syncs_total")) > 0
     produce(broker, "cached", 100)
-    first = figures(broker)
+    first = read_metrics(broker)
     assert 0 < first["martlet_log_unsynced_bytes"] < first["martlet_log_bytes"]
-    second = figures(broker)
+    second = read_metrics(broker)
     assert second["martlet_log_unsynced_age_seconds"] > first["martlet_log_unsynced_age_seconds"]
 
 
 def test_requests_are_counted_by_api(broker):
     subprocess.run([BINARY, "topic", "create", "t", "-b", broker.address], check=True, capture_output=True)
-    before = figures(broker)
+    before = read_metrics(broker)
     produce(broker, "t", 3)
-    after = figures(broker)
+    after = read_metrics(broker)
     name = 'martlet_requests_total{api="Produce"}'
     assert after[name] == before.get(name, 0) + 1
     assert after["martlet_partitions"] == after["martlet_partitions_led"] == 1
 
 
 def test_errors_are_counted_for_each_api(broker):
-    def run(*words):
-        return subprocess.run([BINARY, *words, "-b", broker.address], capture_output=True, text=True)
+    def run(*args):
+        return subprocess.run([BINARY, *args, "-b", broker.address], capture_output=True, text=True)
 
     run("topic", "create", "t").check_returncode()
     for _ in range(2):
         assert run("topic", "create", "t").returncode != 0
     assert run("topic", "delete", "missing", "-y").returncode != 0
-    errors = {name: value for name, value in figures(broker).items() if name.startswith("martlet_request_errors_total")}
+    errors = {name: value for name, value in read_metrics(broker).items() if name.startswith("martlet_request_errors_total")}
     assert errors['martlet_request_errors_total{api="CreateTopics",error="TOPIC_ALREADY_EXISTS"}'] == 2
     assert any('error="UNKNOWN_TOPIC_OR_PARTITION"' in name for name in errors), errors
 
@@ -63,7 +63,7 @@ def test_response_send_time_is_measured_as_a_request_phase(broker):
     line = "x" * 1_000_000 + "\n"
     subprocess.run([BINARY, "produce", "t", "-b", broker.address], input=line * 24, text=True, check=True, capture_output=True)
     phase = "martlet_request_phase_seconds_{}{{kind=\"fetch\",phase=\"send\"}}"
-    before = figures(broker)
+    before = read_metrics(broker)
     with socket.socket() as client:
         client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
         client.connect(("127.0.0.1", broker.port))
@@ -73,10 +73,10 @@ def test_response_send_time_is_measured_as_a_request_phase(broker):
         size, = struct.unpack(">i", stream.read(4))
         assert size > 20_000_000
         # The broker has started sending the response but cannot finish, because the socket buffers are full.
-        during = figures(broker)
+        during = read_metrics(broker)
         assert during[phase.format("count")] == before[phase.format("count")]
         stream.read(size)
-    after = until(lambda: (found := figures(broker))[phase.format("count")] > before[phase.format("count")] and found)
+    after = until(lambda: (found := read_metrics(broker))[phase.format("count")] > before[phase.format("count")] and found)
     assert after[phase.format("sum")] > before[phase.format("sum")]
 
 
@@ -90,5 +90,5 @@ def test_time_lag_is_the_age_of_the_first_unread_record(broker):
     producer.flush(30)
     subprocess.run([BINARY, "group", "reset", "readers", "imports", "--to", "1", "--execute", "-b", broker.address], check=True,
                    capture_output=True)
-    age = figures(broker)['martlet_group_lag_seconds{group="readers",topic="imports"}']
+    age = read_metrics(broker)['martlet_group_lag_seconds{group="readers",topic="imports"}']
     assert 3 * 3600 <= age < 3 * 3600 + 600

@@ -9,7 +9,7 @@ import urllib.parse
 import urllib.request
 
 import pytest
-from admin_listener import admin_port, ask
+from admin_listener import admin_port, send_request
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from harness import ROOT, free_port, until
@@ -54,7 +54,7 @@ def expressions():
 
 
 @pytest.fixture
-def three(make_node):  # noqa: F811
+def three_nodes(make_node):  # noqa: F811
     controllers = [free_port() for _ in range(3)]
     voters = ",".join(f"{number}@127.0.0.1:{port}" for number, port in enumerate(controllers, 1))
     nodes = [make_node(port, controller_quorum_voters=voters, martlet_admin_listener="http://127.0.0.1:0") for port in controllers]
@@ -66,9 +66,9 @@ def three(make_node):  # noqa: F811
 
 
 @pytest.fixture
-def prometheus(three, tmp_path):
+def prometheus(three_nodes, tmp_path):
     """Starts a Prometheus that scrapes the nodes every second, and yields a query function."""
-    targets = [f"127.0.0.1:{admin_port(node)}" for node in three]
+    targets = [f"127.0.0.1:{admin_port(node)}" for node in three_nodes]
     config = tmp_path / "prometheus.yaml"
     config.write_text(json.dumps({
         "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
@@ -125,8 +125,8 @@ def generate_activity(nodes):
     consumer.close()
 
 
-def test_prometheus_finds_every_series_of_the_dashboard_and_the_alerts(three, prometheus):
-    generate_activity(three)
+def test_prometheus_finds_every_series_of_the_dashboard_and_the_alerts(three_nodes, prometheus):
+    generate_activity(three_nodes)
     until(lambda: prometheus('martlet_group_lag_records{group="readers",topic="orders"} == 15'), 30, "the lag of the group")
     # A scrape that takes longer than one second fails, and that node's series are missing until the next scrape.
     until(lambda: prometheus('martlet_group_lag_seconds{group="readers",topic="orders"} > 0'), 30, "the age of the lag")
@@ -148,37 +148,37 @@ def test_prometheus_finds_every_series_of_the_dashboard_and_the_alerts(three, pr
     assert not prometheus('ALERTS{severity="critical",alertstate="firing"}')
 
 
-def test_failed_node_shows_in_the_metrics_of_other_nodes(three, prometheus):
-    make(three, "orders")
-    three[2].kill()
+def test_failed_node_shows_in_the_metrics_of_other_nodes(three_nodes, prometheus):
+    make(three_nodes, "orders")
+    three_nodes[2].kill()
     until(lambda: prometheus("sum(martlet_partitions_under_replicated) > 0"), 60)
     until(lambda: prometheus('max(martlet_brokers{state="fenced"}) == 1'), 60)
 
 
 @pytest.mark.release
-def test_promtool_accepts_the_metrics_and_alert_rules(three):
-    generate_activity(three)
-    for node in three:
+def test_promtool_accepts_the_metrics_and_alert_rules(three_nodes):
+    generate_activity(three_nodes)
+    for node in three_nodes:
         # Kafka's metric names violate promtool's naming rules (exit code 3), but the format is valid.
         for path, codes in (("/metrics", [0]), ("/metrics/kafka", [0, 3])):
-            page = ask(admin_port(node), path)[2]
-            done = subprocess.run([PROGRAMS / "promtool", "check", "metrics"], input=page, capture_output=True)
-            assert done.returncode in codes, done.stderr.decode()
+            page = send_request(admin_port(node), path)[2]
+            result = subprocess.run([PROGRAMS / "promtool", "check", "metrics"], input=page, capture_output=True)
+            assert result.returncode in codes, result.stderr.decode()
     subprocess.run([PROGRAMS / "promtool", "check", "rules", MONITORING / "martlet-alerts.yaml"], check=True, capture_output=True)
 
 
 def values(port):
     """Returns the samples from /metrics, keyed by name and labels."""
-    lines = ask(port, "/metrics")[2].decode().splitlines()
+    lines = send_request(port, "/metrics")[2].decode().splitlines()
     return {line.rpartition(" ")[0]: float(line.rpartition(" ")[2]) for line in lines if not line.startswith("#")}
 
 
-def test_counters_never_decrease(three):
-    generate_activity(three)
-    port = admin_port(three[0])
+def test_counters_never_decrease(three_nodes):
+    generate_activity(three_nodes)
+    port = admin_port(three_nodes[0])
     before = values(port)
-    make(three, "later")
-    admin = AdminClient({"bootstrap.servers": addresses(three)})
+    make(three_nodes, "later")
+    admin = AdminClient({"bootstrap.servers": addresses(three_nodes)})
     for done in admin.delete_topics(["orders", "small"]).values():
         done.result(timeout=30)
     after = until(lambda: (found := values(port)) and found["martlet_partitions"] < before["martlet_partitions"] + 1 and found)

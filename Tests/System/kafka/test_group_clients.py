@@ -50,13 +50,13 @@ class Group:
         self.libraries = clients.split(",")
         self.strategy, _, self.static = strategy.partition("+")
         self.name = re.sub("[^a-z]", "-", text)
-        self.news = threading.Condition()
+        self.changed = threading.Condition()
         self.processes, self.owned, self.gone = {}, collections.defaultdict(set), set()
         self.values, self.conflicts, self.log = set(), [], []
         self.written = 0
         # kafka-python's cooperative assignor trusts a returning member that claims partitions since assigned to another
         # member.
-        self.believes_claims = "kafka-python" in self.libraries and self.strategy == "cooperative-sticky"
+        self.trusts_claims = "kafka-python" in self.libraries and self.strategy == "cooperative-sticky"
         self.has_claims = False
         # All members share one pipe, so a revocation is reported before the partition's next assignment.
         reading, self.pipe = os.pipe()
@@ -67,7 +67,7 @@ class Group:
 
     def read(self, lines, name):
         for line in lines:
-            with self.news:
+            with self.changed:
                 self.log.append(line)
                 if name is None:
                     member, word, *rest = line.split()
@@ -77,7 +77,7 @@ class Group:
                 elif found := re.search(r"rebalanced.*? (assign|revo)", line):
                     word = "assigned" if found[1] == "assign" else "revoked"
                     self.record_event(name, word, [",".join(re.findall(r"\[(\d+)\]", line)) or "-"], False)
-                self.news.notify_all()
+                self.changed.notify_all()
 
     def record_event(self, member, word, rest, is_ordered):
         if word == "read":
@@ -110,12 +110,12 @@ class Group:
             pipes = [os.pipe(), os.pipe()]
             for reading, _ in pipes:
                 self.follow(reading, name)
-            (_, records), (_, words) = pipes
-            self.processes[name] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=records, stderr=words)
+            (_, records), (_, args) = pipes
+            self.processes[name] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=records, stderr=args)
             os.close(records)
-            os.close(words)
+            os.close(args)
             return
-        with self.news:
+        with self.changed:
             self.gone.discard(name)
         command = [sys.executable, MEMBER, library, self.strategy, self.broker.address, self.name, self.name, name, *instance]
         self.processes[name] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=self.pipe, stderr=subprocess.DEVNULL)
@@ -135,23 +135,23 @@ class Group:
         self.forget(name)
 
     def resume(self, name):
-        with self.news:
+        with self.changed:
             self.gone.discard(name)
-            self.has_claims = self.believes_claims
+            self.has_claims = self.trusts_claims
         resume_process(self.processes[name])
 
     def restart_if_exited(self, name):
         """Restarts kcat if it has exited. It exits on any consumer error, which may occur after a pause."""
         deadline = time.monotonic() + TIMEOUT
-        with self.news:
+        with self.changed:
             while not self.owned.get(name) and self.processes[name].poll() is None and time.monotonic() < deadline:
-                self.news.wait(0.2)
+                self.changed.wait(0.2)
         if self.processes[name].poll() is not None:
             self.forget(name)
             self.start(name)
 
     def forget(self, name):
-        with self.news:
+        with self.changed:
             self.gone.add(name)
             self.owned.pop(name, None)
 
@@ -184,8 +184,8 @@ class Group:
             return (all(shares) and sum(map(len, shares)) == PARTITIONS and set().union(*shares) == set(range(PARTITIONS))
                     and len(self.values) == self.written)
 
-        with self.news:
-            done = self.news.wait_for(is_settled, TIMEOUT)
+        with self.changed:
+            done = self.changed.wait_for(is_settled, TIMEOUT)
             ended = [name for name in names if self.processes[name].poll() is not None]
             assert done, (f"{names}: {len(self.values)} of {self.written} read; {dict(self.owned)}; ended: {ended}\n"
                           + self.events())
@@ -244,8 +244,8 @@ def test_groups_survive_members_joining_leaving_crashing_and_pausing(make_broker
     broker = make_broker(*SETTINGS)
     groups = [Group(broker, text) for text in GROUPS]
     admin = confluent_kafka.admin.AdminClient({"bootstrap.servers": broker.address})
-    for made in admin.create_topics([confluent_kafka.admin.NewTopic(group.name, PARTITIONS) for group in groups]).values():
-        made.result(TIMEOUT)
+    for created in admin.create_topics([confluent_kafka.admin.NewTopic(group.name, PARTITIONS) for group in groups]).values():
+        created.result(TIMEOUT)
     failures = {}
 
     def for_each_group(act):

@@ -3,7 +3,7 @@ import json
 import re
 
 import pytest
-from admin_listener import SETTING, admin_port, ask
+from admin_listener import SETTING, admin_port, send_request
 from confluent_kafka import Consumer, TopicPartition
 from group_commands_fixtures import fill, lag, martlet
 from harness import until
@@ -32,7 +32,7 @@ def metrics(cluster, group):
 
 
 def page(cluster, path):
-    return ask(admin_port(cluster), f"/console/{path}")[2].decode()
+    return send_request(admin_port(cluster), f"/console/{path}")[2].decode()
 
 
 def console_lag(cluster, path, group):
@@ -51,14 +51,14 @@ def test_group_stuck_at_its_first_record_shows_lag_in_every_view(cluster, stuck)
         assert console_lag(cluster, path, "stuck") == [122], path
     for path in ("", "groups"):
         assert '122 <span class="off">nothing was committed</span>' in page(cluster, path), path
-    told = page(cluster, "group?name=stuck")
-    assert "122 records wait" in told and "has committed nothing in 3 partitions yet" in told
-    told = martlet(cluster, "group", "describe", "stuck").stderr
-    assert "122 records wait" in told and "it has committed nothing in 3 partitions, so all 122 records there count" in told
+    output = page(cluster, "group?name=stuck")
+    assert "122 records wait" in output and "has committed nothing in 3 partitions yet" in output
+    output = martlet(cluster, "group", "describe", "stuck").stderr
+    assert "122 records wait" in output and "it has committed nothing in 3 partitions, so all 122 records there count" in output
 
     def reports_stuck_member():
-        told = martlet(cluster, "group", "explain", "stuck").stderr
-        return "has committed nothing for" in told and "offset 0" in told and "group reset stuck" in told
+        output = martlet(cluster, "group", "explain", "stuck").stderr
+        return "has committed nothing for" in output and "offset 0" in output and "group reset stuck" in output
 
     until(reports_stuck_member, 60, "the member that hangs is named")
 
@@ -89,9 +89,12 @@ def test_topic_with_deleted_offsets_no_longer_contributes_to_lag(cluster):
 def test_a_first_commit_does_not_raise_the_lag(cluster, stuck):
     stuck.commit(offsets=[TopicPartition("jobs", 0, 1)], asynchronous=False)
     assert lag(cluster, "stuck")["lag"] == metrics(cluster, "stuck")["martlet_group_lag_records"] == 121
-    unbegun = sum(row["lag"] for row in lag(cluster, "stuck")["partitions"] if row["committed"] is None)
-    assert f'121 <span class="off">{unbegun} where nothing was committed</span>' in page(cluster, "groups")
-    assert f"nothing in 2 partitions, so all {unbegun} records there count" in martlet(cluster, "group", "describe", "stuck").stderr
+    uncommitted_lag = sum(row["lag"] for row in lag(cluster, "stuck")["partitions"] if row["committed"] is None)
+    assert f'121 <span class="off">{uncommitted_lag} where nothing was committed</span>' in page(cluster, "groups")
+    assert (
+        f"nothing in 2 partitions, so all {uncommitted_lag} records there count"
+        in martlet(cluster, "group", "describe", "stuck").stderr
+    )
     stuck.close()
     # For an empty group, lag covers the topics that have at least one committed offset.
     assert lag(cluster, "stuck")["lag"] == metrics(cluster, "stuck")["martlet_group_lag_records"] == 121
@@ -101,12 +104,12 @@ def test_offset_reset_reports_how_many_records_are_skipped(cluster, stuck):
     stuck.commit(offsets=[TopicPartition("jobs", 0, 1)], asynchronous=False)
     stuck.close()
     assert "121 unread records will be left out" in martlet(cluster, "group", "reset", "stuck", "jobs", "--to-latest").stderr
-    told = page(cluster, "group-offsets?name=stuck&preview=1&topic=jobs&to=end")
-    assert "121 unread records" in told and "will be left out" in told
+    output = page(cluster, "group-offsets?name=stuck&preview=1&topic=jobs&to=end")
+    assert "121 unread records" in output and "will be left out" in output
     assert "1 record will be read again" in martlet(cluster, "group", "reset", "stuck", "jobs", "--to-earliest").stderr
     # Without a topic argument, only partitions with a committed offset are reset, and the command reports that.
-    told = martlet(cluster, "group", "reset", "stuck", "--to-latest", "--execute").stderr
-    assert "2 partitions without a committed offset stay as they are" in told
+    output = martlet(cluster, "group", "reset", "stuck", "--to-latest", "--execute").stderr
+    assert "2 partitions without a committed offset stay as they are" in output
     assert 0 < lag(cluster, "stuck")["lag"] < 121
 
 

@@ -25,9 +25,9 @@ def mixed_broker(make_broker):
 
 def group_type(broker):
     """Returns the group type reported by ListGroups."""
-    done = subprocess.run([BINARY, "group", "list", "-o", "json", "-b", broker.address], capture_output=True, check=True,
+    result = subprocess.run([BINARY, "group", "list", "-o", "json", "-b", broker.address], capture_output=True, check=True,
                           timeout=30)
-    return {row["group"]: row["type"] for row in json.loads(done.stdout)}.get("g")
+    return {row["group"]: row["type"] for row in json.loads(result.stdout)}.get("g")
 
 
 class KafkaPythonMember(threading.Thread):
@@ -36,7 +36,7 @@ class KafkaPythonMember(threading.Thread):
     def __init__(self, broker, shared):
         super().__init__(daemon=True)
         self.broker, self.shared = broker, shared
-        self.ending = threading.Event()
+        self.stopping = threading.Event()
         self.failure = None
 
     def run(self):
@@ -47,7 +47,7 @@ class KafkaPythonMember(threading.Thread):
                 self.shared.take(self, {p.partition for p in assigned})
 
             def on_partitions_revoked(listener, revoked):
-                self.shared.give(self, {p.partition for p in revoked})
+                self.shared.assign(self, {p.partition for p in revoked})
 
         try:
             consumer = KafkaConsumer(
@@ -57,7 +57,7 @@ class KafkaPythonMember(threading.Thread):
             # during assignment.
             assert consumer.partitions_for_topic("t")
             consumer.subscribe(["t"], listener=Listener())
-            while not self.ending.is_set():
+            while not self.stopping.is_set():
                 # If a poll times out as the SyncGroup response arrives, this client never gets an assignment.
                 for records in consumer.poll(3000).values():
                     for record in records:
@@ -67,7 +67,7 @@ class KafkaPythonMember(threading.Thread):
             self.failure = failure
 
     def end(self):
-        self.ending.set()
+        self.stopping.set()
         self.join(TIMEOUT_SECONDS)
         assert not self.is_alive()
         assert self.failure is None, self.failure
@@ -126,10 +126,10 @@ def test_rolling_migration_to_the_consumer_protocol_and_back(mixed_broker, strat
         group.remove_member(member)
         assert group_type(broker) == "consumer"
     last = [Member(broker, group.shared, strategy), Member(broker, group.shared, strategy)]
-    for member, former in zip(last, new):
+    for member, previous in zip(last, new):
         group.add_member(member)
         assert group_type(broker) == "consumer"
-        group.remove_member(former)
+        group.remove_member(previous)
     assert group_type(broker) == "classic"
     for member in last:
         group.remove_member(member)

@@ -122,13 +122,13 @@ def test_kcat_consumes_as_a_group_member(groups_broker):
     produce(groups_broker, 0, 120)
     common = ["kcat", "-b", groups_broker.address, "-G", "g", "-X", "auto.offset.reset=earliest", "-X",
               "session.timeout.ms=6000", "-X", "heartbeat.interval.ms=200"]
-    done = subprocess.run(common + ["-e", "-f", "%s\\n", "t"], capture_output=True, text=True, timeout=60)
-    assert done.returncode == 0, done.stderr
-    assert sorted(int(line) for line in done.stdout.split()) == list(range(120))
+    result = subprocess.run(common + ["-e", "-f", "%s\\n", "t"], capture_output=True, text=True, timeout=60)
+    assert result.returncode == 0, result.stderr
+    assert sorted(int(line) for line in result.stdout.split()) == list(range(120))
     assert sum(committed(groups_broker, "g").values()) == 120
     produce(groups_broker, 120, 60)
-    done = subprocess.run(common + ["-e", "-f", "%s\\n", "t"], capture_output=True, text=True, timeout=60)
-    assert sorted(int(line) for line in done.stdout.split()) == list(range(120, 180))
+    result = subprocess.run(common + ["-e", "-f", "%s\\n", "t"], capture_output=True, text=True, timeout=60)
+    assert sorted(int(line) for line in result.stdout.split()) == list(range(120, 180))
 
 
 def test_admin_client_describes_groups_and_alters_their_offsets(groups_broker):

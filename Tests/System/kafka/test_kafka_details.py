@@ -59,9 +59,9 @@ def fetch_error(broker, version):
     with socket.create_connection(("127.0.0.1", broker.port), 10) as link:
         link.sendall(struct.pack(">i", len(frame)) + frame)
         size = struct.unpack(">i", link.recv(4, socket.MSG_WAITALL))[0]
-        answer = link.recv(size, socket.MSG_WAITALL)
+        response = link.recv(size, socket.MSG_WAITALL)
     start = 8 + (6 if version >= 7 else 0)
-    return struct.unpack_from(">h", answer, start + 4 + 3 + 4 + 4)[0]
+    return struct.unpack_from(">h", response, start + 4 + 3 + 4 + 4)[0]
 
 
 def test_old_fetch_versions_get_not_leader_instead_of_a_storage_error(make_broker_on, tmp_path):

@@ -11,9 +11,9 @@ import threading
 
 import pytest
 import recorded
-from access_fixtures import PASSWORDS, guarded  # noqa: F401
+from access_fixtures import PASSWORDS, auth_broker  # noqa: F401
 from access_fixtures import run as run_as
-from admin_listener import SETTING, admin_port, ask
+from admin_listener import SETTING, admin_port, send_request
 from chaos_cluster import Cluster
 from confluent_kafka import Consumer, Producer, TopicPartition
 from harness import BINARY, FULL, SUPPORT, until
@@ -25,11 +25,11 @@ LONG_SESSIONS = [f"group.streams.{key}.ms=3600000" for key in ("session.timeout"
 ALL_TASKS = {(name, partition) for name in "01" for partition in range(3)}
 
 
-def martlet(address, *words, code=0):
-    done = subprocess.run(
-        [str(BINARY), *words, "-b", address], capture_output=True, text=True, timeout=120, stdin=subprocess.DEVNULL)
-    assert done.returncode == code, done
-    return done
+def martlet(address, *args, code=0):
+    result = subprocess.run(
+        [str(BINARY), *args, "-b", address], capture_output=True, text=True, timeout=120, stdin=subprocess.DEVNULL)
+    assert result.returncode == code, result
+    return result
 
 
 def heartbeat_until(members, condition):
@@ -37,11 +37,11 @@ def heartbeat_until(members, condition):
         for member in members:
             assert member.send_heartbeat() in (None, 0), member.message
         return condition()
-    until(step, what="the members did not come to that")
+    until(step, description="the members did not come to that")
 
 
 def page(broker, path):
-    return ask(admin_port(broker), path)[2].decode()
+    return send_request(admin_port(broker), path)[2].decode()
 
 
 def test_cli_console_and_metrics_show_the_not_ready_reason_and_then_tasks(make_broker):
@@ -94,7 +94,7 @@ def test_heartbeat_status_reports_partition_mismatch_and_topic_creation_failure(
     heartbeat_until([wide], lambda: "Creation failed: wide-changelog (" in wide.statuses.get(3, ""))
     assert "Creation failed" in martlet(broker.address, "group", "explain", "wide").stderr
     # Kafka stores no topology description unless a plugin is configured.
-    description = wide.ask(wide.coordinator, 93, 0, b"\5wide\2a\0\0\0\0\1\1\0")
+    description = wide.send_request(wide.coordinator, 93, 0, b"\5wide\2a\0\0\0\0\1\1\0")
     assert description.numbers(">ih")[1] == 35
     assert description.text() == "The broker has no streams group topology description plugin configured."
 
@@ -105,32 +105,32 @@ def test_heartbeat_reports_that_the_streams_protocol_is_disabled(make_broker):
     assert until(member.send_heartbeat) == 35 and "group.coordinator.rebalance.protocols" in member.message
 
 
-def test_member_needs_topic_acls_and_creates_internal_topics_as_its_principal(guarded):  # noqa: F811
-    def allow(*words):
-        guarded.admin("acl", "add", "--allow", "alice", *words)
+def test_member_needs_topic_acls_and_creates_internal_topics_as_its_principal(auth_broker):  # noqa: F811
+    def allow(*args):
+        auth_broker.admin("acl", "add", "--allow", "alice", *args)
 
-    guarded.admin("topic", "create", "words", "--partitions", "3")
-    guarded.admin("group", "set", "counts", "streams.initial.rebalance.delay.ms=0", "streams.session.timeout.ms=60000")
+    auth_broker.admin("topic", "create", "words", "--partitions", "3")
+    auth_broker.admin("group", "set", "counts", "streams.initial.rebalance.delay.ms=0", "streams.session.timeout.ms=60000")
     allow("--group", "counts", "--operation", "read")
-    member = StreamsMember(guarded.address, "counts", word_count("counts"), login=("alice", PASSWORDS["alice"]))
+    member = StreamsMember(auth_broker.address, "counts", word_count("counts"), login=("alice", PASSWORDS["alice"]))
     assert until(member.send_heartbeat) == 29
     allow("--topic", "words", "--topic", "counts-*", "--operation", "read")
     until(lambda: member.send_heartbeat() == 0)
     assert member.statuses[3].endswith("; Unauthorized to CREATE on topics counts-changelog, counts-repartition.")
-    assert "counts-changelog" not in guarded.admin("topic", "list")
+    assert "counts-changelog" not in auth_broker.admin("topic", "list")
     allow("--topic", "counts-*", "--operation", "create")
     heartbeat_until([member], lambda: member.active == ALL_TASKS)
-    guarded.admin("acl", "add", "--allow", "bob", "--group", "counts", "--operation", "describe")
+    auth_broker.admin("acl", "add", "--allow", "bob", "--group", "counts", "--operation", "describe")
 
     def authorization_error():
-        return run_as(guarded.address, "bob", "group", "members", "counts", code=4)
+        return run_as(auth_broker.address, "bob", "group", "members", "counts", code=4)
     until(lambda: "bob may not describe a topic that the group uses" in authorization_error())
     assert "words" not in authorization_error()
 
 
 def test_streams_groups_loaded_from_a_kafka_log_directory_match_kafka(make_broker_on, tmp_path):
     broker = make_broker_on(recorded.unpack("data-streams", tmp_path), "node.id=1", "log.retention.ms=-1", *LONG_SESSIONS)
-    expected = json.loads((recorded.FOLDER / "expected-admin-streams.json").read_text())["streamsGroups"]
+    expected = json.loads((recorded.DIRECTORY / "expected-admin-streams.json").read_text())["streamsGroups"]
     # Check the group "half" first: one of its members has only 30 seconds to revoke its tasks.
     expected.sort(key=lambda group: group["groupId"] != "half")
 
@@ -163,23 +163,23 @@ class Instance:
 
 @pytest.fixture
 def cluster(tmp_path):
-    made = Cluster(tmp_path, has_links=False)
+    created = Cluster(tmp_path, has_links=False)
     settings = [
         *QUICK, "group.streams.num.standby.replicas=1", "default.replication.factor=3", "offsets.topic.num.partitions=1",
         "transaction.state.log.num.partitions=3", "transaction.abort.timed.out.transaction.cleanup.interval.ms=500",
         *(f"group.streams.{key}.ms=12000" for key in ("session.timeout", "min.session.timeout")),
         *(f"group.streams.{key}.ms=500" for key in ("heartbeat.interval", "min.heartbeat.interval"))]
-    for node in made.nodes:
+    for node in created.nodes:
         node.settings |= dict(setting.split("=") for setting in settings)
-    made.instances = []
+    created.instances = []
     try:
-        made.start()
-        made.make("words", 3)
-        yield made
+        created.start()
+        created.make("words", 3)
+        yield created
     finally:
-        for instance in made.instances:
+        for instance in created.instances:
             instance.kill()
-        made.end()
+        created.end()
 
 
 @pytest.mark.release
@@ -197,14 +197,14 @@ def test_each_word_is_counted_once_despite_member_and_leader_crashes(cluster, tm
                 counted[message.key()] += 1
         assert all(instance.process.poll() is None for instance in instances), (tmp_path / "instances.log").read_text()
 
-    def produce_until(condition, what):
+    def produce_until(condition, description):
         def step():
             for word in rng.choices([f"word-{number}".encode() for number in range(30)], k=5):
                 producer.produce("words", word, partition=rng.randrange(3))
                 sent[word] += 1
             read()
             return condition()
-        until(step, 240, what)
+        until(step, 240, description)
 
     def settle():
         """Waits until the running instances share the tasks and have counted every word sent so far."""

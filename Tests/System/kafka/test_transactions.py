@@ -18,7 +18,7 @@ import pytest
 from harness import BINARY, FULL, SUPPORT, until
 from kafka.admin import KafkaAdminClient, NewTopic
 from kafka.record.default_records import DefaultRecordBatchBuilder
-from metrics_fixtures import figures
+from metrics_fixtures import read_metrics
 from raw_client import RawClient
 from tour_fixtures import run
 from transactional_clients import CLIENTS
@@ -27,9 +27,9 @@ ERRORS = (confluent_kafka.KafkaException, kafka.errors.KafkaError, aiokafka.erro
 COPIER = SUPPORT / "transactional_copier.py"
 
 
-def martlet(broker, *words):
+def martlet(broker, *args):
     return subprocess.run(
-        [BINARY, *words, "-b", broker.address], check=True, capture_output=True, text=True, timeout=60).stdout
+        [BINARY, *args, "-b", broker.address], check=True, capture_output=True, text=True, timeout=60).stdout
 
 
 def create(broker, *topics, partitions=3):
@@ -63,28 +63,28 @@ def read(broker, topic, isolation="read_committed", count=None):
 
 def wait_for_markers(broker, name, state="CompleteCommit"):
     """Waits for the transaction markers, which reach the partitions after the producer gets its response."""
-    until(lambda: state in martlet(broker, "transaction", "describe", name), what=f"{name} is not in {state}")
+    until(lambda: state in martlet(broker, "transaction", "describe", name), description=f"{name} is not in {state}")
 
 
 def producer(broker, name, **settings):
-    made = confluent_kafka.Producer({
+    created = confluent_kafka.Producer({
         "bootstrap.servers": broker.address, "transactional.id": name, "transaction.timeout.ms": 60000,
         **{key.replace("_", "."): value for key, value in settings.items()}})
-    made.init_transactions(30)
-    return made
+    created.init_transactions(30)
+    return created
 
 
 @pytest.fixture(params=CLIENTS, ids=lambda client: client.__name__.lower())
 def transactional(request):
     """A factory for transactional producers of one client library. Closes them after the test."""
-    made = []
+    created = []
 
     def make(*arguments, **settings):
-        made.append(request.param(*arguments, **settings))
-        return made[-1]
+        created.append(request.param(*arguments, **settings))
+        return created[-1]
 
     yield make
-    for client in made:
+    for client in created:
         try:
             client.close()
         except Exception:  # noqa: BLE001 a fenced producer may raise again on close
@@ -171,9 +171,9 @@ def test_open_transaction_survives_a_broker_crash(make_broker_on, tmp_path):
 
 
 def test_documented_transaction_commands_run(broker, tmp_path):
-    done = run("transactions", tmp_path, broker.address, tmp_path, "Docs/transactions.md")
-    assert "5003" in done.stdout.split() and "CompleteCommit" in done.stdout
-    assert "no transaction hangs" in done.stderr
+    result = run("transactions", tmp_path, broker.address, tmp_path, "Docs/transactions.md")
+    assert "5003" in result.stdout.split() and "CompleteCommit" in result.stdout
+    assert "no transaction hangs" in result.stderr
 
 
 def test_open_transaction_is_described_and_aborted_manually(broker):
@@ -213,7 +213,7 @@ def test_hanging_transaction_is_reported_found_and_aborted(make_broker):
     plain.produce("out", "behind", partition=0)
     plain.flush(60)
     assert read(broker, "out") == []
-    assert figures(broker)["martlet_late_transactions"] == 1
+    assert read_metrics(broker)["martlet_late_transactions"] == 1
     health = subprocess.run([BINARY, "cluster", "health", "-b", broker.address], capture_output=True, text=True)
     assert "1 partition with a hanging transaction" in health.stdout + health.stderr
     found = json.loads(martlet(broker, "transaction", "find-hanging", "-o", "json"))
@@ -228,10 +228,10 @@ def test_transactional_produce_writes_a_file_atomically(broker, tmp_path):
     lines.write_text("0:a\n0:b\n7:c\n")
     # The third record is for a partition that does not exist.
     lines.write_text('{"value":"a"}\n{"value":"b"}\n{"value":"c","partition":7}\n')
-    done = subprocess.run(
+    result = subprocess.run(
         [BINARY, "produce", "out", "--lines", lines, "--input", "json", "--transactional-id", "i", "-b", broker.address],
         capture_output=True, text=True)
-    assert done.returncode == 1 and "no partition 7" in done.stderr and "0 records stored" in done.stderr
+    assert result.returncode == 1 and "no partition 7" in result.stderr and "0 records stored" in result.stderr
     assert read(broker, "out") == []
     lines.write_text('{"value":"a"}\n{"value":"b"}\n')
     subprocess.run(

@@ -23,28 +23,28 @@ def image(name):
         newest = package().stat().st_mtime
         found = [each for each in PACKAGES.glob(f"{name}-[0-9]*.tar") if each.stat().st_mtime >= newest]
         if not found:
-            done = subprocess.run([str(ROOT / "Tools/Package/images")], capture_output=True, text=True)
-            if done.returncode == 75:
-                pytest.skip(f"no image can be made here: {done.stderr.strip().splitlines()[-1]}")
-            assert done.returncode == 0, done.stderr
+            result = subprocess.run([str(ROOT / "Tools/Package/images")], capture_output=True, text=True)
+            if result.returncode == 75:
+                pytest.skip(f"no image can be made here: {result.stderr.strip().splitlines()[-1]}")
+            assert result.returncode == 0, result.stderr
             found = list(PACKAGES.glob(f"{name}-[0-9]*.tar"))
     return found[0]
 
 
 def config(*arguments):
-    done = subprocess.run(["skopeo", "inspect", "--config", *map(str, arguments)], capture_output=True, text=True)
-    assert done.returncode == 0, done.stderr
-    return json.loads(done.stdout)["config"]
+    result = subprocess.run(["skopeo", "inspect", "--config", *map(str, arguments)], capture_output=True, text=True)
+    assert result.returncode == 0, result.stderr
+    return json.loads(result.stdout)["config"]
 
 
-def unpack(archive, folder):
+def unpack(archive, directory):
     """Unpacks an image with umoci, and returns its root directory and tag."""
-    layout = folder / "layout"
+    layout = directory / "layout"
     layout.mkdir()
     subprocess.run(["tar", "--extract", f"--file={archive}", f"--directory={layout}"], check=True)
     tag = json.loads((layout / "index.json").read_text())["manifests"][0]["annotations"]["org.opencontainers.image.ref.name"]
-    subprocess.run(["umoci", "unpack", "--image", f"{layout}:{tag}", str(folder / "bundle")], check=True, capture_output=True)
-    return folder / "bundle/rootfs", tag
+    subprocess.run(["umoci", "unpack", "--image", f"{layout}:{tag}", str(directory / "bundle")], check=True, capture_output=True)
+    return directory / "bundle/rootfs", tag
 
 
 @pytest.mark.skipif(not FULL, reason="makes both images a second time: set MARTLET_FULL=1")
@@ -73,8 +73,8 @@ def test_minimal_image_runs_without_a_shell(tmp_path):
     assert as_docker == as_oci and as_oci["User"] == "1000" and as_oci["StopSignal"] == "SIGTERM"
     assert not list(root.glob("usr/bin/*sh")) and not (root / "bin").exists()
 
-    for folder in ("proc", "dev"):
-        (root / folder).mkdir(exist_ok=True)
+    for directory in ("proc", "dev"):
+        (root / directory).mkdir(exist_ok=True)
     variables = {"KAFKA_LISTENERS": f"PLAINTEXT://:{free_port()}", "MARTLET_ADMIN_LISTENER": f"http://127.0.0.1:{free_port()}"}
     node = subprocess.Popen(in_chroot(root, *as_oci["Entrypoint"], *as_oci["Cmd"], user="1000:0"), env=variables)
     try:
@@ -91,13 +91,14 @@ def test_minimal_image_runs_without_a_shell(tmp_path):
 def test_image_can_contact_an_oauth_issuer_and_trusts_system_cas(name, tmp_path, make_tls_broker, certificates):  # noqa: F811
     run_as_root("unshare", "--mount", "true")
     root, _ = unpack(image(name), tmp_path)
-    for folder in ("proc", "dev"):
-        (root / folder).mkdir(exist_ok=True)
+    for directory in ("proc", "dev"):
+        (root / directory).mkdir(exist_ok=True)
 
     def topics(address, *properties):
         flags = [flag for each in properties for flag in ("-X", each)]
         return subprocess.run(
-            in_chroot(root, "/usr/bin/martlet", "topic", "list", "-b", address, *flags, user="1000:0"), capture_output=True, text=True,
+            in_chroot(root, "/usr/bin/martlet", "topic", "list", "-b", address, *flags, user="1000:0"), capture_output=True,
+            text=True,
             env={"HOME": "/tmp"}, timeout=60)
 
     # Nothing listens at the issuer's address. The error from libcurl proves that it and its dependencies are installed.
@@ -105,47 +106,47 @@ def test_image_can_contact_an_oauth_issuer_and_trusts_system_cas(name, tmp_path,
     # Without a container engine, the image has no /etc/hosts.
     secure = broker.secure.replace("localhost", "127.0.0.1")
     issuer = f"http://127.0.0.1:{free_port()}/token"
-    done = topics(
+    result = topics(
         broker.address, "security.protocol=SASL_PLAINTEXT", "sasl.mechanism=OAUTHBEARER",
         f"sasl.oauthbearer.token.endpoint.url={issuer}", "sasl.oauthbearer.client.id=a", "sasl.oauthbearer.client.secret=b")
-    assert done.returncode == 4 and "there is no token" in done.stderr and "is not installed" not in done.stderr, done
+    assert result.returncode == 4 and "there is no token" in result.stderr and "is not installed" not in result.stderr, result
     # Try Debian's CA bundle first, and then add the test CA.
     bundle = root / "etc/ssl/certs/ca-certificates.crt"
     assert bundle.read_text().count("BEGIN CERTIFICATE") > 100
-    done = topics(secure, "security.protocol=SSL")
-    assert done.returncode == 5 and "the certificate of the peer is refused" in done.stderr, done
+    result = topics(secure, "security.protocol=SSL")
+    assert result.returncode == 5 and "the certificate of the peer is refused" in result.stderr, result
     own = (certificates / "ca.pem").read_text()
     if name == "martlet-image":
         bundle.write_text(bundle.read_text() + own)
     else:
         (root / "usr/local/share/ca-certificates/own.crt").write_text(own)
         subprocess.run(in_chroot(root, "/usr/sbin/update-ca-certificates"), check=True, capture_output=True)
-    done = topics(secure, "security.protocol=SSL")
-    assert done.returncode == 0, done
+    result = topics(secure, "security.protocol=SSL")
+    assert result.returncode == 0, result
 
 
 def test_kafka_compatible_image_runs_one_and_three_nodes(tmp_path):
     run_as_root("unshare", "--net", "--mount", "--pid", "--fork", "ip", "link", "add", "probe", "type", "bridge")
     root, _ = unpack(image("martlet-kafka-image"), tmp_path)
     for count in (1, 3):
-        folder = tmp_path / f"nodes-{count}"
-        folder.mkdir()
-        done = subprocess.run(
-            [sys.executable, str(SUPPORT / "image_nodes.py"), str(root), str(count), str(folder)],
+        directory = tmp_path / f"nodes-{count}"
+        directory.mkdir()
+        result = subprocess.run(
+            [sys.executable, str(SUPPORT / "image_nodes.py"), str(root), str(count), str(directory)],
             capture_output=True, text=True, timeout=600)
-        assert done.returncode == 0, done.stdout + done.stderr
+        assert result.returncode == 0, result.stdout + result.stderr
 
 
-def compose(name, file, folder):
+def compose(name, file, directory):
     """Starts a Compose file's services on an image, and then stops them."""
     run_as_root("unshare", "--net", "--mount", "--pid", "--fork", "ip", "link", "add", "probe", "type", "bridge")
-    root, _ = unpack(image(name), folder)
-    for made in (root / "proc", root / "dev", folder / "services"):
-        made.mkdir(exist_ok=True)
-    done = subprocess.run(
-        [sys.executable, SUPPORT / "compose_nodes.py", root, file, folder / "services"],
+    root, _ = unpack(image(name), directory)
+    for created in (root / "proc", root / "dev", directory / "services"):
+        created.mkdir(exist_ok=True)
+    result = subprocess.run(
+        [sys.executable, SUPPORT / "compose_nodes.py", root, file, directory / "services"],
         capture_output=True, text=True, timeout=600)
-    assert done.returncode == 0, done.stdout + done.stderr
+    assert result.returncode == 0, result.stdout + result.stderr
 
 
 @pytest.mark.parametrize("file", sorted(path.stem for path in (SUPPORT / "compose").glob("*.yaml")))

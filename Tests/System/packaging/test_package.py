@@ -27,8 +27,8 @@ def system(tmp_path):
 def test_lintian_finds_no_error():
     if not shutil.which("lintian"):
         pytest.skip("lintian is missing: run `make install`")
-    done = subprocess.run(["lintian", "--fail-on", "error", str(package())], capture_output=True, text=True)
-    assert done.returncode == 0, done.stdout + done.stderr
+    result = subprocess.run(["lintian", "--fail-on", "error", str(package())], capture_output=True, text=True)
+    assert result.returncode == 0, result.stdout + result.stderr
 
 
 def test_portable_binary_depends_only_on_glibc():
@@ -56,7 +56,7 @@ def test_packaged_service_passes_the_readme_tour(system):
     assert {"mincore", "cachestat"} <= set(re.search(r"^SystemCallFilter=(@system-service.*)$", unit, re.M)[1].split())
     service = subprocess.Popen(
         system.command(*settings["ExecStart"].split(), user=f"{settings['User']}:{settings['User']}",
-                       folder=settings["WorkingDirectory"]),
+                       directory=settings["WorkingDirectory"]),
         env={"NOTIFY_SOCKET": "/run/notify"}, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
     try:
         manager.until("READY=1")
@@ -64,8 +64,16 @@ def test_packaged_service_passes_the_readme_tour(system):
         assert "RELOADING=1" in manager.until("READY=1")
 
         address = f"127.0.0.1:{port}"
-        output = system.run("bash", "-euo", "pipefail", "-c", commands("tour", address, first=WAITS), folder="/root", timeout=600,
-                          variables={"MARTLET_BROKERS": address})
+        output = system.run(
+            "bash",
+            "-euo",
+            "pipefail",
+            "-c",
+            commands("tour", address, first=WAITS),
+            directory="/root",
+            timeout=600,
+            variables={"MARTLET_BROKERS": address},
+        )
         assert "ann=one apple" in output and "bob: two pears" in output
 
         service.terminate()
@@ -81,7 +89,7 @@ def test_packaged_cluster_try_starts_and_stops_three_nodes(system):
     brokers = {"MARTLET_BROKERS": ",".join(f"127.0.0.1:{port}" for port in ports)}
     begin = time.monotonic()
     cluster = subprocess.Popen(
-        system.command("martlet", "cluster", "try", "--ports", ",".join(map(str, ports)), user="nobody:nogroup", folder="/tmp"),
+        system.command("martlet", "cluster", "try", "--ports", ",".join(map(str, ports)), user="nobody:nogroup", directory="/tmp"),
         env={"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}, stdin=subprocess.DEVNULL)
 
     def is_listening(port):
@@ -115,8 +123,8 @@ def test_dockerfile_builds_a_working_image(system):
     listeners = {"KAFKA_LISTENERS": f"PLAINTEXT://:{free_port()}", "MARTLET_ADMIN_LISTENER": f"http://127.0.0.1:{free_port()}"}
     variables = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"} | dict(pair.split("=", 1) for pair in steps["ENV"].split()) | listeners
 
-    def command(words):
-        return system.command(*json.loads(words), user=f"{steps['USER']}:0", folder=steps["WORKDIR"])
+    def command(args):
+        return system.command(*json.loads(args), user=f"{steps['USER']}:0", directory=steps["WORKDIR"])
 
     start = json.dumps(json.loads(steps["ENTRYPOINT"]) + json.loads(steps["CMD"]))
     node = subprocess.Popen(command(start), env=variables, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
@@ -131,13 +139,13 @@ def test_dockerfile_builds_a_working_image(system):
         node.kill()
 
 
-def next_version(folder):
+def next_version(directory):
     """Repacks the package with a higher version number."""
-    subprocess.run(["dpkg-deb", "--raw-extract", str(package()), str(folder)], check=True)
-    control = folder / "DEBIAN/control"
+    subprocess.run(["dpkg-deb", "--raw-extract", str(package()), str(directory)], check=True)
+    control = directory / "DEBIAN/control"
     control.write_text(re.sub(r"^(Version: .*)$", r"\1+next", control.read_text(), flags=re.M))
-    built = folder.with_suffix(".deb")
-    subprocess.run(["dpkg-deb", "--build", "-Zgzip", "-z1", str(folder), str(built)], check=True, stdout=subprocess.DEVNULL)
+    built = directory.with_suffix(".deb")
+    subprocess.run(["dpkg-deb", "--build", "-Zgzip", "-z1", str(directory), str(built)], check=True, stdout=subprocess.DEVNULL)
     return built
 
 

@@ -24,7 +24,7 @@ def test_service_manager_is_notified_of_start_reload_and_stop(manager, tmp_path)
     broker.settings = []
     broker.process = subprocess.Popen(
         [str(BINARY), "broker", str(file), "--set", f"listeners=PLAINTEXT://{broker.address}", "--set",
-         f"log.dirs={broker.folder}"], stderr=open(broker.log, "ab"), stdin=subprocess.DEVNULL, env=broker.environment)
+         f"log.dirs={broker.directory}"], stderr=open(broker.log, "ab"), stdin=subprocess.DEVNULL, env=broker.environment)
     try:
         before = manager.until("READY=1")
         assert "EXTEND_TIMEOUT_USEC=60000000" in before, "a long recovery needs more time than the service manager gives"

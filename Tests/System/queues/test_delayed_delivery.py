@@ -8,7 +8,7 @@ import time
 
 import pika
 import pytest
-from admin_listener import SETTING, admin_port, ask
+from admin_listener import SETTING, admin_port, send_request
 from amqp_cluster_fixtures import AmqpCluster
 from amqp_fixtures import amqp, channel, connect, declare, drain, make_amqp  # noqa: F401
 from confluent_kafka import KafkaError, Producer, TopicPartition
@@ -38,8 +38,8 @@ def create(node, topic, *options):
 
 
 def read(node, topic):
-    words = ["kcat", "-C", "-b", node.address, "-t", topic, "-e", "-q", "-J"]
-    text = subprocess.run(words, capture_output=True, timeout=60).stdout.decode(errors="replace")
+    args = ["kcat", "-C", "-b", node.address, "-t", topic, "-e", "-q", "-J"]
+    text = subprocess.run(args, capture_output=True, timeout=60).stdout.decode(errors="replace")
     found = [json.loads(line) for line in text.split("\n") if line]
     for record in found:
         pairs = record.get("headers", [])
@@ -93,13 +93,13 @@ def test_delayed_records_are_produced_listed_and_canceled_across_a_crash(make_br
     assert waiting(node) == [{"topic": "orders", "waiting": 5}] and values(node, "orders") == []
     assert "cancelled 2 records" in martlet(node, "scheduled", "cancel", "orders", "--key", "b").stderr
     assert martlet(node, "scheduled", "cancel", "orders", "--key", "b", check=False).returncode != 0
-    began = now()
+    started = now()
     martlet(node, "produce", "orders", "--delay", "2s", input="soon\n")
     node.kill()
     node.log.unlink()
     node.start()
     [soon] = read_all(node, "orders", 1)
-    assert soon["payload"] == "soon" and soon["ts"] >= began + 2000
+    assert soon["payload"] == "soon" and soon["ts"] >= started + 2000
     rows = {row["key"]: row for row in until(lambda: waiting(node, "orders"))}
     assert sorted(rows) == ["a", "c", "far"] and waiting(node, "orders", "-k", "far") == [rows["far"]]
     assert "&lt;4&gt;" in page(node, "topic-delayed?name=orders")
@@ -122,8 +122,8 @@ def test_invalid_delay_is_rejected_with_a_reason(broker):
         ("plain", ["--delay", "1s", "--transactional-id", "one"], "transaction cannot be delayed"),
         ("compacted", ["--delay", "1s", "-k", "k"], "compacted topic takes no delayed records"),
     ]:
-        done = martlet(broker, "produce", topic, *options, input="x\n", check=False)
-        assert done.returncode != 0 and reason in done.stderr, done.stderr
+        result = martlet(broker, "produce", topic, *options, input="x\n", check=False)
+        assert result.returncode != 0 and reason in result.stderr, result.stderr
     assert "topic 'none' does not exist" in martlet(broker, "scheduled", "list", "none", check=False).stderr
     [error] = send(broker, "plain", [("x", {"martlet-delay": "-5"})])
     assert error.code() == KafkaError.INVALID_RECORD and waiting(broker) == []
@@ -155,7 +155,7 @@ def test_gaps_in_a_batch_do_not_count_against_a_prefetch_limit(make_broker, code
         send(node, "queue.jobs", [*gap, (first, {}), *gap, (second, {}), *gap], **{"compression.type": codec})
     assert martlet(node, "work", "queue.jobs", "-g", "queue.jobs", "-n", "4").stdout.split() == [*"abcd"]
     # The metric counts acquired offsets, so it would include the gaps.
-    assert re.search(rb"^martlet_share_deliveries_total 4$", ask(admin_port(node), "/metrics")[2], re.M)
+    assert re.search(rb"^martlet_share_deliveries_total 4$", send_request(admin_port(node), "/metrics")[2], re.M)
 
 
 def test_delayed_exchange_routes_with_the_bindings_at_delivery_time(channel):
@@ -167,13 +167,13 @@ def test_delayed_exchange_routes_with_the_bindings_at_delivery_time(channel):
     for queue in queues:
         channel.queue_bind(queue, "later", "a.*")
     channel.confirm_delivery()
-    began = now()
+    started = now()
     for exchange, key, delay in [("later", "a.far", 3_600_000), ("amq.fanout", "a.late", "900"), ("later", "b", 50),
                                  ("later", "a.now", 0)]:
         channel.basic_publish(exchange, key, key, pika.BasicProperties(headers={"x-delay": delay}), mandatory=True)
     for queue in queues:
         got = [until(lambda queue=queue: (one := channel.basic_get(queue, auto_ack=True))[0] and one) for _ in range(2)]
-        assert now() >= began + 900 and drain(channel, queue) == []
+        assert now() >= started + 900 and drain(channel, queue) == []
         assert sorted((method.exchange, body, properties.headers["x-delay"]) for method, properties, body in got) == [
             ("amq.fanout", b"a.late", -900), ("later", b"a.now", 0)]
 

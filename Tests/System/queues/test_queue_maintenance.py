@@ -16,11 +16,11 @@ pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated
 
 @pytest.fixture
 def cluster(tmp_path):
-    made = AmqpCluster(tmp_path, has_links=False)
-    made.start()
-    yield made
-    made.close_connections()
-    made.end()
+    created = AmqpCluster(tmp_path, has_links=False)
+    created.start()
+    yield created
+    created.close_connections()
+    created.end()
 
 
 def test_queues_get_full_replication_while_a_node_is_stopped(cluster):

@@ -8,7 +8,7 @@ import sys
 import pytest
 from confluent_kafka import Producer
 from harness import ROOT, until
-from queues_fixtures import WorkerProcess, counts, kcat, letters, lines, take
+from queues_fixtures import WorkerProcess, counts, kcat, dead_letters, lines, take
 from share_groups import SETTINGS, martlet, produce, share_consumer
 
 
@@ -38,21 +38,21 @@ def test_invalid_queue_operations_are_rejected_with_a_reason(node):
     martlet(node, "topic", "create", "queue.taken")
     martlet(node, "group", "set", "queue.set", "share.delivery.count.limit=3")
     martlet(node, "queue", "create", "jobs")
-    for words, reason in [
+    for args, reason in [
         ("queue create taken", "is no queue"), ("queue create set", "has settings already"),
         ("queue create x --tries 99", "count.limit"),
         ("topic add-partitions queue.jobs -p 2", "one partition"), ("topic set queue.jobs cleanup.policy=compact -y", "compacted"),
         ("topic set queue.taken martlet.queue.max.records=5", "martlet.queue.groups"), ("queue get x", "no queue 'x'"),
     ]:
-        done = martlet(node, *words.split(), check=False)
-        assert done.returncode != 0 and reason in done.stderr, (words, done.stderr)
+        result = martlet(node, *args.split(), check=False)
+        assert result.returncode != 0 and reason in result.stderr, (args, result.stderr)
 
 
 def test_expired_record_is_dead_lettered_once_without_consumers(node):
     martlet(node, "queue", "create", "jobs", "--dead-letters")
     kcat(node, "queue.jobs", "short\n", "-H", "martlet-ttl=200", "-z", "zstd")
     kcat(node, "queue.jobs", "long\n", "-H", "martlet-ttl=2h")
-    until(lambda: letters(node, "dlq.queue.jobs") == [("short", "Record expired.")])
+    until(lambda: dead_letters(node, "dlq.queue.jobs") == [("short", "Record expired.")])
     node.stop()
     node.start()
     consumer = share_consumer(node.address, "queue.jobs", "queue.jobs")
@@ -60,7 +60,7 @@ def test_expired_record_is_dead_lettered_once_without_consumers(node):
     consumer.close()
     kcat(node, "queue.jobs", "late\n")
     martlet(node, "topic", "set", "queue.jobs", "martlet.record.ttl.ms=100")
-    until(lambda: [value for value, _ in letters(node, "dlq.queue.jobs")] == ["short", "late"])
+    until(lambda: [value for value, _ in dead_letters(node, "dlq.queue.jobs")] == ["short", "late"])
 
 
 def test_share_groups_skip_expired_records_but_regular_consumers_see_them(node):
@@ -81,7 +81,7 @@ def test_full_queue_drops_its_oldest_records(node, limit):
     kept = counts(node)[0]
     assert kept in (9, 10)
     assert [int(value) for value in martlet(node, "queue", "get", "jobs", "-n", "99").stdout.split()] == list(range(25 - kept, 25))
-    until(lambda: [int(value) for value, _ in letters(node, "dlq.queue.jobs")] == list(range(25 - kept)))
+    until(lambda: [int(value) for value, _ in dead_letters(node, "dlq.queue.jobs")] == list(range(25 - kept)))
 
 
 def test_aborted_records_and_transaction_markers_do_not_count_toward_the_length_limit(node):
@@ -100,8 +100,8 @@ def test_aborted_records_and_transaction_markers_do_not_count_toward_the_length_
 
 def test_reject_overflow_policy_loses_no_records(node):
     martlet(node, "queue", "create", "jobs", "--max-records", "20", "--overflow", "reject")
-    done = martlet(node, "queue", "publish", "jobs", "--timeout", "3s", input=lines(range(30)), check=False)
-    assert done.returncode != 0 and "queue is full" in done.stderr and counts(node)[0] == 20
+    result = martlet(node, "queue", "publish", "jobs", "--timeout", "3s", input=lines(range(30)), check=False)
+    assert result.returncode != 0 and "queue is full" in result.stderr and counts(node)[0] == 20
     producer = Producer({"bootstrap.servers": node.address, "enable.idempotence": True, "batch.num.messages": 10, "log_level": 0,
                          "retry.backoff.ms": 10, "retry.backoff.max.ms": 20})
     errors = []
@@ -119,7 +119,7 @@ def test_records_are_deleted_once_all_groups_have_acknowledged_them(node):
     kcat(node, "queue.jobs", lines(f"{number:01000}" for number in range(5000)), "-X", "batch.num.messages=100")
     martlet(node, "queue", "get", "jobs", "-n", "5000")
     martlet(node, "work", "queue.jobs", "-g", "audit", "-n", "3000")
-    until(lambda: not (node.folder / "queue.jobs-0" / f"{0:020}.log").exists())
+    until(lambda: not (node.directory / "queue.jobs-0" / f"{0:020}.log").exists())
     until(lambda: len(martlet(node, "consume", "queue.jobs", "--offset", "start", "-e").stdout.split()) == 2000)
 
 
@@ -156,8 +156,8 @@ def test_skipped_and_discarded_records_are_reported(node):
     martlet(node, "topic", "create", "tele", "--partitions", "1")
     kcat(node, "tele", lines(range(3)))
     assert "3 records were in tele before this group" in martlet(node, "work", "tele", "-g", "late", "--idle", "1s").stderr
-    done = martlet(node, "work", "tele", "-g", "w", "--from-beginning", "-n", "7", "--exec", "test $(cat) != 1")
-    assert "offset 1: given up after 5 deliveries" in done.stderr
+    result = martlet(node, "work", "tele", "-g", "w", "--from-beginning", "-n", "7", "--exec", "test $(cat) != 1")
+    assert "offset 1: given up after 5 deliveries" in result.stderr
     assert "given up after 5 deliveries without a dead letter (offset 1)" in martlet(node, "group", "explain", "w").stderr
     assert "no topic for dead letters" in martlet(node, "doctor", check=False).stdout
 

@@ -3,7 +3,7 @@ import subprocess
 
 from chaos_cluster import Cluster
 from harness import until
-from queues_fixtures import WorkerProcess, counts, kcat, letters, lines, take
+from queues_fixtures import WorkerProcess, counts, kcat, dead_letters, lines, take
 from share_groups import SETTINGS, martlet, share_consumer
 from shares_cluster_fixtures import leader
 
@@ -28,7 +28,7 @@ def test_expiry_limits_and_single_active_consumer_survive_leader_failover(tmp_pa
             martlet(cluster, "queue", "create", name, "-r", "3", *options)
         kcat(cluster, "queue.prices", lines(range(8)), "-H", "martlet-ttl=4s")
         replace_leader("prices")
-        until(lambda: {value for value, _ in letters(cluster, "dlq.queue.prices")} == set(map(str, range(8))))
+        until(lambda: {value for value, _ in dead_letters(cluster, "dlq.queue.prices")} == set(map(str, range(8))))
 
         martlet(cluster, "queue", "publish", "full", input=lines(range(5)))
         replace_leader("full")

@@ -30,9 +30,9 @@ class Member(Peer):
                 "-c", "share.record.lock.duration.ms=3600000", "--keep", "1h", "--timeout", "60s")
         martlet(broker, "queue", "publish", name, input="x\n" * count)
         self.epochs = itertools.count()
-        self.who = compact_string(f"queue.{name}") + compact_string("m")
+        self.member_fields = compact_string(f"queue.{name}") + compact_string("m")
         self.send_flexible(3, 12, b"\2" + bytes(16) + compact_string(f"queue.{name}") + b"\0\0\0\0")
-        self.topic = self.answer().split(f"queue.{name}".encode())[1][:16]
+        self.topic = self.read_response().split(f"queue.{name}".encode())[1][:16]
         last = struct.pack(">qh", count - 1, 1)
         until(lambda: last in self.fetch(count))
 
@@ -42,13 +42,13 @@ class Member(Peer):
 
     def fetch(self, count):
         limits = struct.pack(">iiiiii", next(self.epochs), 1000, 1, 1 << 24, count, count)
-        self.send_flexible(78, 1, self.who + limits + self.partition([]) + b"\1\0")
-        return self.answer()
+        self.send_flexible(78, 1, self.member_fields + limits + self.partition([]) + b"\1\0")
+        return self.read_response()
 
     def accept(self, *offsets):
-        self.send_flexible(79, 1, self.who + struct.pack(">i", next(self.epochs)) + self.partition(offsets) + b"\0")
-        answer = self.answer()
-        assert answer[5:7] == bytes(2) and answer.split(self.topic)[1][5:7] == bytes(2), answer
+        self.send_flexible(79, 1, self.member_fields + struct.pack(">i", next(self.epochs)) + self.partition(offsets) + b"\0")
+        response = self.read_response()
+        assert response[5:7] == bytes(2) and response.split(self.topic)[1][5:7] == bytes(2), response
 
 
 def test_acknowledgement_cost_is_the_same_with_10_and_10000_offset_ranges(tmp_path):

@@ -94,19 +94,19 @@ def test_poison_record_is_dead_lettered_and_can_be_redriven(queue):
             "errors.deadletterqueue.copy.record.enable=true", "share.delivery.count.limit=3")
     produce(queue.address, "jobs", 2, key="k", headers=[("trace", b"\x00\x01")])
     consumer = share_consumer(queue.address, "workers", "jobs")
-    tries = {"0": 0, "1": 0}
+    attempts = {"0": 0, "1": 0}
 
     def release_record_zero():
         for message in consumer.poll(0.2):
             value = message.value().decode()
-            tries[value] += 1
-            assert message.delivery_count() == tries[value]
+            attempts[value] += 1
+            assert message.delivery_count() == attempts[value]
             consumer.acknowledge(message, AcknowledgeType.RELEASE if value == "0" else AcknowledgeType.ACCEPT)
         consumer.commit_sync(10)
         return "0" in martlet(queue, "consume", "dlq.jobs", "--offset", "start", "-e").stdout.split()
 
     until(release_record_zero)
-    assert tries == {"0": 3, "1": 1}
+    assert attempts == {"0": 3, "1": 1}
     listed = martlet(queue, "dlq", "list", "--no-headers").stdout.split()
     assert listed[:2] == ["dlq.jobs", "1"]
     peeked = martlet(queue, "dlq", "peek", "dlq.jobs").stdout
@@ -163,7 +163,7 @@ def test_health_reports_a_group_stalled_by_retry_delays(queue):
             consumer.acknowledge(message, AcknowledgeType.RELEASE)
             released += 1
     consumer.close()
-    told = until(lambda: "share-standstill" in (shown := martlet(queue, "cluster", "health", check=False).stdout) and shown)
-    assert "group workers gives its members nothing of topic jobs" in told and "martlet group explain workers" in told
+    output = until(lambda: "share-standstill" in (shown := martlet(queue, "cluster", "health", check=False).stdout) and shown)
+    assert "group workers gives its members nothing of topic jobs" in output and "martlet group explain workers" in output
     assert "all wait for their next try" in martlet(queue, "doctor", check=False).stdout
     assert "available for another" in martlet(queue, "group", "explain", "workers").stderr

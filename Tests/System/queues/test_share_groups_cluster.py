@@ -12,31 +12,31 @@ from share_groups import NO_TIMEOUTS, SETTINGS
 from shares_cluster_fixtures import leader
 
 
-def martlet(cluster, *words, check=True):
-    done = subprocess.run([str(BINARY), *words, "-b", cluster.servers], capture_output=True, text=True, timeout=120)
-    assert done.returncode == 0 or not check, done.stdout + done.stderr
-    return done
+def martlet(cluster, *args, check=True):
+    result = subprocess.run([str(BINARY), *args, "-b", cluster.servers], capture_output=True, text=True, timeout=120)
+    assert result.returncode == 0 or not check, result.stdout + result.stderr
+    return result
 
 
 @pytest.fixture
 def cluster(tmp_path, request):
     """Three brokers: one leads the topic `jobs`, and another is the share coordinator for its groups."""
-    made = Cluster(tmp_path, has_links=False)
+    created = Cluster(tmp_path, has_links=False)
     settings = [*SETTINGS, "share.coordinator.state.topic.num.partitions=1", *getattr(request, "param", ())]
-    for node in made.nodes:
+    for node in created.nodes:
         node.settings |= dict(setting.split("=") for setting in settings)
-    made.start()
-    made.make("first", 1)
+    created.start()
+    created.make("first", 1)
     # The first worker in the cluster triggers creation of the share state topic.
-    martlet(made, "work", "first", "-g", "first", "--idle", "1s")
-    states = leader(made, "__share_group_state").number
-    others = [node.number for node in made.nodes if node.number != states]
-    admin = AdminClient({"bootstrap.servers": made.servers})
+    martlet(created, "work", "first", "-g", "first", "--idle", "1s")
+    states = leader(created, "__share_group_state").number
+    others = [node.number for node in created.nodes if node.number != states]
+    admin = AdminClient({"bootstrap.servers": created.servers})
     topic = NewTopic("jobs", 1, replica_assignment=[[*others, states]], config={"min.insync.replicas": "2"})
     admin.create_topics([topic])["jobs"].result(timeout=30)
-    made.settle()
-    yield made
-    made.end()
+    created.settle()
+    yield created
+    created.end()
 
 
 class Worker:
@@ -74,7 +74,7 @@ def test_no_record_is_lost_when_a_broker_dies_under_load(cluster, topic):
         if number == 1000:
             victim.kill()
     assert producer.flush(60) == 0 and not errors, errors[:3]
-    until(lambda: lag(cluster) == "0", what="the workers are not done")
+    until(lambda: lag(cluster) == "0", description="the workers are not done")
     done = [record for worker in workers for record in worker.end()]
     assert sorted(set(done)) == list(range(3000))
 

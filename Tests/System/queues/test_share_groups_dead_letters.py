@@ -6,12 +6,12 @@ import subprocess
 import pytest
 from confluent_kafka import Producer
 from harness import BINARY, until
-from metrics_fixtures import figures
+from metrics_fixtures import read_metrics
 from share_groups import martlet
 
 
 @pytest.fixture
-def letters(make_broker):
+def dlq_broker(make_broker):
     """A broker with the topic `jobs` and its dead-letter topic."""
     broker = make_broker()
     martlet(broker, "topic", "create", "jobs", "--partitions", "2")
@@ -19,10 +19,10 @@ def letters(make_broker):
     return broker
 
 
-def write_dead_letters(address, letters):
+def write_dead_letters(address, dlq_broker):
     """Writes dead letters given as (value, key, user headers, the original record's topic, partition and offset)."""
     producer = Producer({"bootstrap.servers": address, "queue.buffering.max.messages": 1000000})
-    for value, key, own, (topic, partition, offset) in letters:
+    for value, key, own, (topic, partition, offset) in dlq_broker:
         causes = {"topic": topic, "partition": partition, "offset": offset, "group": "workers", "delivery.count": 5,
                   "message": "no"}
         headers = [(f"__dlq.errors.{name}", str(cause)) for name, cause in causes.items()]
@@ -36,80 +36,86 @@ def records(broker, topic):
     return [json.loads(line) for line in lines]
 
 
-def test_redrive_preserves_key_value_headers_and_partition(letters):
-    write_dead_letters(letters.address, [(b"a\x00", b"k", [("trace", b"1"), ("trace", b"2")], ("jobs", 1, 7)),
+def test_redrive_preserves_key_value_headers_and_partition(dlq_broker):
+    write_dead_letters(dlq_broker.address, [(b"a\x00", b"k", [("trace", b"1"), ("trace", b"2")], ("jobs", 1, 7)),
                                 (None, b"gone", [], ("jobs", 0, 3))])
-    assert "nothing was brought back" in martlet(letters, "dlq", "redrive", "dlq.jobs").stderr
-    assert records(letters, "jobs") == []
-    martlet(letters, "dlq", "redrive", "dlq.jobs", "--execute")
-    found = {record["partition"]: record for record in records(letters, "jobs")}
+    assert "nothing was brought back" in martlet(dlq_broker, "dlq", "redrive", "dlq.jobs").stderr
+    assert records(dlq_broker, "jobs") == []
+    martlet(dlq_broker, "dlq", "redrive", "dlq.jobs", "--execute")
+    found = {record["partition"]: record for record in records(dlq_broker, "jobs")}
     assert (found[1]["key"], found[1]["value"]) == ("k", "a\0")
     assert found[1]["headers"] == [{"key": "trace", "value": "1"}, {"key": "trace", "value": "2"}]
     assert (found[0]["key"], found[0]["value"], found[0].get("headers")) == ("gone", None, None)
 
 
-def test_redrive_without_copied_content_uses_the_original_record_if_it_exists(letters):
-    martlet(letters, "produce", "jobs", "-p", "0", "-K", ":", input="k:first\nk:second\n")
-    write_dead_letters(letters.address, [(None, None, [], ("jobs", 0, 1)), (None, None, [], ("jobs", 0, 5))])
-    assert "second" in martlet(letters, "dlq", "peek", "dlq.jobs").stdout
-    failed = martlet(letters, "dlq", "redrive", "dlq.jobs", "--execute", check=False)
+def test_redrive_without_copied_content_uses_the_original_record_if_it_exists(dlq_broker):
+    martlet(dlq_broker, "produce", "jobs", "-p", "0", "-K", ":", input="k:first\nk:second\n")
+    write_dead_letters(dlq_broker.address, [(None, None, [], ("jobs", 0, 1)), (None, None, [], ("jobs", 0, 5))])
+    assert "second" in martlet(dlq_broker, "dlq", "peek", "dlq.jobs").stdout
+    failed = martlet(dlq_broker, "dlq", "redrive", "dlq.jobs", "--execute", check=False)
     assert failed.returncode == 3 and "dlq.jobs-0 offset 1" in failed.stderr and "--skip-missing" in failed.stderr
-    done = martlet(letters, "dlq", "redrive", "dlq.jobs", "--execute", "--skip-missing")
-    assert "skipped 1" in done.stderr
-    assert [(record["key"], record["value"]) for record in records(letters, "jobs")][2:] == [("k", "second")]
+    result = martlet(dlq_broker, "dlq", "redrive", "dlq.jobs", "--execute", "--skip-missing")
+    assert "skipped 1" in result.stderr
+    assert [(record["key"], record["value"]) for record in records(dlq_broker, "jobs")][2:] == [("k", "second")]
 
 
-def test_adjacent_original_records_are_fetched_in_few_requests(letters):
+def test_adjacent_original_records_are_fetched_in_few_requests(dlq_broker):
     count = 2000
-    martlet(letters, "produce", "jobs", "-p", "0", input="".join(f"{number}\n" for number in range(count)))
-    write_dead_letters(letters.address, [(None, None, [], ("jobs", 0, number)) for number in range(count)])
+    martlet(dlq_broker, "produce", "jobs", "-p", "0", input="".join(f"{number}\n" for number in range(count)))
+    write_dead_letters(dlq_broker.address, [(None, None, [], ("jobs", 0, number)) for number in range(count)])
     name = 'martlet_requests_total{api="Fetch"}'
-    before = figures(letters).get(name, 0)
-    martlet(letters, "dlq", "redrive", "dlq.jobs", "--execute")
-    assert figures(letters)[name] - before < 50
-    assert [record["value"] for record in records(letters, "jobs")] == [str(number) for number in range(count)] * 2
+    before = read_metrics(dlq_broker).get(name, 0)
+    martlet(dlq_broker, "dlq", "redrive", "dlq.jobs", "--execute")
+    assert read_metrics(dlq_broker)[name] - before < 50
+    assert [record["value"] for record in records(dlq_broker, "jobs")] == [str(number) for number in range(count)] * 2
 
 
-def test_redriving_a_single_dead_letter_is_idempotent(letters):
-    martlet(letters, "produce", "jobs", "-p", "0", "-K", ":", input="k:first\nk:second\n")
-    write_dead_letters(letters.address, [(None, None, [], ("jobs", 0, 0)), (None, None, [], ("jobs", 0, 1))])
-    shown = [json.loads(line) for line in martlet(letters, "dlq", "peek", "dlq.jobs", "-o", "json").stdout.splitlines()]
-    assert [letter["original"] for letter in shown] == [{"key": "k", "value": "first"}, {"key": "k", "value": "second"}]
-    place = f"{shown[1]['record']['partition']}:{shown[1]['record']['offset']}"
-    assert "nothing was brought back" in martlet(letters, "dlq", "redrive", "dlq.jobs", "--at", place).stderr
+def test_redriving_a_single_dead_letter_is_idempotent(dlq_broker):
+    martlet(dlq_broker, "produce", "jobs", "-p", "0", "-K", ":", input="k:first\nk:second\n")
+    write_dead_letters(dlq_broker.address, [(None, None, [], ("jobs", 0, 0)), (None, None, [], ("jobs", 0, 1))])
+    shown = [json.loads(line) for line in martlet(dlq_broker, "dlq", "peek", "dlq.jobs", "-o", "json").stdout.splitlines()]
+    assert [dead_letter["original"] for dead_letter in shown] == [{"key": "k", "value": "first"}, {"key": "k", "value": "second"}]
+    location = f"{shown[1]['record']['partition']}:{shown[1]['record']['offset']}"
+    assert "nothing was brought back" in martlet(dlq_broker, "dlq", "redrive", "dlq.jobs", "--at", location).stderr
     for _ in range(2):
-        told = martlet(letters, "dlq", "redrive", "dlq.jobs", "--at", place, "--execute").stderr
-    assert "was brought back before" in told
-    assert "mark the dead letters of dlq.jobs" in martlet(letters, "group", "describe", "dlq.jobs.redrive", "--sample", "0").stderr
-    assert [record["value"] for record in records(letters, "jobs")] == ["first", "second", "second"]
-    assert martlet(letters, "dlq", "redrive", "dlq.jobs", "--at", "x", check=False).returncode == 2
+        output = martlet(dlq_broker, "dlq", "redrive", "dlq.jobs", "--at", location, "--execute").stderr
+    assert "was brought back before" in output
+    assert (
+        "mark the dead letters of dlq.jobs" in martlet(dlq_broker, "group", "describe", "dlq.jobs.redrive", "--sample", "0").stderr
+    )
+    assert [record["value"] for record in records(dlq_broker, "jobs")] == ["first", "second", "second"]
+    assert martlet(dlq_broker, "dlq", "redrive", "dlq.jobs", "--at", "x", check=False).returncode == 2
     # The group that tracks redrive progress is hidden, because its lag would trigger alerts.
-    assert "redrive" not in martlet(letters, "group", "list").stdout + martlet(letters, "cluster", "metrics", "group_").stdout
-    assert "dlq.jobs.redrive" in martlet(letters, "group", "list", "--internal").stdout
-    assert "dlq.jobs.redrive,dlq.jobs,0,0" in martlet(letters, "group", "reset", "--all-groups", "--to-current", "--export").stdout
-    assert "redrive" not in martlet(letters, "group", "reset", "--all-groups", "--to-earliest").stdout
+    assert "redrive" not in martlet(dlq_broker, "group", "list").stdout + martlet(dlq_broker, "cluster", "metrics", "group_").stdout
+    assert "dlq.jobs.redrive" in martlet(dlq_broker, "group", "list", "--internal").stdout
+    assert (
+        "dlq.jobs.redrive,dlq.jobs,0,0" in martlet(dlq_broker, "group", "reset", "--all-groups", "--to-current", "--export").stdout
+    )
+    assert "redrive" not in martlet(dlq_broker, "group", "reset", "--all-groups", "--to-earliest").stdout
 
 
-def test_redrive_handles_a_missing_source_topic(letters):
-    write_dead_letters(letters.address, [(b"a", None, [], ("old", 1, 7))])
-    failed = martlet(letters, "dlq", "redrive", "dlq.jobs", "--execute", check=False)
+def test_redrive_handles_a_missing_source_topic(dlq_broker):
+    write_dead_letters(dlq_broker.address, [(b"a", None, [], ("old", 1, 7))])
+    failed = martlet(dlq_broker, "dlq", "redrive", "dlq.jobs", "--execute", check=False)
     assert failed.returncode == 3 and "'old', which does not exist" in failed.stderr
-    martlet(letters, "dlq", "redrive", "dlq.jobs", "--execute", "--to", "jobs")
-    assert [record["value"] for record in records(letters, "jobs")] == ["a"]
+    martlet(dlq_broker, "dlq", "redrive", "dlq.jobs", "--execute", "--to", "jobs")
+    assert [record["value"] for record in records(dlq_broker, "jobs")] == ["a"]
 
 
-def test_redrive_is_exactly_once_even_if_the_command_is_killed(letters):
+def test_redrive_is_exactly_once_even_if_the_command_is_killed(dlq_broker):
     count = 100_000
-    write_dead_letters(letters.address, [(b"%0100d" % number, None, [], ("jobs", number % 2, number)) for number in range(count)])
-    killed = subprocess.Popen([str(BINARY), "dlq", "redrive", "dlq.jobs", "--execute", "-b", letters.address])
-    until(lambda: "\t" in martlet(letters, "consume", "jobs", "--offset", "start", "-e", "-n", "1", "-f", "%o\\t").stdout)
+    write_dead_letters(
+        dlq_broker.address, [(b"%0100d" % number, None, [], ("jobs", number % 2, number)) for number in range(count)]
+    )
+    killed = subprocess.Popen([str(BINARY), "dlq", "redrive", "dlq.jobs", "--execute", "-b", dlq_broker.address])
+    until(lambda: "\t" in martlet(dlq_broker, "consume", "jobs", "--offset", "start", "-e", "-n", "1", "-f", "%o\\t").stdout)
     killed.kill()
     killed.wait(30)
-    martlet(letters, "dlq", "redrive", "dlq.jobs", "--execute")
-    counts = collections.Counter(int(record["value"]) for record in records(letters, "jobs"))
+    martlet(dlq_broker, "dlq", "redrive", "dlq.jobs", "--execute")
+    counts = collections.Counter(int(record["value"]) for record in records(dlq_broker, "jobs"))
     assert len(counts) == count and set(counts.values()) == {1}
-    martlet(letters, "dlq", "purge", "dlq.jobs", "--redriven", "-y")
-    assert martlet(letters, "dlq", "list", "--no-headers").stdout.split()[1:3] == ["0", "0"]
+    martlet(dlq_broker, "dlq", "purge", "dlq.jobs", "--redriven", "-y")
+    assert martlet(dlq_broker, "dlq", "list", "--no-headers").stdout.split()[1:3] == ["0", "0"]
 
 
 def test_a_group_without_its_dead_letter_topic_gets_advice(make_broker):
@@ -117,8 +123,8 @@ def test_a_group_without_its_dead_letter_topic_gets_advice(make_broker):
     advice = "martlet topic create dlq.jobs -c errors.deadletterqueue.group.enable=true"
     assert advice in martlet(broker, "group", "set", "workers", "errors.deadletterqueue.topic.name=dlq.jobs").stderr
     martlet(broker, "topic", "create", "dlq.jobs")
-    told = martlet(broker, "group", "set", "workers", "errors.deadletterqueue.topic.name=dlq.jobs").stderr
-    assert "martlet topic set dlq.jobs errors.deadletterqueue.group.enable=true" in told
+    output = martlet(broker, "group", "set", "workers", "errors.deadletterqueue.topic.name=dlq.jobs").stderr
+    assert "martlet topic set dlq.jobs errors.deadletterqueue.group.enable=true" in output
     martlet(broker, "topic", "set", "dlq.jobs", "errors.deadletterqueue.group.enable=true")
     assert "topic dlq.jobs" not in martlet(broker, "group", "set", "workers", "errors.deadletterqueue.topic.name=dlq.jobs").stderr
 

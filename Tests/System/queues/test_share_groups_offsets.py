@@ -16,9 +16,9 @@ def queue(make_broker):
     return broker
 
 
-def work(queue, *words):
+def work(queue, *args):
     """Runs a worker and returns the records it processed."""
-    return martlet(queue, "work", "jobs", "-g", "workers", "--from-beginning", *words).stdout.split()
+    return martlet(queue, "work", "jobs", "-g", "workers", "--from-beginning", *args).stdout.split()
 
 
 def lag(queue):
@@ -26,10 +26,10 @@ def lag(queue):
     return found[5] if len(found) > 5 else None
 
 
-def refused(queue, *words):
-    done = martlet(queue, "group", *words, check=False)
-    assert done.returncode != 0
-    return done.stderr
+def refused(queue, *args):
+    result = martlet(queue, "group", *args, check=False)
+    assert result.returncode != 0
+    return result.stderr
 
 
 def test_empty_share_group_can_be_reset_backward_and_forward(queue):
@@ -51,8 +51,8 @@ def test_offsets_of_an_active_share_group_cannot_be_changed(queue):
     assert "stop its workers first" in refused(queue, "reset", "workers", "--to-earliest", "--execute")
     assert "stop its workers first" in refused(queue, "delete-offsets", "workers", "jobs")
     assert "still has members" in refused(queue, "delete", "workers", "-y")
-    for words in (("reset", "workers", "--to-earliest", "--execute", "--fence"), ("pause", "workers")):
-        assert "is a share group, which cannot be paused" in refused(queue, *words)
+    for args in (("reset", "workers", "--to-earliest", "--execute", "--fence"), ("pause", "workers")):
+        assert "is a share group, which cannot be paused" in refused(queue, *args)
     worker.terminate()
     assert len(worker.communicate(timeout=60)[0].split()) == 10
 

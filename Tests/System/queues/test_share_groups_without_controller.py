@@ -1,6 +1,6 @@
 """A broker that cannot reach the controller confirms its partition leadership by writing share state."""
 import pytest
-from admin_listener import admin_port, ask
+from admin_listener import admin_port, send_request
 from confluent_kafka import Consumer, Producer, TopicPartition
 from harness import free_port, until
 from queues_fixtures import take
@@ -48,7 +48,7 @@ def test_share_fetch_confirms_leadership_for_few_empty_partitions(nodes):
         return states.get_watermark_offsets(TopicPartition("__share_group_state", 0), 60)[1]
 
     def fetches():
-        lines = ask(admin_port(broker), "/metrics")[2].decode().splitlines()
+        lines = send_request(admin_port(broker), "/metrics")[2].decode().splitlines()
         return next(float(line.split()[-1]) for line in lines if line.startswith('martlet_requests_total{api="ShareFetch"'))
 
     def fetch_until(condition):

@@ -16,9 +16,9 @@ def queue(make_broker):
     return broker
 
 
-def work(queue, *words, **options):
+def work(queue, *args, **options):
     """Starts a worker that reads from the earliest offset."""
-    return subprocess.Popen([str(BINARY), "work", "jobs", "-g", "workers", "--from-beginning", "-b", queue.address, *words],
+    return subprocess.Popen([str(BINARY), "work", "jobs", "-g", "workers", "--from-beginning", "-b", queue.address, *args],
                             stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, **options)
 
 
@@ -36,9 +36,9 @@ case $value in 1) exit 65;; 2) test $RECORD_DELIVERY_COUNT -gt 1;; 3) kill -9 $$
     worker = work(queue, "--exec", program, "-n", "9")
     out, err = worker.communicate(timeout=120)
     assert worker.returncode == 0, err
-    tries = collections.Counter(line.split()[0] for line in out.splitlines())
+    attempts = collections.Counter(line.split()[0] for line in out.splitlines())
     # The record that always crashes the program is retried up to the group's delivery limit.
-    assert tries == {"0": 1, "1": 1, "2": 2, "3": 5}
+    assert attempts == {"0": 1, "1": 1, "2": 2, "3": 5}
     assert "0 jobs 0 0 1 k t1" in out.splitlines()
     assert "offset 1: exit code 65, rejected" in err and "offset 3: ended by signal 9, released (delivery 5)" in err
     assert "2 done, 6 released, 1 rejected" in err
@@ -106,5 +106,5 @@ def test_missing_command_stops_the_worker_without_losing_records(queue):
 
 def test_documented_queue_examples_run(make_broker, tmp_path):
     broker = make_broker(*SETTINGS)
-    done = run("queues", tmp_path, broker.address, ROOT, page="Docs/queues.md")
-    assert "9 done, 3 released" in done.stderr
+    result = run("queues", tmp_path, broker.address, ROOT, page="Docs/queues.md")
+    assert "9 done, 3 released" in result.stderr

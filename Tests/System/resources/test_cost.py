@@ -33,10 +33,10 @@ class Member(Peer):
 
     def has_coordinator(self):
         """Returns whether the coordinator has loaded its log, after which it responds with UNKNOWN_MEMBER_ID."""
-        if self.ask(10, 1, self.group + b"\0")[4:6] != bytes(2):
+        if self.send_request(10, 1, self.group + b"\0")[4:6] != bytes(2):
             return False
         unknown = struct.pack(">h", 25)
-        return self.ask(12, 1, self.group + struct.pack(">i", 0) + text("nobody"))[4:6] == unknown
+        return self.send_request(12, 1, self.group + struct.pack(">i", 0) + text("nobody"))[4:6] == unknown
 
     def join(self):
         self.send(11, 2, self.group + struct.pack(">ii", 300_000, 300_000) + text("") + text("consumer")
@@ -44,7 +44,7 @@ class Member(Peer):
 
     def sync(self):
         """Reads the JoinGroup response and sends a SyncGroup request."""
-        joined = self.answer()
+        joined = self.read_response()
         error, generation = struct.unpack(">hi", joined[4:10])
         assert error == 0, joined
         # The protocol name, leader ID and member ID.
@@ -71,9 +71,9 @@ def batch():
 def producer(broker):
     """Creates a topic, and returns the connection and a Produce request body for that topic."""
     peer = Peer(broker.port)
-    peer.ask(19, 2, array(text("t") + struct.pack(">ih", 1, 1) + array() + array()) + struct.pack(">ib", 30_000, 0))
+    peer.send_request(19, 2, array(text("t") + struct.pack(">ih", 1, 1) + array() + array()) + struct.pack(">ib", 30_000, 0))
     produce = struct.pack(">hhi", -1, -1, 30_000) + array(text("t") + array(struct.pack(">i", 0) + data(batch())))
-    until(lambda: peer.ask(0, 3, produce)[11:17] == bytes(6) or None, 30)
+    until(lambda: peer.send_request(0, 3, produce)[11:17] == bytes(6) or None, 30)
     return peer, produce
 
 
@@ -91,11 +91,11 @@ def requests(broker):
     for member in members:
         member.sync()
     for member in members:
-        assert member.answer()[4:6] == bytes(2)
+        assert member.read_response()[4:6] == bytes(2)
 
     def repeat(*request):
         for _ in range(ROUNDS):
-            peer.ask(*request)
+            peer.send_request(*request)
 
     def send_heartbeats():
         """Sends all heartbeats at once, as many members would. The broker defers reads on these connections, so sequential
@@ -107,7 +107,7 @@ def requests(broker):
             member.send(12, 1, member.identity)
         resume_process(broker.process)
         for member in members:
-            member.answer()
+            member.read_response()
 
     return {"produce": lambda: repeat(0, 3, produce), "fetch": lambda: repeat(1, 4, fetch(0, 0)), "heartbeat": send_heartbeats}
 
@@ -117,11 +117,11 @@ def long_poll_requests(broker):
     (peer, produce), reader = producer(broker), Peer(broker.port)
 
     def follow():
-        last, = struct.unpack(">q", peer.ask(0, 3, produce)[17:25])
+        last, = struct.unpack(">q", peer.send_request(0, 3, produce)[17:25])
         for offset in range(last + 1, last + 1 + ROUNDS):
             reader.send(1, 4, fetch(offset, 30_000))
-            peer.ask(0, 3, produce)
-            assert reader.answer().endswith(b"x" * 100 + b"\0")
+            peer.send_request(0, 3, produce)
+            assert reader.read_response().endswith(b"x" * 100 + b"\0")
 
     return {"produce and waiting fetch": follow}
 

@@ -65,10 +65,10 @@ def test_host_name_override_applies_and_rejections_are_reported(make_broker):
     expect_served(broker, "127.0.0.1", 8, 6)
     lines = [line for line in broker.log.read_text().splitlines() if "closed a new connection" in line]
     assert len(lines) == 1 and "beyond max.connections.per.ip address=127.0.0.1 listener=PLAINTEXT" in lines[0], lines
-    done = subprocess.run(
+    result = subprocess.run(
         [str(BINARY), "cluster", "metrics", "-b", broker.address], capture_output=True, text=True, check=True, timeout=60)
-    found = [line for line in done.stdout.splitlines() if "martlet_connections_refused_total" in line and "per.ip" in line]
-    assert len(found) == 1 and float(found[0].split()[-1]) >= 2, done.stdout
+    found = [line for line in result.stdout.splitlines() if "martlet_connections_refused_total" in line and "per.ip" in line]
+    assert len(found) == 1 and float(found[0].split()[-1]) >= 2, result.stdout
 
 
 def test_per_listener_connection_limits_are_enforced(tmp_path):
@@ -80,10 +80,10 @@ def test_per_listener_connection_limits_are_enforced(tmp_path):
         "listener.name.clients.max.connections=4", "listener.name.clients.max.connection.creation.rate=1", "quota.window.num=3"]
     broker.start()
     try:
-        began = time.monotonic()
+        started = time.monotonic()
         expect_served(clients, "127.0.0.1", 6, 4)
         # Three connections are accepted immediately, and the fourth is throttled.
-        assert time.monotonic() - began > 0.9
+        assert time.monotonic() - started > 0.9
         expect_served(broker, "127.0.0.1", 20, 20)
     finally:
         broker.kill()
@@ -101,8 +101,8 @@ def test_broker_raises_its_open_file_limit_to_the_hard_limit(make_broker):
     assert soft == hard != "256"
 
 
-def run(broker, *words, lines=""):
-    return subprocess.run([BINARY, *words, "-b", broker.address], input=lines, capture_output=True, text=True, timeout=60)
+def run(broker, *args, lines=""):
+    return subprocess.run([BINARY, *args, "-b", broker.address], input=lines, capture_output=True, text=True, timeout=60)
 
 
 def test_partitions_beyond_the_open_file_limit_are_rejected_and_others_are_served(make_broker):

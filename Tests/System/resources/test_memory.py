@@ -99,14 +99,14 @@ def consume(address, topic, count):
 def test_node_handles_more_data_than_its_memory_limit_and_releases_memory(limited):
     admin = AdminClient({"bootstrap.servers": limited.address})
     topics = ["batches", "records", *CODECS]
-    for made in admin.create_topics([NewTopic(topic, 4 if topic == "batches" else 1, 1) for topic in topics]).values():
-        made.result()
+    for created in admin.create_topics([NewTopic(topic, 4 if topic == "batches" else 1, 1) for topic in topics]).values():
+        created.result()
     idle = idle_connections(limited.secure, CONNECTIONS)
     results = {}
 
-    def run(name, work, *words, **settings):
+    def run(name, work, *args, **settings):
         def action():
-            results[name] = work(limited.address, *words, **settings)
+            results[name] = work(limited.address, *args, **settings)
         threads.append(threading.Thread(target=action))
         threads[-1].start()
 
@@ -132,7 +132,7 @@ def test_node_handles_more_data_than_its_memory_limit_and_releases_memory(limite
     for connection in idle:
         connection.close()
     del admin
-    until(lambda: limited.resident_kib() < 60 * 1024, seconds=60, what="the memory is not given back")
+    until(lambda: limited.resident_kib() < 60 * 1024, seconds=60, description="the memory is not given back")
 
 
 def test_batch_memory_does_not_grow_with_decompressed_size(limited):
@@ -158,6 +158,6 @@ def test_idle_tls_connection_retains_no_buffers(limited):
         left = struct.unpack(">i", connection.recv(4))[0]
         while left:
             left -= len(connection.recv(min(left, 1 << 16)))
-    until(lambda: limited.resident_kib() - before < 50 * len(connections), seconds=60, what="each keeps more than 50 KiB")
+    until(lambda: limited.resident_kib() - before < 50 * len(connections), seconds=60, description="each keeps more than 50 KiB")
     for connection in connections:
         connection.close()

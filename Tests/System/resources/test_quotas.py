@@ -23,10 +23,10 @@ SHORT = ("quota.window.num=3", "controller.quota.window.num=3")
 LONG = ("quota.window.num=301",)
 
 
-def quota(address, *words, code=0):
-    done = subprocess.run([str(BINARY), "quota", *words, "-b", address], capture_output=True, text=True, timeout=60)
-    assert done.returncode == code, done
-    return done
+def quota(address, *args, code=0):
+    result = subprocess.run([str(BINARY), "quota", *args, "-b", address], capture_output=True, text=True, timeout=60)
+    assert result.returncode == code, result
+    return result
 
 
 class ThrottledProducer:
@@ -47,21 +47,21 @@ class ThrottledProducer:
         return self.seconds
 
 
-def max_allowed_bytes(limit, began, request):
+def max_allowed_bytes(limit, started, request):
     """Returns the most bytes allowed since `began` under SHORT: the quota for the elapsed time and three samples, plus the last
     request.
     """
-    return limit * (time.monotonic() - began + 3) + request
+    return limit * (time.monotonic() - started + 3) + request
 
 
 def test_producer_is_throttled_to_its_quota(make_broker):
     broker = make_broker(*SHORT)
     quota(broker.address, "set", "--client-id", "x", "--produce", "100KB")
-    began = time.monotonic()
+    started = time.monotonic()
     client = ThrottledProducer(broker.address)
     assert sum(client.send(50)) > 1
     # The producer does not wait out the throttle time of its last request.
-    assert 500_000 < max_allowed_bytes(100_000, began, 100_000)
+    assert 500_000 < max_allowed_bytes(100_000, started, 100_000)
     assert not ThrottledProducer(broker.address, "other").send(50)
     metrics = subprocess.run([str(BINARY), "cluster", "metrics", "-b", broker.address], capture_output=True, text=True, timeout=60)
     counted, = re.findall(r'martlet_throttle_seconds_total\S*Produce\S*\s+(\S+)', metrics.stdout)
@@ -71,7 +71,7 @@ def test_producer_is_throttled_to_its_quota(make_broker):
     for _ in range(50):
         producer.send("t", bytes(10_000))
     producer.flush()
-    assert 1_000_000 < max_allowed_bytes(100_000, began, 100_000)
+    assert 1_000_000 < max_allowed_bytes(100_000, started, 100_000)
     reported = [value for group in producer.metrics().values() for name, value in group.items() if name == "throttle-time-max"]
     assert max(reported) > 0
     producer.close()
@@ -91,9 +91,9 @@ def test_throttled_consumers_receive_all_records_within_their_quota(make_broker)
     python.assign([kafka.TopicPartition("t", 0)])
     python.seek(kafka.TopicPartition("t", 0), 0)
     for poll in (lambda: confluent.consume(100, timeout=0.1), lambda: sum(python.poll(100).values(), [])):
-        began, records = time.monotonic(), []
+        started, records = time.monotonic(), []
         until(lambda: records.extend(poll()) or len(records) == 60)
-        assert 600_000 < max_allowed_bytes(200_000, began, 100_000)
+        assert 600_000 < max_allowed_bytes(200_000, started, 100_000)
         assert [record.offset if isinstance(record.offset, int) else record.offset() for record in records] == list(range(60))
     assert max(reported) > 0
     confluent.close()
@@ -120,16 +120,16 @@ def test_quota_is_enforced_on_a_consumer_that_ignores_throttle_time(make_broker)
     ThrottledProducer(broker.address).send(100)
     quota(broker.address, "set", "--default-client-id", "--fetch", "200KB")
     with socket.create_connection(("127.0.0.1", broker.port)) as connection:
-        began = asked = time.monotonic()
+        started = requested_at = time.monotonic()
         received, reported, waits = 0, 0, 0
         while waits < 3:
-            former, asked = asked, time.monotonic()
+            previous, requested_at = requested_at, time.monotonic()
             length, throttle = fetch(connection, "greedy", 0)
             # The broker responds immediately, but mutes the connection for the previous response's throttle time.
-            assert time.monotonic() - former >= reported
+            assert time.monotonic() - previous >= reported
             assert throttle == 0 or length < 1000
             received, reported, waits = received + length, throttle, waits + (throttle > 0)
-        assert 200_000 < received < max_allowed_bytes(200_000, began, 420_000)
+        assert 200_000 < received < max_allowed_bytes(200_000, started, 420_000)
 
 
 def test_user_quota_is_shared_by_its_clients_and_the_default_is_per_user(tmp_path):
@@ -141,12 +141,12 @@ def test_user_quota_is_shared_by_its_clients_and_the_default_is_per_user(tmp_pat
 
         # This allows a burst of 300 KB.
         quota(broker.address, "set", "--default-user", "--produce", "1KB")
-        assert ThrottledProducer(broker.guarded, "one", **login("alice")).send(1, 400_000)
-        assert ThrottledProducer(broker.guarded, "two", **login("alice")).send(1, 10)
-        assert not ThrottledProducer(broker.guarded, "one", **login("bob")).send(1, 10)
+        assert ThrottledProducer(broker.sasl_address, "one", **login("alice")).send(1, 400_000)
+        assert ThrottledProducer(broker.sasl_address, "two", **login("alice")).send(1, 10)
+        assert not ThrottledProducer(broker.sasl_address, "one", **login("bob")).send(1, 10)
         # A user-specific quota overrides the default and takes effect immediately.
         quota(broker.address, "set", "--user", "alice", "--produce", "100MB")
-        assert not ThrottledProducer(broker.guarded, "three", **login("alice")).send(1, 10)
+        assert not ThrottledProducer(broker.sasl_address, "three", **login("alice")).send(1, 10)
     finally:
         broker.kill()
 
@@ -170,11 +170,11 @@ def test_controller_mutation_quota_limits_topic_changes(make_broker):
 
     # librdkafka uses a request version without that error, so its topic is created and the client is throttled.
     admin = AdminClient({"bootstrap.servers": broker.address, "client.id": "x"})
-    began = time.monotonic()
+    started = time.monotonic()
     admin.create_topics([NewTopic("old", 1)])["old"].result(timeout=20)
     with pytest.raises(KafkaException):
         admin.create_topics([NewTopic("older", 1)], request_timeout=2)["older"].result(timeout=20)
-    assert time.monotonic() - began > 2
+    assert time.monotonic() - started > 2
     # Other clients have no quota.
     assert subprocess.run([str(BINARY), "topic", "create", "other", "-b", broker.address], timeout=60).returncode == 0
 
@@ -226,7 +226,7 @@ def test_kafka_python_alters_and_describes_quotas(make_broker):
     admin.close()
 
 
-@pytest.mark.parametrize("words, said", [
+@pytest.mark.parametrize("args, output", [
     (["set", "--produce", "1"], "the client is missing"), (["set", "--user", "a"], "no limit is given"),
     (["set", "--user", "a", "--produce", "much"], "expected bytes per second"),
     (["set", "--user", "a", "--connections", "1"], "IP addresses have --connections"),
@@ -234,8 +234,8 @@ def test_kafka_python_alters_and_describes_quotas(make_broker):
     (["set", "--ip", "::1", "--user", "a", "--connections", "1"], "--ip cannot be combined"),
     (["remove", "--user", "a", "speed"], "unknown quota"),
 ])
-def test_invalid_quota_command_explains_the_expected_usage(words, said):
-    assert said in quota("127.0.0.1:1", *words, code=2).stderr
+def test_invalid_quota_command_explains_the_expected_usage(args, output):
+    assert output in quota("127.0.0.1:1", *args, code=2).stderr
 
 
 def test_quotas_survive_a_restart(make_broker):
@@ -250,5 +250,5 @@ def test_quotas_survive_a_restart(make_broker):
 
 
 def test_every_command_in_the_quota_docs_runs(broker, tmp_path):
-    done = run("quotas", tmp_path, broker.address, tmp_path, page="Docs/quotas.md")
-    assert "alice" in done.stdout
+    result = run("quotas", tmp_path, broker.address, tmp_path, page="Docs/quotas.md")
+    assert "alice" in result.stdout

@@ -70,8 +70,8 @@ def test_no_data_races_under_concurrent_load(make_broker):
         return number
 
     def churn_topics(number):
-        for turn in range(5):
-            names = [f"short-{number}-{turn}-{index}" for index in range(3)]
+        for iteration in range(5):
+            names = [f"short-{number}-{iteration}-{index}" for index in range(3)]
             create(broker, names)
             KcatClient(broker.address).produce(names[0], "none", 0, 50)
             delete(broker, names)

@@ -41,18 +41,18 @@ ELEMENTS_MAX = 400_000
 
 
 @contextlib.contextmanager
-def callgrind_broker(folder, *commands, settings=()):
+def callgrind_broker(directory, *commands, settings=()):
     """Yields a broker under Valgrind. The setup commands first run against a normal broker, because Valgrind is slow."""
-    quick = Broker(folder).start()
+    quick = Broker(directory).start()
     for command in commands:
         subprocess.run([BINARY, *command, "-b", quick.address], check=True, capture_output=True, input=b"1\n")
     quick.stop()
     quick.log.unlink()
-    broker = PerThreadCallgrindBroker(folder, "auto.create.topics.enable=false", *settings)
+    broker = PerThreadCallgrindBroker(directory, "auto.create.topics.enable=false", *settings)
     try:
         broker.launch()
         peer = Peer(broker.port)
-        broker.loop_cost(lambda: [peer.ask(18, 0, b"") for _ in range(500)])
+        broker.loop_cost(lambda: [peer.send_request(18, 0, b"") for _ in range(500)])
         yield broker
     finally:
         broker.kill()
@@ -71,7 +71,7 @@ def compact(value):
 
 
 def max_api_versions(broker):
-    response = Peer(broker.port).ask(18, 0, b"")
+    response = Peer(broker.port).send_request(18, 0, b"")
     count, = struct.unpack_from(">i", response, 2)
     return {key: last for key, _, last in struct.iter_unpack(">hhh", response[6:6 + 6 * count])}
 
@@ -130,12 +130,12 @@ class Subscriber(Peer):
     def __init__(self, port, group):
         super().__init__(port)
         self.group = group
-        until(lambda: self.ask(10, 1, text(group) + b"\0")[4:6] == bytes(2) or None, 60)
+        until(lambda: self.send_request(10, 1, text(group) + b"\0")[4:6] == bytes(2) or None, 60)
 
     def heartbeat(self, epoch, subscription=bytes(5)):
         head = compact(self.group) + compact("member") + struct.pack(">i", epoch) + b"\0\0"
         self.send_flexible(68, 1, head + struct.pack(">i", -1 if epoch else 60_000) + subscription)
-        return self.answer()
+        return self.read_response()
 
     def subscribe(self, expression):
         """Subscribes with a regex, and returns the error code once the coordinator has loaded its log."""
@@ -178,7 +178,7 @@ def compressed_batch(size, codec=1, compress=gzip.compress):
 def produce(peer, topic, batch, count=1):
     """Produces a batch to each of the first `count` partitions, and asserts that all accept it."""
     partitions = [struct.pack(">i", index) + data(batch) for index in range(count)]
-    response = peer.ask(0, 7, struct.pack(">hhi", -1, -1, 120_000) + array(text(topic) + array(*partitions)))
+    response = peer.send_request(0, 7, struct.pack(">hhi", -1, -1, 120_000) + array(text(topic) + array(*partitions)))
     assert [code for _, code, *_ in struct.iter_unpack(">ihqqq", response[10 + len(topic):-4])] == [0] * count
 
 
@@ -190,7 +190,7 @@ def test_highly_compressed_batch_is_decompressed_off_the_event_loop(counted):
     assert counted.loop_cost(lambda: produce(peer, "small", batch)) < BATCH_BOUND
 
     def search():
-        response = peer.ask(2, 1, struct.pack(">i", -1) + array(text("small") + array(struct.pack(">iq", 0, 1))))
+        response = peer.send_request(2, 1, struct.pack(">i", -1) + array(text("small") + array(struct.pack(">iq", 0, 1))))
         assert response[-18:-16] == bytes(2) and response[-8:] == bytes(8)
 
     assert counted.loop_cost(search) < BATCH_BOUND
@@ -223,10 +223,10 @@ def test_create_acls_and_init_producer_id_costs_do_not_grow_with_acl_count(tmp_p
 
     def create_acls(peer, *names, user="other"):
         each = [b"\2" + text(name) + b"\4" + text(f"User:{user}") + text("*") + b"\4\3" for name in names]
-        assert peer.ask(30, 1, array(*each))[8:10] == bytes(2)
+        assert peer.send_request(30, 1, array(*each))[8:10] == bytes(2)
 
     def producer_id(peer):
-        return peer.ask(22, 1, struct.pack(">hi", -1, 1000))[4:6] == bytes(2)
+        return peer.send_request(22, 1, struct.pack(">hi", -1, 1000))[4:6] == bytes(2)
 
     def costs(round_):
         return [
@@ -271,10 +271,10 @@ def join(kind, members):
                 peer.send_flexible(68, 0, head + b"\0\0" + struct.pack(">i", 300_000) + topics + b"\0\1\0")
             else:
                 peer.send_flexible(76, 1, head + b"\0" + topics + b"\0")
-        left[:] = [member for member in left if member[1].answer()[5:7] != bytes(2)]
+        left[:] = [member for member in left if member[1].read_response()[5:7] != bytes(2)]
         return not left
 
-    until(lambda: members[0][1].ask(10, 1, text(kind) + b"\0")[4:6] == bytes(2) or None, 60)
+    until(lambda: members[0][1].send_request(10, 1, text(kind) + b"\0")[4:6] == bytes(2) or None, 60)
     until(attempt, 120)
 
 

@@ -6,7 +6,7 @@ import time
 
 import kafka.errors
 import pytest
-from access_fixtures import ACCESS, PASSWORDS, PLAIN, confluent_settings, guarded, run  # noqa: F401
+from access_fixtures import ACCESS, PASSWORDS, PLAIN, confluent_settings, auth_broker, run  # noqa: F401
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
 from confluent_kafka import admin as confluent
 from harness import BINARY, free_port, until
@@ -21,8 +21,8 @@ def python_settings(address, user):
 
 # ACL management with admin clients
 
-def test_confluent_manages_acls(guarded):
-    client = confluent.AdminClient(confluent_settings(guarded.address, "admin"))
+def test_confluent_manages_acls(auth_broker):
+    client = confluent.AdminClient(confluent_settings(auth_broker.address, "admin"))
 
     def binding(kind, name, pattern, user, operation, permission="ALLOW", of=confluent.AclBinding):
         return of(
@@ -48,8 +48,8 @@ def test_confluent_manages_acls(guarded):
         client.create_acls([wrong])[wrong].result(timeout=30)
 
 
-def test_kafka_python_manages_acls(guarded):
-    client = KafkaAdminClient(**python_settings(guarded.address, "admin"))
+def test_kafka_python_manages_acls(auth_broker):
+    client = KafkaAdminClient(**python_settings(auth_broker.address, "admin"))
     allow = python.ACLPermissionType.ALLOW
 
     def topic_acl(user, operation, name, pattern=python.ACLResourcePatternType.LITERAL):
@@ -80,11 +80,11 @@ def test_kafka_python_manages_acls(guarded):
 
 # Users with limited permissions
 
-def test_acls_are_enforced_for_confluent_clients(guarded):
+def test_acls_are_enforced_for_confluent_clients(auth_broker):
     for topic in ("orders", "salaries"):
-        guarded.admin("topic", "create", topic, "--partitions", "1")
-    guarded.admin("acl", "add", "--allow", "alice", "--producer", "--consumer", "--topic", "orders", "--group", "billing")
-    settings = confluent_settings(guarded.address, "alice")
+        auth_broker.admin("topic", "create", topic, "--partitions", "1")
+    auth_broker.admin("acl", "add", "--allow", "alice", "--producer", "--consumer", "--topic", "orders", "--group", "billing")
+    settings = confluent_settings(auth_broker.address, "alice")
     errors = {}
     producer = Producer(settings | {"enable.idempotence": True})
     for topic in ("orders", "salaries"):
@@ -110,13 +110,13 @@ def test_acls_are_enforced_for_confluent_clients(guarded):
     assert set(confluent.AdminClient(settings).list_topics(timeout=30).topics) == {"orders"}
 
 
-def test_acls_are_enforced_for_kafka_python_clients(guarded):
+def test_acls_are_enforced_for_kafka_python_clients(auth_broker):
     for topic in ("orders", "salaries"):
-        guarded.admin("topic", "create", topic, "--partitions", "1")
-    guarded.admin("acl", "add", "--allow", "alice", "--producer", "--consumer", "--topic", "ord*", "--group", "billing")
-    guarded.admin("acl", "add", "--deny", "bob", "--operation", "all", "--topic", "ord*")
-    guarded.admin("acl", "add", "--allow", "bob", "--operation", "read,write", "--topic", "orders")
-    settings = python_settings(guarded.address, "alice")
+        auth_broker.admin("topic", "create", topic, "--partitions", "1")
+    auth_broker.admin("acl", "add", "--allow", "alice", "--producer", "--consumer", "--topic", "ord*", "--group", "billing")
+    auth_broker.admin("acl", "add", "--deny", "bob", "--operation", "all", "--topic", "ord*")
+    auth_broker.admin("acl", "add", "--allow", "bob", "--operation", "read,write", "--topic", "orders")
+    settings = python_settings(auth_broker.address, "alice")
     producer = KafkaProducer(**settings)
     assert producer.send("orders", b"one").get(timeout=30).offset == 0
     with pytest.raises(kafka.errors.TopicAuthorizationFailedError):
@@ -129,7 +129,7 @@ def test_acls_are_enforced_for_kafka_python_clients(guarded):
     assert next(consumer).value == b"one"
     consumer.commit()
     # The first heartbeat after the permission is revoked is denied, even if the connection is reusing heartbeat responses.
-    guarded.admin("acl", "remove", "--principal", "alice", "--group", "billing")
+    auth_broker.admin("acl", "remove", "--principal", "alice", "--group", "billing")
     with pytest.raises(kafka.errors.GroupAuthorizationFailedError):
         until(lambda: consumer.poll(100) and None, 60)
     consumer.close(autocommit=False)
@@ -142,23 +142,23 @@ def test_acls_are_enforced_for_kafka_python_clients(guarded):
     assert admin.list_topics() == ["orders"]
     admin.close()
     # A prefixed DENY takes precedence over a literal ALLOW.
-    producer = KafkaProducer(**python_settings(guarded.address, "bob"))
+    producer = KafkaProducer(**python_settings(auth_broker.address, "bob"))
     with pytest.raises(kafka.errors.TopicAuthorizationFailedError):
         producer.send("orders", b"two").get(timeout=30)
     producer.close()
 
 
-def test_regex_subscription_matches_only_topics_the_client_may_describe(guarded):
+def test_regex_subscription_matches_only_topics_the_client_may_describe(auth_broker):
     for topic in ("logs-public", "logs-secret"):
-        guarded.admin("topic", "create", topic, "--partitions", "2")
-    guarded.admin("acl", "add", "--allow", "alice", "--consumer", "--topic", "logs-public", "--group", "readers")
+        auth_broker.admin("topic", "create", topic, "--partitions", "2")
+    auth_broker.admin("acl", "add", "--allow", "alice", "--consumer", "--topic", "logs-public", "--group", "readers")
     assigned = []
-    consumer = Consumer(confluent_settings(guarded.address, "alice") | {
+    consumer = Consumer(confluent_settings(auth_broker.address, "alice") | {
         "group.id": "readers", "group.protocol": "consumer", "auto.offset.reset": "earliest"})
     consumer.subscribe(["^logs-.*"], on_assign=lambda _, partitions: assigned.extend(partitions))
     until(lambda: consumer.poll(0.1) or assigned, 60)
     assert {partition.topic for partition in assigned} == {"logs-public"}
-    members = guarded.admin("group", "members", "readers")
+    members = auth_broker.admin("group", "members", "readers")
     assert "logs-public" in members and "logs-secret" not in members
     consumer.close()
 
@@ -204,10 +204,10 @@ def test_controller_authorizes_forwarded_requests_as_the_client(tmp_path):
 
 # Audit log
 
-def test_audit_log_records_principals_and_operations(guarded, tmp_path):
+def test_audit_log_records_principals_and_operations(auth_broker, tmp_path):
     file = tmp_path / "audit.log"
-    guarded.admin("topic", "create", "orders")
-    address = guarded.address
+    auth_broker.admin("topic", "create", "orders")
+    address = auth_broker.address
 
     def entries(path=file):
         return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
@@ -229,24 +229,24 @@ def test_audit_log_records_principals_and_operations(guarded, tmp_path):
     # Simulate log rotation: rename the file, then send SIGHUP.
     moved = tmp_path / "audit.log.1"
     file.rename(moved)
-    guarded.process.send_signal(signal.SIGHUP)
+    auth_broker.process.send_signal(signal.SIGHUP)
 
     def has_new_line():
         run(address, "bob", "topic", "describe", f"t{time.monotonic_ns()}", code=4)
         return denied()
 
     assert until(has_new_line)[0]["principal"] == "User:bob"
-    text = moved.read_text() + file.read_text() + guarded.log.read_text()
+    text = moved.read_text() + file.read_text() + auth_broker.log.read_text()
     assert not any(password in text for password in PASSWORDS.values())
-    metrics = guarded.admin("cluster", "metrics")
+    metrics = auth_broker.admin("cluster", "metrics")
     assert 'martlet_refused_rights_total' in metrics
 
 
 # CLI commands
 
-def test_cli_creates_lists_explains_and_deletes_acls(guarded):
-    def acl(*words, **options):
-        return guarded.admin("acl", *words, **options)
+def test_cli_creates_lists_explains_and_deletes_acls(auth_broker):
+    def acl(*args, **options):
+        return auth_broker.admin("acl", *args, **options)
 
     assert acl("list", "--no-headers") == ""
     acl("add", "--allow", "alice", "--producer", "--topic", "orders")
@@ -271,7 +271,7 @@ def test_cli_creates_lists_explains_and_deletes_acls(guarded):
     assert acl("explain", "admin", "delete", "topic:orders") == "allowed: super user\n"
     assert json.loads(acl("explain", "alice", "write", "topic:orders", "-o", "json"))["rule"]["principal"] == "User:alice"
 
-    for words, text in [
+    for args, text in [
             (["add", "--allow", "alice", "--topic", "t"], "--operation is missing"),
             (["add", "--producer", "--topic", "t"], "whom the rule is for"),
             (["add", "--allow", "a", "--consumer", "--topic", "t"], "--consumer needs --group NAME"),
@@ -279,7 +279,7 @@ def test_cli_creates_lists_explains_and_deletes_acls(guarded):
             (["add", "--allow", "a", "--operation", "write", "--group", "g"], "a rule for a group can have read"),
             (["add", "--allow", "a", "--operation", "read", "--group", "g", "--host", "example.org"], "expected an address"),
             (["remove"], "no rules are selected"), (["explain", "a", "write", "orders"], "is no resource")]:
-        assert text in acl(*words, code=2)
+        assert text in acl(*args, code=2)
 
     acl("remove", "--allow", "alice", "--producer", "--topic", "orders")
     acl("remove", "--allow", "alice", "--producer", "--topic", "orders", code=3)

@@ -7,7 +7,7 @@ import ssl
 import subprocess
 
 import pytest
-from admin_listener import SETTING, admin_port, ask
+from admin_listener import SETTING, admin_port, send_request
 from certificates_fixtures import sign
 from harness import BINARY, until
 from tls_fixtures import PASSWORD, certificates, make_tls_broker, openssl, starts  # noqa: F401
@@ -48,11 +48,11 @@ def test_invalid_mapping_rules_prevent_startup(starts, certificates, rules, reas
 
 
 def alter_config(broker, *settings, code=0):
-    done = subprocess.run(
+    result = subprocess.run(
         [str(BINARY), "cluster", "set", "--node", "1", *settings, "-b", broker.address], capture_output=True, text=True)
-    assert done.returncode == code, done
-    assert PASSWORD not in done.stderr
-    return done.stderr
+    assert result.returncode == code, result
+    assert PASSWORD not in result.stderr
+    return result.stderr
 
 
 def test_certificate_dn_and_san_can_change_when_allowed(make_tls_broker, certificates, tmp_path):  # noqa: F811
@@ -95,7 +95,7 @@ def test_cli_rotates_the_certificate_of_a_running_listener(make_tls_broker, cert
     assert {entry["name"]: entry["value"] for entry in json.loads(shown) if entry["name"].startswith("listener.name.")} == {
         f"{key}.location": str(new), f"{key}.password": None}
     image = subprocess.run(
-        [str(BINARY), "cluster", "image", str(broker.folder), "-o", "json"], capture_output=True, text=True).stdout
+        [str(BINARY), "cluster", "image", str(broker.directory), "-o", "json"], capture_output=True, text=True).stdout
     assert f'"{key}.password":"[hidden]"' in image and PASSWORD not in image
     # The dynamic setting survives a restart. If its file is missing at startup, the statically configured keystore is used.
     broker.stop()
@@ -112,22 +112,24 @@ def test_expiring_certificate_is_reported(make_tls_broker, certificates, tmp_pat
     broker = make_tls_broker(f"listener.name.ssl.ssl.keystore.location={own}", SETTING)
 
     def health():
-        done = subprocess.run(
+        result = subprocess.run(
             [str(BINARY), "cluster", "health", "-b", broker.address, "-o", "json"], capture_output=True, text=True)
-        assert done.returncode == 0, done
-        return json.loads(done.stdout)["warnings"]
+        assert result.returncode == 0, result
+        return json.loads(result.stdout)["warnings"]
 
     warning, = health()
     assert warning["kind"] == "old-certificate" and "expires in 7 days" in warning["text"]
     port = admin_port(broker)
-    _, _, text = until(lambda: (response := ask(port, "/healthz/ready"))[0] == 200 and response)
+    _, _, text = until(lambda: (response := send_request(port, "/healthz/ready"))[0] == 200 and response)
     assert text.startswith(b"ready\n") and b"listener SSL expires in 7 days" in text
     assert "expires in 7 days" in broker.log.read_text()
     with socket.create_connection(("127.0.0.1", int(broker.secure.split(":")[1]))) as plain:
         plain.sendall(b"no TLS at all, but something else\r\n")
         while plain.recv(100):
             pass
-    page = until(lambda: (text := ask(port, "/metrics")[2].decode()) and 'handshakes_total{listener="SSL"} 1' in text and text)
+    page = until(
+        lambda: (text := send_request(port, "/metrics")[2].decode()) and 'handshakes_total{listener="SSL"} 1' in text and text
+    )
     assert 'martlet_certificate_remaining_days{listener="SSL"} 7' in page
 
     own.write_bytes(sign(tmp_path, certificates, "own2", "/CN=broker/OU=ops", days=90).read_bytes())

@@ -25,7 +25,7 @@ class Client(RawClient):
     """Sends raw delegation token requests, so that tests can see every error code."""
 
     def __init__(self, broker, user=None):
-        super().__init__(broker.guarded if user else broker.address)
+        super().__init__(broker.sasl_address if user else broker.address)
         if user:
             assert self.login(user, PASSWORDS[user])[0] == 0
 
@@ -69,11 +69,11 @@ def make_sasl_broker(tmp_path):
             broker.kill()
 
 
-def new_token(broker, *words, user="alice"):
+def new_token(broker, *args, user="alice"):
     """Creates a token with the martlet CLI. Returns the token and its SCRAM credentials."""
-    done = broker.command("token", "create", "-o", "json", *words, user=user, password=PASSWORDS[user])
-    assert done.returncode == 0, done
-    token = json.loads(done.stdout)
+    result = broker.command("token", "create", "-o", "json", *args, user=user, password=PASSWORDS[user])
+    assert result.returncode == 0, result
+    token = json.loads(result.stdout)
     return token, Login("SCRAM-SHA-256", token["id"], token["secret"])
 
 
@@ -81,8 +81,8 @@ def test_every_client_authenticates_with_a_delegation_token(make_sasl_broker, mo
     broker = make_sasl_broker(SECRET)
     _, login = new_token(broker)
     # These clients cannot send the `tokenauth` SCRAM extension that KIP-48 specifies.
-    round_trips(broker.guarded, login, confluent, aiokafka, kcat, martlet)
-    round_trips(broker.guarded, Login("SCRAM-SHA-512", login.user, login.password), confluent, kafka_python)
+    round_trips(broker.sasl_address, login, confluent, aiokafka, kcat, martlet)
+    round_trips(broker.sasl_address, Login("SCRAM-SHA-512", login.user, login.password), confluent, kafka_python)
 
     # Send the extension, as the Java client does.
     first = scram.ScramClient.first_message
@@ -93,23 +93,23 @@ def test_every_client_authenticates_with_a_delegation_token(make_sasl_broker, mo
         return message
 
     monkeypatch.setattr(scram.ScramClient, "first_message", with_extension)
-    kafka_python(broker.guarded, "extension", login)
+    kafka_python(broker.sasl_address, "extension", login)
 
 
 def test_token_create_prints_client_properties(make_sasl_broker, tmp_path):
     broker = make_sasl_broker(SECRET)
-    done = broker.command("token", "create", user="alice", password=PASSWORDS["alice"])
+    result = broker.command("token", "create", user="alice", password=PASSWORDS["alice"])
     file = tmp_path / "job.properties"
-    file.write_bytes(b"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n" + done.stdout)
+    file.write_bytes(b"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n" + result.stdout)
     again = broker.run("token", "create", "--command-config", str(file))
     assert again.returncode != 0 and b"other means than a delegation token" in again.stderr, again
     assert broker.run("topic", "list", "--command-config", str(file)).returncode == 0
     # The owner can still list, renew and expire the token.
     listed = json.loads(broker.command("token", "list", "-o", "json", user="alice", password=PASSWORDS["alice"]).stdout)
     assert [token["owner"] for token in listed] == ["User:alice"]
-    for words in (("renew", "--for", "2h"), ("expire",)):
-        done = broker.command("token", words[0], listed[0]["id"], *words[1:], user="alice", password=PASSWORDS["alice"])
-        assert done.returncode == 0 and listed[0]["id"].encode() in done.stderr, done
+    for args in (("renew", "--for", "2h"), ("expire",)):
+        result = broker.command("token", args[0], listed[0]["id"], *args[1:], user="alice", password=PASSWORDS["alice"])
+        assert result.returncode == 0 and listed[0]["id"].encode() in result.stderr, result
     assert broker.run("topic", "list", "--command-config", str(file)).returncode != 0
 
 
@@ -122,8 +122,8 @@ def test_token_operations_are_authorized(make_sasl_broker):
     assert bob.renew(secret) == (NOT_OWNER, 0) and bob.expire(secret) == (NOT_OWNER, 0)
     listed = broker.command("token", "list", "-o", "json", user="bob", password=PASSWORDS["bob"])
     assert json.loads(listed.stdout) == []
-    done = broker.command("token", "renew", name, user="bob", password=PASSWORDS["bob"])
-    assert done.returncode == 3 and b"there is no token" in done.stderr, done
+    result = broker.command("token", "renew", name, user="bob", password=PASSWORDS["bob"])
+    assert result.returncode == 3 and b"there is no token" in result.stderr, result
     # A renewal cannot extend the token beyond its maximum lifetime.
     assert alice.renew(secret) == (0, end) and alice.renew(secret, 1 << 62) == (0, end)
     assert alice.renew(secret, 60_000)[1] < (time.time() + 61) * 1000
@@ -135,8 +135,8 @@ def test_token_operations_are_authorized(make_sasl_broker):
     assert bob.expire(shared)[0] == 0 and bob.renew(shared) == (NOT_FOUND, 0)
     assert alice.renew(b"x") == (NOT_FOUND, 0) and alice.expire(b"") == (NOT_FOUND, 0)
     # Creating a token on behalf of another user requires permission.
-    done = broker.command("token", "create", "--owner", "alice", user="bob", password=PASSWORDS["bob"])
-    assert done.returncode != 0 and b"may not do this" in done.stderr, done
+    result = broker.command("token", "create", "--owner", "alice", user="bob", password=PASSWORDS["bob"])
+    assert result.returncode != 0 and b"may not do this" in result.stderr, result
 
 
 def test_token_expiry_ends_its_sessions_and_leaves_other_tokens_valid(make_sasl_broker):
@@ -144,25 +144,25 @@ def test_token_expiry_ends_its_sessions_and_leaves_other_tokens_valid(make_sasl_
     alice = Client(broker, "alice")
     _, _, name, secret = alice.create()
     token, login = new_token(broker)
-    martlet(broker.guarded, "t", login)
+    martlet(broker.sasl_address, "t", login)
     ended = broker.metric("martlet_login_sessions_ended_total", "CLIENTS")
     # A connection authenticated with a token is closed when the token expires.
     assert broker.command("token", "expire", token["id"], "--in", "8s", user="alice", password=PASSWORDS["alice"]).returncode == 0
-    client = RawClient(broker.guarded)
+    client = RawClient(broker.sasl_address)
     code, lifetime = client.scram(login.user, login.password)
     assert code == 0 and 0 < lifetime <= 8000
     until(lambda: broker.metric("martlet_login_sessions_ended_total", "CLIENTS") > ended, 30)
     assert not client.metadata()
-    done = broker.command("topic", "list", user=login.user, password=login.password, mechanism="SCRAM-SHA-256")
-    assert done.returncode != 0 and b"the login failed" in done.stderr
+    result = broker.command("topic", "list", user=login.user, password=login.password, mechanism="SCRAM-SHA-256")
+    assert result.returncode != 0 and b"the login failed" in result.stderr
     until(lambda: len(json.loads(broker.command(
         "token", "list", "-o", "json", user="alice", password=PASSWORDS["alice"]).stdout)) == 1, 30)
     # The other token survives a restart.
     broker.stop()
     broker.start()
     assert Client(broker, "alice").renew(secret)[0] == 0
-    done = broker.command("token", "list", user="alice", password=PASSWORDS["alice"])
-    assert name.encode() in done.stdout
+    result = broker.command("token", "list", user="alice", password=PASSWORDS["alice"])
+    assert name.encode() in result.stdout
 
 
 def test_tokens_require_an_authenticated_listener_and_a_secret_key(make_sasl_broker):
@@ -173,5 +173,5 @@ def test_tokens_require_an_authenticated_listener_and_a_secret_key(make_sasl_bro
     broker = make_sasl_broker()
     alice = Client(broker, "alice")
     assert alice.create()[0] == DISABLED and alice.renew(b"x")[0] == DISABLED
-    done = broker.command("token", "list", user="alice", password=PASSWORDS["alice"])
-    assert done.returncode != 0 and b"delegation.token.secret.key" in done.stderr, done
+    result = broker.command("token", "list", user="alice", password=PASSWORDS["alice"])
+    assert result.returncode != 0 and b"delegation.token.secret.key" in result.stderr, result

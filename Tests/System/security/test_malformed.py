@@ -9,7 +9,7 @@ import time
 
 from harness import BINARY, until
 from kafka import KafkaProducer
-from metrics_fixtures import figures
+from metrics_fixtures import read_metrics
 
 COUNT = 400
 GROWTH_KIB_MAX = 48 * 1024
@@ -77,7 +77,7 @@ def test_partial_requests_stay_within_the_request_memory_limit(make_broker):
         if not sent:
             time.sleep(0.05)
     # If the broker stalled during that second, it has yet to read the data that the kernel buffered.
-    held_bytes = until(lambda: (found := figures(broker)["martlet_request_bytes_held"]) > 20_000_000 and found, 60)
+    held_bytes = until(lambda: (found := read_metrics(broker)["martlet_request_bytes_held"]) > 20_000_000 and found, 60)
     # One request per event loop may exceed the limit.
     assert held_bytes < 34_000_000 + 5_000_000 * os.cpu_count()
     assert broker.resident_kib() - before < 100 * 1024
@@ -89,4 +89,4 @@ def test_partial_requests_stay_within_the_request_memory_limit(make_broker):
     large = KafkaProducer(bootstrap_servers=broker.address, max_request_size=6_000_000, batch_size=0)
     assert large.send("t", bytes(5_000_000)).get(timeout=60).offset == 1
     large.close()
-    until(lambda: figures(broker)["martlet_request_bytes_held"] < 100_000)
+    until(lambda: read_metrics(broker)["martlet_request_bytes_held"] < 100_000)

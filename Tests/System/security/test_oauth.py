@@ -13,9 +13,9 @@ from tls_fixtures import certificates  # noqa: F401
 
 @pytest.fixture
 def issuer(tmp_path):
-    folder = tmp_path / "issuer"
-    folder.mkdir()
-    issuer = Issuer(folder)
+    directory = tmp_path / "issuer"
+    directory.mkdir()
+    issuer = Issuer(directory)
     yield issuer
     issuer.close()
 
@@ -23,9 +23,9 @@ def issuer(tmp_path):
 class OAuthBroker(SaslBroker):
     """A broker that accepts OAuth tokens from `issuer`."""
 
-    def __init__(self, folder, issuer, *settings):
+    def __init__(self, directory, issuer, *settings):
         super().__init__(
-            folder, "sasl.enabled.mechanisms=OAUTHBEARER,PLAIN",
+            directory, "sasl.enabled.mechanisms=OAUTHBEARER,PLAIN",
             'listener.name.clients.plain.sasl.jaas.config=PlainLoginModule required user_alice="a" user_bob="b";',
             "listener.name.clients.oauthbearer.sasl.server.callback.handler.class="
             "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
@@ -60,12 +60,12 @@ def test_every_client_authenticates_with_an_oauth_token(make_oauth_broker, issue
     broker = make_oauth_broker()
     login = Login("OAUTHBEARER", token=lambda: issuer.token("alice"))
     # kcat has no way to supply a signed token.
-    round_trips(broker.guarded, login, confluent, kafka_python, aiokafka, martlet)
-    confluent(broker.guarded, "oidc", login, {
+    round_trips(broker.sasl_address, login, confluent, kafka_python, aiokafka, martlet)
+    confluent(broker.sasl_address, "oidc", login, {
         "sasl.oauthbearer.method": "oidc", "sasl.oauthbearer.client.id": "robot",
         "sasl.oauthbearer.client.secret": "robot-secret", "sasl.oauthbearer.scope": "all",
         "sasl.oauthbearer.token.endpoint.url": issuer.token_address})
-    assert issuer.token_address.removeprefix(issuer.address) in issuer.asked
+    assert issuer.token_address.removeprefix(issuer.address) in issuer.requested
     assert broker.metric("martlet_logins_total", 'listener="CLIENTS"', "OAUTHBEARER", "accepted") >= 10
 
 
@@ -81,11 +81,11 @@ def test_cli_supports_every_token_source(make_oauth_broker, issuer, tmp_path):
             own | {f"{client}.id": "robot", f"{client}.secret": "robot-secret"},
             own | {f"{client}.credentials.client.id": "robot", f"{client}.credentials.client.secret": "robot-secret"},
             own | {"sasl.jaas.config": f'{module} required clientId="robot" clientSecret="robot-secret" scope="a b";'}):
-        done = broker.list_topics(properties)
-        assert done.returncode == 0, (properties, done)
+        result = broker.list_topics(properties)
+        assert result.returncode == 0, (properties, result)
     for secret, reason in (({f"{client}.secret": "wrong"}, "status 401"), ({}, "client.secret")):
-        done = broker.list_topics(own | {f"{client}.id": "robot"} | secret)
-        assert done.returncode != 0 and reason in done.stderr, done
+        result = broker.list_topics(own | {f"{client}.id": "robot"} | secret)
+        assert result.returncode != 0 and reason in result.stderr, result
 
 
 def test_client_credentials_can_be_url_encoded(make_oauth_broker, issuer):
@@ -96,14 +96,14 @@ def test_client_credentials_can_be_url_encoded(make_oauth_broker, issuer):
         "sasl.oauthbearer.token.endpoint.url": issuer.token_address, "sasl.oauthbearer.client.id": "ro:bot",
         "sasl.oauthbearer.client.secret": "a+b %41ß"}
     assert broker.list_topics(own).returncode != 0
-    done = broker.list_topics(own | {"sasl.oauthbearer.header.urlencode": "true"})
-    assert done.returncode == 0, done
+    result = broker.list_topics(own | {"sasl.oauthbearer.header.urlencode": "true"})
+    assert result.returncode == 0, result
 
 
 def test_just_expired_token_is_usable_within_the_allowed_clock_skew(make_oauth_broker, issuer):
     """The token is accepted to allow for clock skew, so the connection must not be closed on its first request."""
     broker = make_oauth_broker()
-    client = RawClient(broker.guarded)
+    client = RawClient(broker.sasl_address)
     assert client.sasl_handshake("OAUTHBEARER") == 0
     token = issuer.token("alice", exp=int(time.time()) - 5)
     code, _, lifetime_ms = client.sasl_authenticate(f"n,,\1auth=Bearer {token}\1\1".encode())
@@ -126,8 +126,10 @@ def test_invalid_tokens_are_rejected_and_the_reason_is_logged(make_oauth_broker,
             (issuer.token("alice")[:-8] + "AAAAAAAA", "the signature of the token is wrong")]:
         # The broker logs at most one authentication failure per second, so retry.
         def is_refused(token=token, reason=reason):
-            done = broker.list_with_token(token)
-            assert done.returncode != 0 and "the login failed: Authentication failed: invalid credentials" in done.stderr, done
+            result = broker.list_with_token(token)
+            assert result.returncode != 0 and "the login failed: Authentication failed: invalid credentials" in result.stderr, (
+                result
+            )
             return reason in broker.log.read_text()
 
         until(is_refused, 30, reason)
@@ -163,10 +165,10 @@ def test_issuer_tls_certificate_is_verified(make_oauth_broker, certificates, tmp
         own = {"sasl.oauthbearer.token.endpoint.url": issuer.token_address, "sasl.oauthbearer.client.id": "robot",
                "sasl.oauthbearer.client.secret": "robot-secret"}
         assert broker.list_topics(own | {"https.ca.location": f"{certificates}/ca.pem"}).returncode == 0
-        done = broker.list_topics(own)
-        assert done.returncode != 0 and "certificate" in done.stderr, done
-        done = broker.list_topics(own | {"https.ca.location": f"{certificates}/broker.p12"})
-        assert done.returncode != 0 and "has no certificates in PEM" in done.stderr, done
+        result = broker.list_topics(own)
+        assert result.returncode != 0 and "certificate" in result.stderr, result
+        result = broker.list_topics(own | {"https.ca.location": f"{certificates}/broker.p12"})
+        assert result.returncode != 0 and "has no certificates in PEM" in result.stderr, result
     finally:
         issuer.close()
 
@@ -175,7 +177,7 @@ def test_unsigned_tokens_can_be_enabled_for_testing(make_oauth_broker, issuer):
     broker = make_oauth_broker("martlet.oauthbearer.accept.unsigned=true")
     assert "anybody can log in as any user" in broker.log.read_text()
     kcat = subprocess.run(
-        ["kcat", "-b", broker.guarded, "-L", "-X", "security.protocol=SASL_PLAINTEXT", "-X", "sasl.mechanism=OAUTHBEARER",
+        ["kcat", "-b", broker.sasl_address, "-L", "-X", "security.protocol=SASL_PLAINTEXT", "-X", "sasl.mechanism=OAUTHBEARER",
          "-X", "enable.sasl.oauthbearer.unsecure.jwt=true", "-X", "sasl.oauthbearer.config=principal=alice"],
         capture_output=True, text=True, timeout=60)
     assert kcat.returncode == 0 and "1 brokers" in kcat.stdout, kcat
@@ -192,12 +194,12 @@ def test_unsigned_tokens_can_be_enabled_for_testing(make_oauth_broker, issuer):
     (["listener.name.sasl_plaintext.oauthbearer.sasl.server.callback.handler.class=com.example.Own"], "must be one of"),
 ])
 def test_insecure_oauth_settings_prevent_startup(tmp_path, settings, reason):
-    words = [flag for setting in settings for flag in ("--set", setting)]
-    done = subprocess.run(
+    args = [flag for setting in settings for flag in ("--set", setting)]
+    result = subprocess.run(
         [str(BINARY), "broker", "--set", f"log.dirs={tmp_path}", "--set", "sasl.enabled.mechanisms=OAUTHBEARER", "--set",
-         f"listeners=SASL_PLAINTEXT://127.0.0.1:{free_port()}", *words],
+         f"listeners=SASL_PLAINTEXT://127.0.0.1:{free_port()}", *args],
         capture_output=True, text=True, timeout=60)
-    assert done.returncode == 1 and reason in done.stderr.replace(": is missing", " is missing"), done.stderr
+    assert result.returncode == 1 and reason in result.stderr.replace(": is missing", " is missing"), result.stderr
 
 
 def test_session_expires_unless_the_client_reauthenticates(make_oauth_broker, issuer):
@@ -206,7 +208,7 @@ def test_session_expires_unless_the_client_reauthenticates(make_oauth_broker, is
     def expired_sessions():
         return broker.metric("martlet_login_sessions_ended_total", "CLIENTS")
 
-    silent, other, changed, renewing = (RawClient(broker.guarded) for _ in range(4))
+    silent, other, changed, renewing = (RawClient(broker.sasl_address) for _ in range(4))
     for client in (silent, other, changed, renewing):
         assert client.login("alice", "a") == (0, 3000)
         assert client.metadata()
@@ -214,8 +216,8 @@ def test_session_expires_unless_the_client_reauthenticates(make_oauth_broker, is
     # ILLEGAL_SASL_STATE.
     assert renewing.login("alice", "a") == (0, 3000) and renewing.metadata()
     assert renewing.login("alice", "a")[0] == 34 and renewing.metadata()
-    began = time.monotonic()
-    until(lambda: time.monotonic() - began > 1)
+    started = time.monotonic()
+    until(lambda: time.monotonic() - started > 1)
     assert renewing.login("alice", "a") == (0, 3000) and renewing.metadata()
     # Reauthentication cannot change the principal or the mechanism.
     assert other.login("bob", "b")[0] == 58 and not other.metadata()
@@ -226,19 +228,19 @@ def test_session_expires_unless_the_client_reauthenticates(make_oauth_broker, is
     assert renewing.login("alice", "a") == (0, 3000) and renewing.metadata()
     assert "the client has not logged in again" in broker.log.read_text()
     # An OAuth session lasts until the token expires, plus the allowed clock skew.
-    client = RawClient(broker.guarded)
+    client = RawClient(broker.sasl_address)
     assert client.sasl_handshake("OAUTHBEARER") == 0
-    code, answer, lifetime_ms = client.sasl_authenticate(f"n,,\1auth=Bearer {issuer.token('alice')}\1\1".encode())
-    assert (code, answer) == (0, b"") and 230_000 < lifetime_ms <= 330_000
+    code, response, lifetime_ms = client.sasl_authenticate(f"n,,\1auth=Bearer {issuer.token('alice')}\1\1".encode())
+    assert (code, response) == (0, b"") and 230_000 < lifetime_ms <= 330_000
 
 
 def test_short_session_can_be_renewed_after_half_its_lifetime(make_oauth_broker):
-    client = RawClient(make_oauth_broker("connections.max.reauth.ms=1000").guarded)
+    client = RawClient(make_oauth_broker("connections.max.reauth.ms=1000").sasl_address)
     assert client.login("alice", "a") == (0, 1000)
     for _ in range(3):
         assert client.login("alice", "a") == (0, 1000)
-        began = time.monotonic()
-        until(lambda began=began: time.monotonic() - began > 0.55)
+        started = time.monotonic()
+        until(lambda started=started: time.monotonic() - started > 0.55)
 
 
 def test_long_lived_clients_reauthenticate(make_oauth_broker, issuer):
@@ -246,20 +248,21 @@ def test_long_lived_clients_reauthenticate(make_oauth_broker, issuer):
     # librdkafka reauthenticates when 10% of the session lifetime remains.
     broker = make_oauth_broker("connections.max.reauth.ms=6000")
     settings = {
-        "bootstrap.servers": broker.guarded, "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN",
+        "bootstrap.servers": broker.sasl_address, "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN",
         "sasl.username": "alice", "sasl.password": "a"}
     errors = []
     producer = Producer(settings | {"error_cb": errors.append})
     assert broker.run("topic", "create", "own", properties={key: settings[key] for key in list(settings)[1:]}).returncode == 0
     consumer = subprocess.Popen(
-        [str(BINARY), "consume", "own", "-b", broker.guarded, "--offset", "start", "-X", "security.protocol=SASL_PLAINTEXT", "-X",
+        [str(BINARY), "consume", "own", "-b", broker.sasl_address, "--offset", "start", "-X",
+         "security.protocol=SASL_PLAINTEXT", "-X",
          "sasl.mechanism=PLAIN", "-X", "sasl.username=alice", "-X", "sasl.password=a"],
         stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-    began = time.monotonic()
+    started = time.monotonic()
     count = 0
     accepted = 0
     try:
-        while time.monotonic() - began < 19:
+        while time.monotonic() - started < 19:
             producer.produce("own", b"%d" % count)
             assert producer.flush(30) == 0
             assert int(consumer.stdout.readline()) == count

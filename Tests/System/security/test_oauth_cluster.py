@@ -14,21 +14,23 @@ PASSWORD = "first-secret"
 
 
 class Cluster:
-    def __init__(self, folder, certificates, issuer, controllers):  # noqa: F811
+    def __init__(self, directory, certificates, issuer, controllers):  # noqa: F811
         self.controllers = controllers
-        self.folder, self.issuer, self.trust = folder, issuer, str(certificates / "ca.pem")
+        self.directory, self.issuer, self.trust = directory, issuer, str(certificates / "ca.pem")
         self.ports = {node: free_port() for node in (1, 2, 3)}
         self.address = ",".join(f"127.0.0.1:{port}" for port in self.ports.values())
         self.admin = Login("SCRAM-SHA-512", "admin", PASSWORD, trust=self.trust)
         self.processes = []
         cluster = subprocess.run([str(BINARY), "storage", "random-uuid"], capture_output=True, text=True).stdout.strip()
         for node in self.ports:
-            file = folder / f"{node}.properties"
+            file = directory / f"{node}.properties"
             file.write_text(self.settings(node, certificates))
             subprocess.run(
                 [str(BINARY), "storage", "format", "-t", cluster, "-c", str(file), "--feature", "kraft.version=0",
                  "--add-scram", f"SCRAM-SHA-512=[name=admin,password={PASSWORD}]"], check=True, capture_output=True)
-            self.processes.append(subprocess.Popen([str(BINARY), "broker", str(file)], stderr=open(folder / f"{node}.log", "wb")))
+            self.processes.append(
+                subprocess.Popen([str(BINARY), "broker", str(file)], stderr=open(directory / f"{node}.log", "wb"))
+            )
 
     def settings(self, node, certificates):  # noqa: F811
         voters = ",".join(f"{voter}@127.0.0.1:{port + 1}" for voter, port in self.ports.items())
@@ -56,22 +58,22 @@ connections.max.reauth.ms=4000
 delegation.token.secret.key=one-for-all-nodes
 ssl.keystore.location={certificates}/broker.pem
 ssl.truststore.location={certificates}/ca.pem
-log.dirs={self.folder}/data{node}
+log.dirs={self.directory}/data{node}
 default.replication.factor=3
 offsets.topic.replication.factor=3
 min.insync.replicas=2
 martlet.admin.listener=
 """
 
-    def run(self, *words, **options):
-        done = subprocess.run(
-            [str(BINARY), *words, "-b", self.address, *flags(self.admin.properties())], capture_output=True, text=True, timeout=120,
+    def run(self, *args, **options):
+        result = subprocess.run(
+            [str(BINARY), *args, "-b", self.address, *flags(self.admin.properties())], capture_output=True, text=True, timeout=120,
             **options)
-        assert done.returncode == 0, (done, self.logs()[-3000:])
-        return done.stdout
+        assert result.returncode == 0, (result, self.logs()[-3000:])
+        return result.stdout
 
     def logs(self):
-        return "".join((self.folder / f"{node}.log").read_text() for node in self.ports)
+        return "".join((self.directory / f"{node}.log").read_text() for node in self.ports)
 
     def metric(self, name, *labels):
         lines = [line for line in self.run("cluster", "metrics").splitlines() if f" {name}" in line]
@@ -103,13 +105,13 @@ def test_every_client_authenticates_to_a_cluster_with_inter_node_oauth(cluster):
     token = json.loads(cluster.run("token", "create", "-o", "json"))
     delegated = Login("SCRAM-SHA-512", token["id"], token["secret"], trust=cluster.trust)
     for port in cluster.ports.values():
-        words = [BINARY, "topic", "list", "-b", f"127.0.0.1:{port}", *flags(delegated.properties())]
-        until(lambda words=words: subprocess.run(words, capture_output=True).returncode == 0, 60, "a node lacks the token")
+        args = [BINARY, "topic", "list", "-b", f"127.0.0.1:{port}", *flags(delegated.properties())]
+        until(lambda args=args: subprocess.run(args, capture_output=True).returncode == 0, 60, "a node lacks the token")
     martlet(cluster.address, "delegated", delegated)
     confluent(cluster.address, "delegated-2", delegated)
 
     # The nodes have reauthenticated several times on the same connections, with several different tokens.
-    until(lambda: cluster.issuer.asked.count("/token") > 6)
+    until(lambda: cluster.issuer.requested.count("/token") > 6)
     assert cluster.metric("martlet_logins_total", 'listener="CONTROLLER"', "accepted") > 6
     assert cluster.metric("martlet_login_sessions_ended_total", 'listener="CONTROLLER"') == 0
     assert cluster.metric("martlet_login_sessions_ended_total", 'listener="NODES"') == 0
@@ -166,6 +168,6 @@ def test_password_rotation_while_a_client_is_producing(cluster):
     assert producer.flush(60) == 0 and not problems, problems[:3]
     values = cluster.run("consume", "t", "--offset", "start", "-e", "-f", "%s\\n").split()
     assert sorted(map(int, values)) == list(range(sent))
-    done = subprocess.run(
+    result = subprocess.run(
         [str(BINARY), "topic", "list", "-b", cluster.address, "--timeout", "5s", *flags(login.properties())], capture_output=True)
-    assert done.returncode != 0 and b"the login failed" in done.stderr
+    assert result.returncode != 0 and b"the login failed" in result.stderr

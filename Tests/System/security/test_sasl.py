@@ -13,7 +13,7 @@ from tls_fixtures import certificates  # noqa: F401
 
 
 @pytest.fixture
-def guarded(tmp_path):
+def auth_broker(tmp_path):
     broker = AuthBroker(tmp_path / "data")
     yield broker.start()
     if broker.is_running():
@@ -21,66 +21,66 @@ def guarded(tmp_path):
 
 
 @pytest.mark.parametrize("mechanism", ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"])
-def test_every_client_authenticates_with_a_password(guarded, tmp_path, mechanism):
+def test_every_client_authenticates_with_a_password(auth_broker, tmp_path, mechanism):
     user, password = ("alice", "al=ice, secret") if mechanism == "PLAIN" else ("zoë,=", "a paßword")
     if mechanism != "PLAIN":
         file = tmp_path / "password"
         file.write_text(password + "\r\n", encoding="utf-8-sig")
-        done = guarded.user("create", user, "--password-file", str(file))
-        assert done.returncode == 0, done
+        result = auth_broker.user("create", user, "--password-file", str(file))
+        assert result.returncode == 0, result
     login = Login(mechanism, user, password)
     # kafka-python and aiokafka do not escape the SCRAM user name.
-    round_trips(guarded.guarded, login, *([confluent, kcat, martlet] if mechanism != "PLAIN" else []))
+    round_trips(auth_broker.sasl_address, login, *([confluent, kcat, martlet] if mechanism != "PLAIN" else []))
     if mechanism != "PLAIN":
-        guarded.user("create", "plain=name", "--password-file", str(file))
-        round_trips(guarded.guarded, Login(mechanism, "plain=name", password), kafka_python, aiokafka)
+        auth_broker.user("create", "plain=name", "--password-file", str(file))
+        round_trips(auth_broker.sasl_address, Login(mechanism, "plain=name", password), kafka_python, aiokafka)
 
 
-def test_invalid_or_missing_credentials_are_rejected(guarded):
-    guarded.user("create", "carol", "--password-file", "-", input="right")
+def test_invalid_or_missing_credentials_are_rejected(auth_broker):
+    auth_broker.user("create", "carol", "--password-file", "-", input="right")
     for user, password, mechanism in [
             ("alice", "al=ice", "PLAIN"), ("alice", "al=ice, secret2", "PLAIN"), ("nobody", "x", "PLAIN"),
             ("carol", "wrong", "SCRAM-SHA-256"), ("nobody", "right", "SCRAM-SHA-512"),
             ("alice", "al=ice, secret", "SCRAM-SHA-512")]:
-        done = guarded.command("topic", "list", user=user, password=password, mechanism=mechanism)
-        assert done.returncode != 0 and b"the login failed" in done.stderr, (user, done)
+        result = auth_broker.command("topic", "list", user=user, password=password, mechanism=mechanism)
+        assert result.returncode != 0 and b"the login failed" in result.stderr, (user, result)
     # An authentication failure is not retried, however long --wait is.
-    waiting = guarded.command("cluster", "health", "--wait", "10m", "--timeout", "1s", user="nobody", password="x")
+    waiting = auth_broker.command("cluster", "health", "--wait", "10m", "--timeout", "1s", user="nobody", password="x")
     assert waiting.returncode == 4 and b"the login failed" in waiting.stderr, waiting
-    log = guarded.log.read_text()
+    log = auth_broker.log.read_text()
     assert "refused a login" in log and "al=ice" not in log and "right" not in log
     # Try a client that does not authenticate, and one that starts a large request before authenticating.
-    done = subprocess.run(
-        [str(BINARY), "topic", "list", "-b", guarded.guarded, "--timeout", "2s"], capture_output=True, timeout=60)
-    assert done.returncode == 5
-    host, port = guarded.guarded.split(":")
+    result = subprocess.run(
+        [str(BINARY), "topic", "list", "-b", auth_broker.sasl_address, "--timeout", "2s"], capture_output=True, timeout=60)
+    assert result.returncode == 5
+    host, port = auth_broker.sasl_address.split(":")
     with socket.create_connection((host, int(port))) as flood:
         flood.sendall((1 << 20).to_bytes(4, "big"))
         assert flood.recv(1) == b""
 
 
-def test_create_update_and_delete_scram_users(guarded):
-    first = guarded.user("create", "dora").stdout.strip()
-    second = guarded.user("create", "dora").stdout.strip()
+def test_create_update_and_delete_scram_users(auth_broker):
+    first = auth_broker.user("create", "dora").stdout.strip()
+    second = auth_broker.user("create", "dora").stdout.strip()
     assert len(first) == 24 and first != second
-    listed = json.loads(guarded.user("list", "-o", "json").stdout)
+    listed = json.loads(auth_broker.user("list", "-o", "json").stdout)
     assert listed == [{"user": "dora", "mechanism": f"SCRAM-SHA-{bits}", "iterations": 8192} for bits in (256, 512)]
-    assert guarded.command("topic", "list", user="dora", password=first, mechanism="SCRAM-SHA-512").returncode != 0
-    assert guarded.command("topic", "list", user="dora", password=second, mechanism="SCRAM-SHA-512").returncode == 0
-    guarded.stop()
-    guarded.start()
-    assert guarded.command("topic", "list", user="dora", password=second, mechanism="SCRAM-SHA-256").returncode == 0
-    assert guarded.user("delete", "dora").returncode == 0
-    assert guarded.user("delete", "dora").returncode == 3
-    assert guarded.command("topic", "list", user="dora", password=second, mechanism="SCRAM-SHA-256").returncode != 0
+    assert auth_broker.command("topic", "list", user="dora", password=first, mechanism="SCRAM-SHA-512").returncode != 0
+    assert auth_broker.command("topic", "list", user="dora", password=second, mechanism="SCRAM-SHA-512").returncode == 0
+    auth_broker.stop()
+    auth_broker.start()
+    assert auth_broker.command("topic", "list", user="dora", password=second, mechanism="SCRAM-SHA-256").returncode == 0
+    assert auth_broker.user("delete", "dora").returncode == 0
+    assert auth_broker.user("delete", "dora").returncode == 3
+    assert auth_broker.command("topic", "list", user="dora", password=second, mechanism="SCRAM-SHA-256").returncode != 0
 
 
-def test_idle_unauthenticated_connection_is_closed(guarded):
-    host, port = guarded.guarded.split(":")
+def test_idle_unauthenticated_connection_is_closed(auth_broker):
+    host, port = auth_broker.sasl_address.split(":")
     with socket.create_connection((host, int(port))) as silent:
-        began = time.monotonic()
+        started = time.monotonic()
         silent.settimeout(60)
-        assert silent.recv(1) == b"" and time.monotonic() - began > 5
+        assert silent.recv(1) == b"" and time.monotonic() - started > 5
 
 
 @pytest.mark.parametrize("settings, reason", [
@@ -92,12 +92,12 @@ def test_idle_unauthenticated_connection_is_closed(guarded):
       "org.apache.kafka.common.security.scram.ScramLoginModule required;"], "PLAIN needs PlainLoginModule"),
 ])
 def test_invalid_sasl_settings_prevent_startup(tmp_path, settings, reason):
-    words = [flag for setting in settings for flag in ("--set", setting)]
-    done = subprocess.run(
+    args = [flag for setting in settings for flag in ("--set", setting)]
+    result = subprocess.run(
         [str(BINARY), "broker", "--set", f"log.dirs={tmp_path}", "--set",
-         f"listeners=SASL_PLAINTEXT://127.0.0.1:{free_port()}", *words],
+         f"listeners=SASL_PLAINTEXT://127.0.0.1:{free_port()}", *args],
         capture_output=True, text=True, timeout=60)
-    assert done.returncode == 1 and reason in done.stderr, done.stderr
+    assert result.returncode == 1 and reason in result.stderr, result.stderr
 
 
 @pytest.mark.parametrize("mechanism", ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"])
@@ -118,10 +118,10 @@ def test_sasl_settings_can_be_added_after_formatting_storage(tmp_path, mechanism
     file = tmp_path / "kafka.properties"
     file.write_text("\n".join(lines) + "\n")
     first = ["--add-scram", f"{mechanism}=[name=alice,password=alice-secret]"] if mechanism != "PLAIN" else []
-    done = subprocess.run(
+    result = subprocess.run(
         [str(BINARY), "storage", "format", "--standalone", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", str(file), *first],
         capture_output=True, text=True, timeout=60)
-    assert done.returncode == 0 and "the node will not start yet: sasl.enabled.mechanisms" in done.stderr, done
+    assert result.returncode == 0 and "the node will not start yet: sasl.enabled.mechanisms" in result.stderr, result
     # The broker does not start without the mechanisms.
     assert subprocess.run([str(BINARY), "broker", str(file)], capture_output=True, timeout=60).returncode == 1
     file.write_text("\n".join([
@@ -160,10 +160,10 @@ sasl.mechanism=SCRAM-SHA-512
 sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="admin" password="admin-secret";
 """)
 
-    def martlet(*words, **options):
+    def martlet(*args, **options):
         addresses = ",".join(f"127.0.0.1:{port}" for port in ports.values())
         return subprocess.run(
-            [str(BINARY), *words, "-b", addresses], capture_output=True, check=True, timeout=120,
+            [str(BINARY), *args, "-b", addresses], capture_output=True, check=True, timeout=120,
             env=os.environ | {"MARTLET_CONFIG": str(client)}, **options).stdout
 
     nodes = []

@@ -30,13 +30,13 @@ def steps():
 class Cluster:
     """Three nodes with separate loopback addresses, which replace the documented host names."""
 
-    def __init__(self, folder, certificates):  # noqa: F811
-        self.folder, self.certificates = folder, certificates
+    def __init__(self, directory, certificates):  # noqa: F811
+        self.directory, self.certificates = directory, certificates
         self.ports = {f"909{last}": str(free_port()) for last in range(2, 7)}
         self.settings = {node: {} for node in NODES}
         self.processes = {}
         for node in NODES:
-            sign(folder, certificates, f"node{node}", f"/CN=kafka-{node}", names=f"IP:127.0.0.{node}")
+            sign(directory, certificates, f"node{node}", f"/CN=kafka-{node}", names=f"IP:127.0.0.{node}")
         self.id = subprocess.run([str(BINARY), "storage", "random-uuid"], capture_output=True, text=True).stdout.strip()
 
     def substitute(self, text):
@@ -48,17 +48,18 @@ class Cluster:
         for key, value in step.items():
             if "kafka-2" not in value:
                 value = value.replace("kafka-1", f"kafka-{node}")
-            value = value.replace("/etc/martlet/node.pem", str(self.folder / f"node{node}.pem"))
+            value = value.replace("/etc/martlet/node.pem", str(self.directory / f"node{node}.pem"))
             self.settings[node][key] = self.substitute(value)
 
     def start(self, node):
         base = {
-            "process.roles": "broker,controller", "node.id": node, "cluster.id": self.id, "log.dirs": self.folder / f"data{node}",
+            "process.roles": "broker,controller", "node.id": node, "cluster.id": self.id,
+            "log.dirs": self.directory / f"data{node}",
             "default.replication.factor": 3, "min.insync.replicas": 2, "offsets.topic.replication.factor": 3,
             "martlet.admin.listener": ""}
-        file = self.folder / f"{node}.properties"
+        file = self.directory / f"{node}.properties"
         file.write_text("".join(f"{key}={value}\n" for key, value in (base | self.settings[node]).items()))
-        with open(self.folder / f"{node}.log", "ab") as log:
+        with open(self.directory / f"{node}.log", "ab") as log:
             self.processes[node] = subprocess.Popen([str(BINARY), "broker", str(file)], stderr=log, stdin=subprocess.DEVNULL)
 
     def stop(self, node):
@@ -66,7 +67,7 @@ class Cluster:
         assert self.processes[node].wait(timeout=60) == 0, self.log(node)
 
     def log(self, node):
-        return (self.folder / f"{node}.log").read_text()
+        return (self.directory / f"{node}.log").read_text()
 
     def addresses(self, port):
         return ",".join(f"127.0.0.{node}:{self.ports[port]}" for node in NODES)
@@ -74,11 +75,11 @@ class Cluster:
     def run(self, commands):
         """Runs documented commands as a user with saved CLI profiles."""
         kept = {key: value for key, value in os.environ.items() if not key.startswith(("MARTLET_", "XDG_"))}
-        done = subprocess.run(
+        result = subprocess.run(
             ["bash", "-euo", "pipefail", "-c", f"martlet() {{ {BINARY} \"$@\"; }}\n{self.substitute(commands)}"],
-            capture_output=True, text=True, timeout=180, cwd=self.folder, env=kept | {"HOME": str(self.folder)})
-        assert done.returncode == 0, done
-        return done.stdout
+            capture_output=True, text=True, timeout=180, cwd=self.directory, env=kept | {"HOME": str(self.directory)})
+        assert result.returncode == 0, result
+        return result.stdout
 
     def apply_step(self, step):
         """Applies a step with a rolling restart, waiting for a healthy cluster after each node."""
@@ -178,14 +179,14 @@ def test_plaintext_cluster_migrates_to_tls_sasl_and_acls_under_load(secured):
         secured.apply_step(others[2])
         sasl = tls | {"bootstrap.servers": secured.addresses("9096"), "security.protocol": "SASL_SSL",
                         "sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "shop",
-                        "sasl.password": (secured.folder / "shop.password").read_text().strip()}
+                        "sasl.password": (secured.directory / "shop.password").read_text().strip()}
         load.reconfigure(sasl)
         secured.apply_step(others[3])
         secured.apply_step(others[4])
 
         # Rotate the certificates and the client credentials.
         for node in NODES:
-            new = sign(secured.folder, secured.certificates, f"new{node}", f"/CN=kafka-{node}", names=f"IP:127.0.0.{node}")
+            new = sign(secured.directory, secured.certificates, f"new{node}", f"/CN=kafka-{node}", names=f"IP:127.0.0.{node}")
             for name in ("clients", "brokers", "controllers"):
                 secured.run(f"martlet cluster set --node {node} listener.name.{name}.ssl.keystore.location={new}")
         second = secured.run("""

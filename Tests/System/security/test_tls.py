@@ -21,8 +21,8 @@ def test_large_records_round_trip_unchanged(make_tls_broker):
     broker = make_tls_broker()
     text = b"\n".join(os.urandom(50_000).hex().encode() for _ in range(300)) + b"\n"
     assert broker.martlet("produce", "large", input=text).returncode == 0
-    done = broker.martlet("consume", "large", "--offset", "start", "-e", "-f", "%s\\n")
-    assert done.stdout == text
+    result = broker.martlet("consume", "large", "--offset", "start", "-e", "-f", "%s\\n")
+    assert result.stdout == text
 
 
 def test_client_without_a_required_certificate_is_rejected(make_tls_broker, certificates):
@@ -33,8 +33,8 @@ def test_client_without_a_required_certificate_is_rejected(make_tls_broker, cert
             [f"ssl.keystore.location={certificates}/client.pem"],
             [f"ssl.keystore.location={certificates}/client.p12", f"ssl.keystore.password={PASSWORD}"],
             [f"ssl.certificate.location={certificates}/client.crt", f"ssl.key.location={certificates}/client.key"]):
-        done = broker.martlet("topic", "list", properties=properties)
-        assert done.returncode == 0, done
+        result = broker.martlet("topic", "list", properties=properties)
+        assert result.returncode == 0, result
     assert "a client could not begin an encrypted connection" in broker.log.read_text()
 
 
@@ -64,11 +64,11 @@ ssl.truststore.type=PEM\r
 ssl.truststore.location={broker.trust}\r
 key.deserializer=org.apache.kafka.common.serialization.StringDeserializer\r
 """.encode("utf-16"))
-    for words in (["--command-config", str(file)], []):
-        done = subprocess.run(
-            [str(BINARY), "topic", "list", "-b", broker.secure, *words], capture_output=True,
-            env=os.environ | {"MARTLET_CONFIG": "" if words else str(file)})
-        assert done.returncode == 0, done
+    for args in (["--command-config", str(file)], []):
+        result = subprocess.run(
+            [str(BINARY), "topic", "list", "-b", broker.secure, *args], capture_output=True,
+            env=os.environ | {"MARTLET_CONFIG": "" if args else str(file)})
+        assert result.returncode == 0, result
 
 
 def test_common_keystore_formats_are_accepted(starts, certificates, tmp_path):
@@ -109,10 +109,10 @@ def test_cluster_nodes_communicate_over_tls(tmp_path, certificates):
     client.write_text(
         f"security.protocol=SSL\nssl.truststore.location={certificates}/ca.pem\nssl.keystore.location={certificates}/client.pem\n")
 
-    def martlet(*words, **options):
+    def martlet(*args, **options):
         addresses = ",".join(f"127.0.0.1:{port}" for port in ports.values())
         return subprocess.run(
-            [str(BINARY), *words, "-b", addresses, "--command-config", str(client)], capture_output=True, check=True, timeout=120,
+            [str(BINARY), *args, "-b", addresses, "--command-config", str(client)], capture_output=True, check=True, timeout=120,
             **options).stdout
 
     try:
@@ -151,17 +151,17 @@ min.insync.replicas=2
 
 
 def test_every_command_in_the_security_docs_runs(tmp_path):
-    done = run("security", tmp_path, "localhost:30993", tmp_path, page="Docs/security.md",
+    result = run("security", tmp_path, "localhost:30993", tmp_path, page="Docs/security.md",
                before="unset MARTLET_BROKERS; export XDG_CONFIG_HOME=$PWD/config\n"
                       "trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT")
-    assert done.stdout.count("hello") == 2
+    assert result.stdout.count("hello") == 2
 
 
 def test_every_command_for_a_secured_cluster_runs(tmp_path):
-    done = run("nodes", tmp_path, "", tmp_path, page="Docs/security.md",
+    result = run("nodes", tmp_path, "", tmp_path, page="Docs/security.md",
                before="unset MARTLET_BROKERS MARTLET_CONFIG; export XDG_CONFIG_HOME=$PWD/config\n"
                       "trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT")
-    assert "two pears" in done.stdout and "not allowed" in done.stdout
+    assert "two pears" in result.stdout and "not allowed" in result.stdout
 
 
 def test_certificates_are_reloaded_without_interrupting_clients(make_tls_broker, certificates, tmp_path):
@@ -215,7 +215,7 @@ def test_idle_or_flooding_connections_are_closed_before_authentication(make_tls_
             pass
         return True
 
-    began = time.monotonic()
+    started = time.monotonic()
     silent, half = connect(), connect()
     # Send the first bytes of a handshake, and never finish it.
     half.sendall(bytes.fromhex("160301020001"))
@@ -234,7 +234,7 @@ def test_idle_or_flooding_connections_are_closed_before_authentication(make_tls_
             flood.sendall((1 << 20).to_bytes(4, "big"))
             assert is_closed(flood)
     waiting = [silent, half] + ([logged_in] if protocol == "SASL_SSL" else [])
-    assert all(is_closed(connection) for connection in waiting) and time.monotonic() - began > 5
+    assert all(is_closed(connection) for connection in waiting) and time.monotonic() - started > 5
     if protocol == "SSL":
         # A connection that needs no SASL authentication may stay idle.
         logged_in.sendall(bytes.fromhex("0000000a" "0012" "0000" "00000007" "0000"))
@@ -304,12 +304,12 @@ def test_openssl_is_not_cleaned_up_at_exit_while_event_loops_use_it(make_tls_bro
     environment = os.environ | {"LD_PRELOAD": str(shim)}
     assert b"libcrypto" in subprocess.run(["openssl", "ciphers"], env=environment, capture_output=True).stderr
     secured = make_tls_broker()
-    done = secured.martlet("topic", "list", env=environment)
-    assert done.returncode == 0 and b"libcrypto" not in done.stderr
+    result = secured.martlet("topic", "list", env=environment)
+    assert result.returncode == 0 and b"libcrypto" not in result.stderr
     # libcurl may be the first to load OpenSSL.
     issuer = (f"token.endpoint.url=http://127.0.0.1:{free_port()}", "client.id=a", "client.secret=b")
     login = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=OAUTHBEARER", *(f"sasl.oauthbearer.{each}" for each in issuer)]
-    done = subprocess.run(
+    result = subprocess.run(
         [BINARY, "topic", "list", "-b", secured.address, "--timeout", "1s", *(flag for each in login for flag in ("-X", each))],
         env=environment, capture_output=True, timeout=60)
-    assert b"there is no token" in done.stderr and b"libcrypto" not in done.stderr
+    assert b"there is no token" in result.stderr and b"libcrypto" not in result.stderr

@@ -23,14 +23,14 @@ VALUES = [b"%d" % number for number in range(300)]
 class Nodes:
     """Nodes with one-way and mutual TLS listeners for clients, and separate inter-broker and controller listeners."""
 
-    def __init__(self, folder, certificates, count):  # noqa: F811
+    def __init__(self, directory, certificates, count):  # noqa: F811
         ports = {name: [free_port() for _ in range(count)] for name in ("OPEN", "MUTUAL", "NODES", "CONTROLLER")}
         self.addresses = {name: ",".join(f"localhost:{port}" for port in found) for name, found in ports.items()}
         cluster = subprocess.run([str(BINARY), "storage", "random-uuid"], capture_output=True, text=True).stdout.strip()
         self.count = count
         self.processes = []
         for number in range(count):
-            file = folder / f"{number + 1}.properties"
+            file = directory / f"{number + 1}.properties"
             file.write_text(f"""\
 process.roles=broker,controller
 node.id={number + 1}
@@ -44,26 +44,26 @@ ssl.keystore.location={certificates}/broker.pem
 ssl.truststore.location={certificates}/ca.pem
 ssl.client.auth=required
 listener.name.open.ssl.client.auth=none
-log.dirs={folder}/data{number + 1}
+log.dirs={directory}/data{number + 1}
 default.replication.factor={count}
 min.insync.replicas={min(count, 2)}
 offsets.topic.replication.factor={count}
 martlet.admin.listener=
 """)
             self.processes.append(subprocess.Popen(
-                [str(BINARY), "broker", str(file)], stderr=open(folder / f"{number + 1}.log", "wb"), stdin=subprocess.DEVNULL))
+                [str(BINARY), "broker", str(file)], stderr=open(directory / f"{number + 1}.log", "wb"), stdin=subprocess.DEVNULL))
 
 
 @pytest.fixture(scope="module", params=[1, 3], ids=["lone", "three"])
 def secured_nodes(request, tmp_path_factory, certificates):  # noqa: F811
-    made = Nodes(tmp_path_factory.mktemp("nodes"), certificates, request.param)
+    created = Nodes(tmp_path_factory.mktemp("nodes"), certificates, request.param)
     try:
         subprocess.run(
-            [str(BINARY), "cluster", "health", "--wait", "1m", "-b", made.addresses["OPEN"], "-X", "security.protocol=SSL", "-X",
+            [str(BINARY), "cluster", "health", "--wait", "1m", "-b", created.addresses["OPEN"], "-X", "security.protocol=SSL", "-X",
              f"ssl.ca.location={certificates}/ca.pem"], check=True, capture_output=True, timeout=120)
-        yield made
+        yield created
     finally:
-        for process in made.processes:
+        for process in created.processes:
             process.kill()
             process.wait()
 
@@ -111,8 +111,8 @@ def test_kcat(librdkafka):
     kcat = ["kcat", "-t", "kcat", *[flag for key, value in librdkafka.items() for flag in ("-X", f"{key}={value}")]]
     before = subprocess.run([*kcat, "-C", "-e", "-q"], capture_output=True, timeout=60).stdout.splitlines()
     subprocess.run([*kcat, "-P"], input=b"\n".join(VALUES), check=True, capture_output=True, timeout=60)
-    done = subprocess.run([*kcat, "-C", "-e", "-q"], check=True, capture_output=True, timeout=60)
-    assert sorted(done.stdout.splitlines()) == sorted(before + VALUES)
+    result = subprocess.run([*kcat, "-C", "-e", "-q"], check=True, capture_output=True, timeout=60)
+    assert sorted(result.stdout.splitlines()) == sorted(before + VALUES)
     assert b'topic "kcat"' in subprocess.run([*kcat, "-L"], check=True, capture_output=True, timeout=60).stdout
 
 

@@ -29,12 +29,12 @@ def values(address, topic):
 
 
 def leader(address, topic):
-    said = json.loads(martlet("topic", "describe", topic, "-o", "json", "-b", address).stdout)
-    return said[0]["partitions"][0]["leader"]
+    description = json.loads(martlet("topic", "describe", topic, "-o", "json", "-b", address).stdout)
+    return description[0]["partitions"][0]["leader"]
 
 
 def recovery_points(broker):
-    path = broker.folder / "recovery-point-offset-checkpoint"
+    path = broker.directory / "recovery-point-offset-checkpoint"
     return path.read_text().splitlines() if path.exists() else []
 
 
@@ -51,26 +51,26 @@ def test_corrupt_log_is_reported_and_repaired(make_broker):
     broker = make_broker("log.durability=fsync", "log.flush.offset.checkpoint.interval.ms=50")
     names = [f"t{number:02}" for number in range(TOPICS)]
     admin = AdminClient({"bootstrap.servers": broker.address})
-    for made in admin.create_topics([NewTopic(name, 1, 1) for name in names]).values():
-        made.result(timeout=30)
+    for created in admin.create_topics([NewTopic(name, 1, 1) for name in names]).values():
+        created.result(timeout=30)
     for name in names:
         fill(broker.address, name, 3)
     until(lambda: all(f"{name} 0 3" in recovery_points(broker) for name in names))
     broker.kill()
     for name in names[1:]:
-        flip_bit(broker.folder / f"{name}-0" / f"{0:020}.log", 100)
+        flip_bit(broker.directory / f"{name}-0" / f"{0:020}.log", 100)
     broker.start()
     until(lambda: leader(broker.address, names[-1]) == -1)
     health = martlet("cluster", "health", "-b", broker.address)
     assert health.returncode == 11, health.stdout
     assert leader(broker.address, names[0]) == 1 and len(values(broker.address, names[0])) == 3
-    said = broker.log.read_text()
+    description = broker.log.read_text()
     for name in names[1:]:
-        (line,) = [line for line in said.splitlines() if "quarantined" in line and f"{name}-0" in line]
-        assert "offset 0" in line and f"martlet log repair {broker.folder}" in line
+        (line,) = [line for line in description.splitlines() if "quarantined" in line and f"{name}-0" in line]
+        assert "offset 0" in line and f"martlet log repair {broker.directory}" in line
     broker.stop()
-    done = martlet("log", "repair", str(broker.folder), "--drop-damaged", "--execute")
-    assert done.returncode == 0, done.stdout + done.stderr
+    result = martlet("log", "repair", str(broker.directory), "--drop-damaged", "--execute")
+    assert result.returncode == 0, result.stdout + result.stderr
     broker.start()
     until(lambda: all(leader(broker.address, name) == 1 for name in names))
     for name in names[1:]:
@@ -86,11 +86,11 @@ def test_quarantined_log_is_deleted_with_its_topic(make_broker):
     fill(broker.address, "t", 3)
     until(lambda: "t 0 3" in recovery_points(broker))
     broker.kill()
-    flip_bit(broker.folder / "t-0" / f"{0:020}.log", 100)
+    flip_bit(broker.directory / "t-0" / f"{0:020}.log", 100)
     broker.start()
     until(lambda: leader(broker.address, "t") == -1)
     admin.delete_topics(["t"])["t"].result(timeout=30)
-    until(lambda: not (broker.folder / "t-0").exists())
+    until(lambda: not (broker.directory / "t-0").exists())
     admin.create_topics([NewTopic("t", 1, 1)])["t"].result(timeout=30)
     fill(broker.address, "t", 1)
     for end in broker.stop, broker.kill:
@@ -105,8 +105,8 @@ def test_corrupt_sealed_segment_is_not_truncated_after_a_crash(make_broker):
     admin = AdminClient({"bootstrap.servers": broker.address})
     admin.create_topics([NewTopic("t", 1, 1, config={"internal.segment.bytes": "2000"})])["t"].result(timeout=30)
     fill(broker.address, "t", 100)
-    folder = broker.folder / "t-0"
-    segments = sorted(folder.glob("*.log"))
+    directory = broker.directory / "t-0"
+    segments = sorted(directory.glob("*.log"))
     assert len(segments) > 3
     # Rolled segments are soon fsynced and covered by the recovery point checkpoint.
     until(lambda: f"t 0 {int(segments[-1].stem)}" in recovery_points(broker))
@@ -114,7 +114,7 @@ def test_corrupt_sealed_segment_is_not_truncated_after_a_crash(make_broker):
     flip_bit(segments[-2], 100)
     broker.start()
     until(lambda: leader(broker.address, "t") == -1)
-    assert sorted(folder.glob("*.log")) == segments
+    assert sorted(directory.glob("*.log")) == segments
     assert "offset" in next(line for line in broker.log.read_text().splitlines() if "quarantined" in line)
 
 
@@ -127,12 +127,12 @@ def test_consumer_exits_with_an_error_at_a_corrupt_batch(make_broker):
         producer.flush(30)
     broker.stop()
     # Corrupt the second batch of a sealed segment.
-    log = broker.folder / "t-0" / f"{0:020}.log"
+    log = broker.directory / "t-0" / f"{0:020}.log"
     flip_bit(log, log.stat().st_size // 2 + 300)
     broker.start()
-    done = martlet("consume", "t", "-e", "-b", broker.address)
-    assert done.returncode == 1 and len(done.stdout.splitlines()) == 1
-    assert "CORRUPT_MESSAGE" in done.stderr and "t-0" in done.stderr
+    result = martlet("consume", "t", "-e", "-b", broker.address)
+    assert result.returncode == 1 and len(result.stdout.splitlines()) == 1
+    assert "CORRUPT_MESSAGE" in result.stderr and "t-0" in result.stderr
 
 
 CHECKPOINTS = [
@@ -145,20 +145,20 @@ CHECKPOINTS = [
 def test_node_starts_despite_unreadable_checkpoint_files(make_broker, end):
     broker = make_broker("replica.high.watermark.checkpoint.interval.ms=50")
     admin = AdminClient({"bootstrap.servers": broker.address})
-    for made in admin.create_topics([NewTopic("t", 1, 1), NewTopic("u", 1, 1)]).values():
-        made.result(timeout=30)
+    for created in admin.create_topics([NewTopic("t", 1, 1), NewTopic("u", 1, 1)]).values():
+        created.result(timeout=30)
     for topic in ("t", "u"):
         fill(broker.address, topic, 5)
     getattr(broker, end)()
     for name in CHECKPOINTS:
-        (broker.folder / name).write_text("0\n1\nt 0")
+        (broker.directory / name).write_text("0\n1\nt 0")
     broker.start()
     assert [len(values(broker.address, topic)) for topic in ("t", "u")] == [5, 5]
-    said = broker.log.read_text()
+    description = broker.log.read_text()
     for name in CHECKPOINTS:
-        kept = broker.folder / f"{name}.damaged"
+        kept = broker.directory / f"{name}.damaged"
         assert kept.read_text() == "0\n1\nt 0"
-        (line,) = [line for line in said.splitlines() if f"file={broker.folder / name} " in line]
+        (line,) = [line for line in description.splitlines() if f"file={broker.directory / name} " in line]
         assert " ERROR log " in line and f"kept={kept}" in line
     assert martlet("cluster", "health", "-b", broker.address).returncode == 0
     fill(broker.address, "t", 1)
@@ -173,12 +173,12 @@ def test_lost_records_are_reported_even_if_recovery_points_are_also_lost(make_br
     admin = AdminClient({"bootstrap.servers": broker.address})
     admin.create_topics([NewTopic("t", 1, 1)])["t"].result(30)
     fill(broker.address, "t", 5)
-    marks = broker.folder / "replication-offset-checkpoint"
+    marks = broker.directory / "replication-offset-checkpoint"
     until(lambda: marks.exists() and "t 0 5" in marks.read_text().splitlines())
     broker.kill()
-    log = broker.folder / "t-0" / f"{0:020}.log"
+    log = broker.directory / "t-0" / f"{0:020}.log"
     log.write_bytes(log.read_bytes()[:-10])
-    (broker.folder / "recovery-point-offset-checkpoint").write_bytes(b"")
+    (broker.directory / "recovery-point-offset-checkpoint").write_bytes(b"")
     broker.start()
     assert len(values(broker.address, "t")) == 4
     assert "offsets=4-4" in broker.log.read_text()

@@ -69,10 +69,10 @@ def test_no_acknowledged_record_is_lost_or_duplicated(make_broker):
     for _ in range(ROUNDS):
         time.sleep(rng.uniform(0.05, 0.6))  # randomizes the moment of the kill
         broker.kill()
-        began = time.monotonic()
+        started = time.monotonic()
         broker.start()
         wait_until_responsive(broker)
-        slowest = max(slowest, time.monotonic() - began)
+        slowest = max(slowest, time.monotonic() - started)
     for producer in producers:
         producer.stop()
     records = read_all(broker.address, "t", PRODUCERS)

@@ -16,8 +16,8 @@ import recorded
 from clients import CLIENTS, CODECS, KcatClient, record
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
 from harness import BINARY, until
-from kafka_folders_fixtures import SETTINGS as KAFKA_SETTINGS
-from kafka_folders_fixtures import header_pairs, open_once, plain, read_partition
+from kafka_log_dirs_fixtures import SETTINGS as KAFKA_SETTINGS
+from kafka_log_dirs_fixtures import header_pairs, open_once, plain, read_partition
 
 DUMPED = {"log", "index", "timeindex", "txnindex", "snapshot"}
 METADATA = "__cluster_metadata"
@@ -93,9 +93,9 @@ def expected_lines(kind, content):
 
 
 def dumped_lines(path):
-    done = subprocess.run([BINARY, "offsets", "--segment", path, "--records", "-o", "json"], capture_output=True)
-    assert done.returncode == 0 and done.stderr == b"", (path, done.stderr)
-    lines = [json.loads(line) for line in done.stdout.splitlines()]
+    result = subprocess.run([BINARY, "offsets", "--segment", path, "--records", "-o", "json"], capture_output=True)
+    assert result.returncode == 0 and result.stderr == b"", (path, result.stderr)
+    lines = [json.loads(line) for line in result.stdout.splitlines()]
     for line in lines:
         if "keySize" in line:
             line["time"] = line.pop("CreateTime" if "CreateTime" in line else "LogAppendTime")
@@ -116,13 +116,13 @@ def undeleted(path, scratch):
     return copies / path.stem
 
 
-def compare_every_file(folder, scratch):
-    """Reads each file under `folder` with both readers.
+def compare_every_file(directory, scratch):
+    """Reads each file under `directory` with both readers.
 
     Returns the number of files of each kind, and each file's contents according to the reference reader.
     """
     counts, contents = {}, {}
-    for path in sorted(path for path in folder.rglob("*") if not path.is_dir()):
+    for path in sorted(path for path in directory.rglob("*") if not path.is_dir()):
         kind = data_files.kind_of(path.name)
         assert kind is not None, f"the reader does not know {path}"
         counts[kind] = counts.get(kind, 0) + 1
@@ -143,9 +143,9 @@ def compare_every_file(folder, scratch):
 class Partition:
     """A partition directory and its segments."""
 
-    def __init__(self, folder, contents):
-        self.folder = folder
-        self.files = {path.name: content for path, content in contents.items() if path.parent == folder}
+    def __init__(self, directory, contents):
+        self.directory = directory
+        self.files = {path.name: content for path, content in contents.items() if path.parent == directory}
         self.segments = {data_files.base_of(name): content for name, content in sorted(self.files.items())
                          if name.endswith(".log")}
         self.batches = [batch for batches in self.segments.values() for batch in batches]
@@ -166,8 +166,8 @@ class Partition:
 
 
 def check_segments(partition):
-    borders = [*partition.segments, partition.end + 1]
-    for (base, batches), following in zip(partition.segments.items(), borders[1:]):
+    boundaries = [*partition.segments, partition.end + 1]
+    for (base, batches), following in zip(partition.segments.items(), boundaries[1:]):
         assert all(base <= batch.base_offset and batch.last_offset < following for batch in batches), base
         for batch in batches:
             times = [entry.timestamp for entry in batch.records]
@@ -189,31 +189,31 @@ def check_indexes(partition, interval=None):
     assert set(partition.of_kind(".index")) == set(partition.of_kind(".timeindex")) == set(partition.segments)
     for base, batches in partition.segments.items():
         index, time_index = partition.of_kind(".index")[base], partition.of_kind(".timeindex")[base]
-        place = partition.folder.name, base
+        location = partition.directory.name, base
         at = {(batch.last_offset, batch.position): number for number, batch in enumerate(batches)}
         peaks = running_max_timestamps(batches)
-        assert all(entry in at for entry in index), place
-        assert all(entry in peaks for entry in time_index), place
+        assert all(entry in at for entry in index), location
+        assert all(entry in peaks for entry in time_index), location
         for entry in index + [key for key in list(at)[-1:]]:
             peak = peaks[at[entry]]
-            assert peak[0] == -1 or peak in time_index, (place, entry)
+            assert peak[0] == -1 or peak in time_index, (location, entry)
         if interval is not None:
             due, last = [], 0
             for batch in batches:
                 if batch.position - last > interval:
                     due.append((batch.last_offset, batch.position))
                     last = batch.position
-            assert index == due, place
+            assert index == due, location
 
 
 def check_epochs(partition):
     entries = partition.files["leader-epoch-checkpoint"]
     for before, after in zip(entries, entries[1:]):
-        assert before[0] < after[0] and before[1] < after[1], partition.folder.name
+        assert before[0] < after[0] and before[1] < after[1], partition.directory.name
     for batch in partition.batches:
         if batch.last_offset >= partition.begin:
-            begun = [epoch for epoch, offset in entries if offset <= max(batch.base_offset, partition.begin)]
-            assert begun and begun[-1] == batch.leader_epoch, (partition.folder.name, batch)
+            started_epochs = [epoch for epoch, offset in entries if offset <= max(batch.base_offset, partition.begin)]
+            assert started_epochs and started_epochs[-1] == batch.leader_epoch, (partition.directory.name, batch)
 
 
 def check_producers(partition, alive_after):
@@ -222,14 +222,14 @@ def check_producers(partition, alive_after):
     Producers that have written nothing since `alive_after` may have expired.
     """
     for offset, producers in partition.of_kind(".snapshot").items():
-        place = partition.folder.name, offset
-        told = {}
+        location = partition.directory.name, offset
+        reported = {}
         for batch in partition.batches:
             if batch.last_offset >= offset or batch.producer == -1:
                 continue
-            state = told.setdefault(batch.producer, data_files.Producer(batch.producer, -1, -1, -1, 0, -1, -1, -1))
+            state = reported.setdefault(batch.producer, data_files.Producer(batch.producer, -1, -1, -1, 0, -1, -1, -1))
             if batch.producer_epoch != state.epoch:
-                state = told[batch.producer] = data_files.Producer(
+                state = reported[batch.producer] = data_files.Producer(
                     batch.producer, batch.producer_epoch, -1, -1, 0, -1, state.coordinator_epoch, -1)
             state.timestamp = batch.max_timestamp
             if batch.is_control:
@@ -241,13 +241,13 @@ def check_producers(partition, alive_after):
             if batch.is_transactional and state.transaction_offset == -1:
                 state.transaction_offset = batch.base_offset
         for producer in producers:
-            known = told.pop(producer.producer, None)
+            known = reported.pop(producer.producer, None)
             if known is None or known.last_offset < producer.last_offset:
                 # The producer's latest batch has since been removed.
-                assert partition.is_gone(producer.last_offset), place
+                assert partition.is_gone(producer.last_offset), location
             else:
-                assert producer == known, place
-        assert all(state.timestamp < alive_after for state in told.values()), (place, told)
+                assert producer == known, location
+        assert all(state.timestamp < alive_after for state in reported.values()), (location, reported)
 
 
 def check_aborted(partition):
@@ -266,7 +266,7 @@ def check_aborted(partition):
                 aborted[base].append((batch.producer, first, batch.last_offset, stable))
     for base, due in aborted.items():
         entries = partition.of_kind(".txnindex").get(base, [])
-        assert len(entries) == len(due), (partition.folder.name, base)
+        assert len(entries) == len(due), (partition.directory.name, base)
         for entry, (producer, first, marker, stable) in zip(entries, due):
             assert (entry.producer, entry.marker_offset, entry.last_stable_offset) == (producer, marker, stable), entry
             assert entry.first_offset == first or first is None and partition.is_gone(entry.first_offset), entry
@@ -282,12 +282,12 @@ def inventory_entry(partition):
     return min(partition.segments), partition.end, digest
 
 
-def check_log_dir(folder, contents, interval=None, alive_after=0):
+def check_log_dir(directory, contents, interval=None, alive_after=0):
     """Checks all invariants that hold after a graceful shutdown. Returns the partitions keyed by (topic, partition)."""
-    checkpoint = {name: contents.get(folder / f"{name}-checkpoint", {}) for name in
+    checkpoint = {name: contents.get(directory / f"{name}-checkpoint", {}) for name in
                   ("recovery-point-offset", "replication-offset", "log-start-offset", "cleaner-offset")}
     ends, partitions = {}, {}
-    for path in sorted(path for path in folder.iterdir() if path.is_dir() and not path.name.endswith("-delete")):
+    for path in sorted(path for path in directory.iterdir() if path.is_dir() and not path.name.endswith("-delete")):
         topic, number = path.name.rsplit("-", 1)
         key = topic, int(number)
         partition = partitions[key] = Partition(path, contents)
@@ -301,8 +301,8 @@ def check_log_dir(folder, contents, interval=None, alive_after=0):
         check_aborted(partition)
         ends[key] = partition.end
     metadata = METADATA, 0
-    clean = contents[folder / ".kafka_cleanshutdown"]
-    inventory = contents.get(folder / "log-inventory")
+    clean = contents[directory / ".kafka_cleanshutdown"]
+    inventory = contents.get(directory / "log-inventory")
     assert inventory is None or inventory == {
         key: (clean["brokerEpoch"], *inventory_entry(found)) for key, found in partitions.items() if key != metadata}
     for name in "recovery-point-offset", "replication-offset":
@@ -311,7 +311,7 @@ def check_log_dir(folder, contents, interval=None, alive_after=0):
         assert found.get(metadata, ends[metadata]) == ends[metadata], name
     assert set(checkpoint["log-start-offset"]) | set(checkpoint["cleaner-offset"]) <= set(ends)
     assert clean["version"] == 0
-    assert {"version", "cluster.id", "node.id", "directory.id"} <= set(contents[folder / "meta.properties"])
+    assert {"version", "cluster.id", "node.id", "directory.id"} <= set(contents[directory / "meta.properties"])
     return partitions
 
 
@@ -319,14 +319,14 @@ def check_log_dir(folder, contents, interval=None, alive_after=0):
 
 @pytest.mark.release
 def test_files_written_by_kafka_match_the_documented_format(tmp_path):
-    folder = recorded.unpack("data-clean", tmp_path)
-    counts, contents = compare_every_file(folder, tmp_path)
+    directory = recorded.unpack("data-clean", tmp_path)
+    counts, contents = compare_every_file(directory, tmp_path)
     assert counts["log"] > 90 and counts["snapshot"] > 90 and counts["txnindex"] == 10, counts
     # The Kafka node expired producers after 2147483647 ms, and it ran for only a few minutes.
-    formatted = contents[folder / f"{METADATA}-0" / "00000000000000000000-0000000000.checkpoint"][0].max_timestamp
-    partitions = check_log_dir(folder, contents, alive_after=formatted - 2147483647)
+    formatted = contents[directory / f"{METADATA}-0" / "00000000000000000000-0000000000.checkpoint"][0].max_timestamp
+    partitions = check_log_dir(directory, contents, alive_after=formatted - 2147483647)
     due = {}
-    for line in (recorded.FOLDER / "expected.ndjson").read_text().splitlines():
+    for line in (recorded.DIRECTORY / "expected.ndjson").read_text().splitlines():
         wanted = json.loads(line)
         due.setdefault((wanted["topic"], wanted["partition"]), {})[wanted["offset"]] = data_files.Record(
             wanted["offset"], wanted["timestamp"], plain(wanted["key"]), plain(wanted["value"]), header_pairs(wanted))
@@ -337,16 +337,16 @@ def test_files_written_by_kafka_match_the_documented_format(tmp_path):
 
 @pytest.mark.release
 def test_transaction_indexes_are_rebuilt(make_broker_on, tmp_path):
-    folder = recorded.unpack("data-clean", tmp_path)
-    taken = {path: path.read_bytes() for path in folder.glob("txn*/*.txnindex")}
-    for path in [*taken, folder / ".kafka_cleanshutdown", folder / "recovery-point-offset-checkpoint"]:
+    directory = recorded.unpack("data-clean", tmp_path)
+    taken = {path: path.read_bytes() for path in directory.glob("txn*/*.txnindex")}
+    for path in [*taken, directory / ".kafka_cleanshutdown", directory / "recovery-point-offset-checkpoint"]:
         path.unlink()
-    open_once(make_broker_on(folder, *KAFKA_SETTINGS))
-    _, contents = compare_every_file(folder, tmp_path)
-    made = {path: path.read_bytes() for path in folder.glob("txn*/*.txnindex")}
+    open_once(make_broker_on(directory, *KAFKA_SETTINGS))
+    _, contents = compare_every_file(directory, tmp_path)
+    created = {path: path.read_bytes() for path in directory.glob("txn*/*.txnindex")}
     # Open transactions add entries: they have timed out, so the coordinator aborts them on startup.
     for path, content in taken.items():
-        assert made.get(path, b"").startswith(content), path
+        assert created.get(path, b"").startswith(content), path
     for partition in {path.parent for path in taken}:
         check_aborted(Partition(partition, contents))
 
@@ -460,15 +460,15 @@ class Load:
             filler = [(b"filler", b"0" * 3000, [], None)]
             self.send(topic, [batch, gone, filler, filler], compression_type=codec, enable_idempotence=True)
             self.send(topic, [filler])
-            until(lambda: self.is_cleaned(topic), what=f"{topic} is not cleaned")
+            until(lambda: self.is_cleaned(topic), description=f"{topic} is not cleaned")
 
     def numbers(self, topic, suffix):
         """Returns the base offsets in the names of the topic's current files with this suffix."""
-        return sorted(data_files.base_of(path.name) for path in (self.broker.folder / f"{topic}-0").glob(f"*.{suffix}"))
+        return sorted(data_files.base_of(path.name) for path in (self.broker.directory / f"{topic}-0").glob(f"*.{suffix}"))
 
     def is_within_retention(self, topic):
         """Whether the segments after the first total less than retention.bytes."""
-        behind = [self.broker.folder / f"{topic}-0" / f"{base:020}.log" for base in self.logs(topic)[1:]]
+        behind = [self.broker.directory / f"{topic}-0" / f"{base:020}.log" for base in self.logs(topic)[1:]]
         try:
             return sum(path.stat().st_size for path in behind) < int(TOPICS[topic]["retention.bytes"])
         except FileNotFoundError:
@@ -479,19 +479,19 @@ class Load:
 
     def start_offsets(self, topics):
         earliest = confluent_kafka.admin.OffsetSpec.earliest()
-        asked = {confluent_kafka.TopicPartition(topic, 0): earliest for topic in topics}
-        return {partition.topic: done.result().offset for partition, done in self.admin.list_offsets(asked).items()}
+        requested = {confluent_kafka.TopicPartition(topic, 0): earliest for topic in topics}
+        return {partition.topic: done.result().offset for partition, done in self.admin.list_offsets(requested).items()}
 
     def is_cleaned(self, topic):
-        checkpoint = self.broker.folder / "cleaner-offset-checkpoint"
+        checkpoint = self.broker.directory / "cleaner-offset-checkpoint"
         cleaned = data_files.read_offsets(checkpoint.read_bytes()) if checkpoint.exists() else {}
         return cleaned.get((topic, 0)) == self.logs(topic)[-1]
 
     def delete_records(self):
         self.numbered("delete-records", 200)
-        asked = confluent_kafka.TopicPartition("delete-records", 0, 103)
-        assert self.admin.delete_records([asked])[asked].result().low_watermark == 103
-        until(lambda: self.logs("delete-records")[0] > 0, what="no segment goes")
+        requested = confluent_kafka.TopicPartition("delete-records", 0, 103)
+        assert self.admin.delete_records([requested])[requested].result().low_watermark == 103
+        until(lambda: self.logs("delete-records")[0] > 0, description="no segment goes")
 
 
 def same_record(entry, sent):
@@ -511,9 +511,9 @@ def check_compacted(partition, sent, cleaned, keeps_tombstones):
     newest = {key: offset for offset, (key, *_) in enumerate(sent[:cleaned])}
     for offset, entry in enumerate(sent):
         if offset >= cleaned or newest[entry[0]] == offset and (entry[1] is not None or keeps_tombstones):
-            assert same_record(found.pop(offset), entry), (partition.folder.name, offset)
+            assert same_record(found.pop(offset), entry), (partition.directory.name, offset)
     # Only a tombstone from the last round may remain.
-    assert all(sent[offset][1] is None and offset > cleaned - 25 for offset in found), (partition.folder.name, found)
+    assert all(sent[offset][1] is None and offset > cleaned - 25 for offset in found), (partition.directory.name, found)
     earlier = [batch for batch in partition.batches if batch.last_offset < cleaned]
     assert any(batch.count == 0 and batch.producer != -1 for batch in earlier)
     assert all(batch.delete_horizon or all(entry.value is not None for entry in batch.records) for batch in earlier)
@@ -522,7 +522,7 @@ def check_compacted(partition, sent, cleaned, keeps_tombstones):
 
 
 def test_files_from_a_full_workload_match_the_documented_format(make_broker, tmp_path):
-    began = int(time.time() * 1000) - 3_600_000
+    started = int(time.time() * 1000) - 3_600_000
     broker = make_broker(*SETTINGS)
     load = Load(broker)
     load.by_every_client()
@@ -543,23 +543,23 @@ def test_files_from_a_full_workload_match_the_documented_format(make_broker, tmp
     for codec in RECOMPRESSED:
         load.numbered(f"recompressed-{codec}", 20, compression_type="lz4" if codec == "gzip" else "gzip")
     load.numbered("gone", 100)
-    until(lambda: load.logs("gone")[1:] == load.numbers("gone", "snapshot"), what="no snapshots")
+    until(lambda: load.logs("gone")[1:] == load.numbers("gone", "snapshot"), description="no snapshots")
     load.admin.delete_topics(["gone"])["gone"].result()
-    until(lambda: load.is_within_retention("retention-bytes"), what="the oldest segments stay")
-    until(lambda: load.logs("retention-ms") == [120], what="old records stay")
+    until(lambda: load.is_within_retention("retention-bytes"), description="the oldest segments stay")
+    until(lambda: load.logs("retention-ms") == [120], description="old records stay")
     cluster = load.admin.list_topics().cluster_id
     kept = [topic for topic in TOPICS if topic != "gone"]
     ids = load.admin.describe_topics(confluent_kafka.TopicCollection(kept))
     served = {topic: served_records(broker, topic, begin) for topic, begin in load.start_offsets(kept).items()}
     broker.stop()
 
-    counts, contents = compare_every_file(broker.folder, tmp_path)
+    counts, contents = compare_every_file(broker.directory, tmp_path)
     assert min(counts[kind] for kind in ("log", "index", "timeindex", "snapshot")) > 35, counts
     assert set(counts) == {kind for kind, _ in data_files.KINDS} - {"txnindex"}, counts
-    partitions = check_log_dir(broker.folder, contents, INTERVAL, alive_after=began)
+    partitions = check_log_dir(broker.directory, contents, INTERVAL, alive_after=started)
     # The offsets topic exists because the consumers belong to groups.
     assert sorted({topic for topic, _ in partitions} - {OFFSETS}) == sorted([METADATA, *kept])
-    assert contents[broker.folder / "meta.properties"]["cluster.id"] == cluster
+    assert contents[broker.directory / "meta.properties"]["cluster.id"] == cluster
     for topic in kept:
         partition = partitions[topic, 0]
         assert set(partition.of_kind(".snapshot")) >= {*partition.segments, partition.end} - {0}, topic
@@ -570,12 +570,12 @@ def test_files_from_a_full_workload_match_the_documented_format(make_broker, tmp
             assert list(partition.records()) == list(range(partition.begin, partition.end)), topic
             for offset, entry in partition.records().items():
                 assert same_record(entry, load.sent[topic][offset]), (topic, offset)
-    cleaned = contents[broker.folder / "cleaner-offset-checkpoint"]
+    cleaned = contents[broker.directory / "cleaner-offset-checkpoint"]
     for topic in COMPACTED:
         check_compacted(partitions[topic, 0], load.sent[topic], cleaned[topic, 0], topic == COMPACTED[0])
 
-    def seen(topic, what):
-        return {what(batch) for batch in partitions[topic, 0].batches}
+    def seen(topic, description):
+        return {description(batch) for batch in partitions[topic, 0].batches}
 
     assert seen("clients", lambda batch: batch.codec) == set(CODECS)
     assert seen("large", lambda batch: batch.codec) == set(CODECS)
@@ -590,7 +590,7 @@ def test_files_from_a_full_workload_match_the_documented_format(make_broker, tmp
     assert partitions["delete-records", 0].begin == 103
     assert partitions["epoch-zero", 0].of_kind(".timeindex") == {0: [(0, 0)]}
     assert partitions["no-time", 0].of_kind(".timeindex") == {0: []}
-    assert len(list(broker.folder.glob("gone-0.*-delete"))) == 1
+    assert len(list(broker.directory.glob("gone-0.*-delete"))) == 1
     assert len(partitions[METADATA, 0].of_kind(".checkpoint")) > 2
 
 
@@ -606,9 +606,9 @@ def test_shutdown_during_compaction_leaves_no_temporary_files(make_broker):
     assert producer.flush(30) == 0
     admin.incremental_alter_configs([ConfigResource(ResourceType.TOPIC, "slow", incremental_configs=[
         ConfigEntry("cleanup.policy", "compact", incremental_operation=AlterConfigOpType.SET)])])
-    until(lambda: list(broker.folder.glob("slow-0/*.cleaned")), what="no cleaning begins")
+    until(lambda: list(broker.directory.glob("slow-0/*.cleaned")), description="no cleaning begins")
     broker.stop()
-    kinds = {data_files.kind_of(path.name) for path in broker.folder.rglob("*") if path.is_file()}
+    kinds = {data_files.kind_of(path.name) for path in broker.directory.rglob("*") if path.is_file()}
     assert "log" in kinds and "unfinished" not in kinds
 
 

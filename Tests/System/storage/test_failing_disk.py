@@ -222,6 +222,6 @@ def test_dead_lettering_waits_until_the_original_record_is_readable(make_broker_
     consumer.commit_sync(10)
     until(lambda: "cannot write dead letters" in broker.log.read_text(), 60, "the record cannot be read")
     disk.read_error = 0
-    letters = until(lambda: martlet(broker, "consume", "dlq.jobs", "--offset", "start", "-e", "-f", "%k=%s\\n").stdout)
-    assert letters == "k=0\n"
+    dead_letters = until(lambda: martlet(broker, "consume", "dlq.jobs", "--offset", "start", "-e", "-f", "%k=%s\\n").stdout)
+    assert dead_letters == "k=0\n"
     consumer.close()

@@ -7,7 +7,7 @@ import time
 import confluent_kafka
 import confluent_kafka.admin
 import pytest
-from admin_listener import SETTING, admin_port, ask
+from admin_listener import SETTING, admin_port, send_request
 from disk_faults import FaultyDisk
 from full_disk_fixtures import VALUE, Writer, keys, make_topic
 from harness import BINARY, FULL, run_as_root, until
@@ -79,11 +79,11 @@ def test_node_starting_on_a_full_disk_logs_it_and_can_be_stopped(make_broker_on,
 @pytest.fixture
 def small_disk(tmp_path):
     """Mounts a 256 MiB file system."""
-    folder = tmp_path / "small"
-    folder.mkdir()
-    run_as_root("mount", "-t", "tmpfs", "-o", "size=256m", "tmpfs", folder)
-    yield folder
-    subprocess.run(["umount", "-l", folder], check=True)
+    directory = tmp_path / "small"
+    directory.mkdir()
+    run_as_root("mount", "-t", "tmpfs", "-o", "size=256m", "tmpfs", directory)
+    yield directory
+    subprocess.run(["umount", "-l", directory], check=True)
 
 
 @pytest.mark.release
@@ -163,24 +163,24 @@ def test_console_health_and_produce_report_low_disk_space(make_broker_on, tmp_pa
     """
     broker = make_broker_on(tmp_path / "data", SETTING, "martlet.disk.reserve.bytes=1", f"martlet.disk.throttle.bytes={1 << 60}")
 
-    def run(*words, **options):
-        return subprocess.run([BINARY, *words, "-b", broker.address], capture_output=True, text=True, timeout=60, **options)
+    def run(*args, **options):
+        return subprocess.run([BINARY, *args, "-b", broker.address], capture_output=True, text=True, timeout=60, **options)
 
     def overview():
-        return ask(admin_port(broker), "/console/")[2].decode()
+        return send_request(admin_port(broker), "/console/")[2].decode()
 
     throttled = until(lambda: "throttles producers" in (page := overview()) and page, 60)
     assert "All is well" not in throttled
     until(lambda: re.search(r"Disk use <strong>[\d.]+ \w+ of [\d.,]+ \w+</strong>", overview()), 30, "the size of the disk")
-    done = run("cluster", "health")
-    assert done.returncode == 10 and "nearly-full-disk" in done.stdout
+    result = run("cluster", "health")
+    assert result.returncode == 10 and "nearly-full-disk" in result.stdout
     broker.stop()
     broker.settings = [*broker.settings[:1], f"martlet.disk.reserve.bytes={1 << 60}"]
     broker.start()
     make_topic(broker.address)
     # On a busy machine, the timeout may expire before the first response.
-    done = until(lambda: "is full" in (found := run("produce", "t", "--timeout", "2s", input="1\n")).stderr and found, 60)
-    assert "The disk of the broker is full" in done.stderr and "too long" not in done.stderr, done.stderr
+    result = until(lambda: "is full" in (found := run("produce", "t", "--timeout", "2s", input="1\n")).stderr and found, 60)
+    assert "The disk of the broker is full" in result.stderr and "too long" not in result.stderr, result.stderr
 
 
 def test_low_disk_space_throttles_producers(make_broker_on, tmp_path):
@@ -188,16 +188,16 @@ def test_low_disk_space_throttles_producers(make_broker_on, tmp_path):
     # second.
     broker = make_broker_on(tmp_path / "data", "martlet.disk.reserve.bytes=1", f"martlet.disk.throttle.bytes={1 << 60}")
     make_topic(broker.address)
-    told = []
-    writer = Writer(broker.address, throttle_cb=lambda event: told.append(event.throttle_time))
-    until(lambda: writer.write(1) or writer.finish() == 0 and told, 60, "the producer is told to wait")
-    began, before = time.monotonic(), len(told)
+    reports = []
+    writer = Writer(broker.address, throttle_cb=lambda event: reports.append(event.throttle_time))
+    until(lambda: writer.write(1) or writer.finish() == 0 and reports, 60, "the producer is told to wait")
+    started, before = time.monotonic(), len(reports)
     for _ in range(4):
         writer.write(1)
         assert writer.finish() == 0
-    until(lambda: writer.producer.poll(0.01) or len(told) >= before + 4, 60, "it is told each time")
-    assert all(0.9 <= seconds <= 1 for seconds in told), told
+    until(lambda: writer.producer.poll(0.01) or len(reports) >= before + 4, 60, "it is told each time")
+    assert all(0.9 <= seconds <= 1 for seconds in reports), reports
     # The broker enforces the throttle by not reading from the connection; this client does not back off on its own.
-    assert time.monotonic() - began >= 3 * 0.9
+    assert time.monotonic() - started >= 3 * 0.9
     assert not writer.failures and len(writer.acknowledged) == writer.sent
     assert keys(broker.address) == {offset: key for key, offset in writer.acknowledged.items()}

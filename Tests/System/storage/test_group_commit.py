@@ -30,9 +30,9 @@ def test_pending_acknowledgements_share_an_fsync(make_broker_on, load, tmp_path,
     disk.sync_delay_us = delay_us
     disk.only("t-0")
     before = disk.syncs
-    done = subprocess.run([load, "produce", str(broker.port), "t", str(PRODUCERS), "1", "1", "100", str(REQUESTS), "0"],
+    result = subprocess.run([load, "produce", str(broker.port), "t", str(PRODUCERS), "1", "1", "100", str(REQUESTS), "0"],
                           check=True, capture_output=True, text=True)
-    assert json.loads(done.stdout)["requests"] == REQUESTS
+    assert json.loads(result.stdout)["requests"] == REQUESTS
     syncs = disk.syncs - before
-    print(f"{REQUESTS} acknowledgements, {syncs} syncs: {done.stdout.strip()}")
+    print(f"{REQUESTS} acknowledgements, {syncs} syncs: {result.stdout.strip()}")
     assert 0 < syncs <= REQUESTS / REQUESTS_PER_SYNC_MIN

@@ -8,7 +8,7 @@ import confluent_kafka.admin
 import pytest
 import recorded
 from harness import BINARY, until
-from kafka_folders_fixtures import SETTINGS, consumer, header_pairs, open_once, plain, read_partition
+from kafka_log_dirs_fixtures import SETTINGS, consumer, header_pairs, open_once, plain, read_partition
 
 SUFFIX = {"clean": "", "crashed": "-crashed", "torn": "-torn"}
 
@@ -20,12 +20,12 @@ def opened(request, make_broker_on, tmp_path):
 
 
 def expected(kind):
-    lines = (recorded.FOLDER / f"expected{SUFFIX[kind]}.ndjson").read_text().splitlines()
+    lines = (recorded.DIRECTORY / f"expected{SUFFIX[kind]}.ndjson").read_text().splitlines()
     return [json.loads(line) for line in lines]
 
 
 def expected_offsets(kind):
-    return json.loads((recorded.FOLDER / f"expected-offsets{SUFFIX[kind]}.json").read_text())
+    return json.loads((recorded.DIRECTORY / f"expected-offsets{SUFFIX[kind]}.json").read_text())
 
 
 def grows_on_startup(entry):
@@ -64,8 +64,8 @@ def test_list_offsets_results_match_kafka(opened):
     for entry in expected_offsets(kind)["partitions"].values():
         partition = confluent_kafka.TopicPartition(entry["topic"], entry["partition"])
 
-        def list_offset(what, **options):
-            return admin.list_offsets({partition: what}, **options)[partition].result()
+        def list_offset(timestamp, **options):
+            return admin.list_offsets({partition: timestamp}, **options)[partition].result()
 
         assert list_offset(spec.earliest()).offset == entry["beginOffset"], entry
         if grows_on_startup(entry):
@@ -85,9 +85,9 @@ def kafka_dump_lines(path):
 
 
 def martlet_dump_lines(path):
-    done = subprocess.run([BINARY, "offsets", "--segment", path], capture_output=True, text=True)
-    lines = [line for line in done.stdout.splitlines() if not line.startswith(("Dumping ", "Log starting offset"))]
-    return lines, done.returncode
+    result = subprocess.run([BINARY, "offsets", "--segment", path], capture_output=True, text=True)
+    lines = [line for line in result.stdout.splitlines() if not line.startswith(("Dumping ", "Log starting offset"))]
+    return lines, result.returncode
 
 
 def compare_dumps(file, dumped):
@@ -158,17 +158,17 @@ def test_records_are_dumped_as_kafka_dumps_them(kind, tmp_path):
             tmp_path / "data" / dumped.relative_to(dumps).with_suffix(""))
         text = dumped.read_bytes().decode(errors="replace")
         theirs = [line for line in text.split("\n$ ")[-1].split("\n") if line.startswith("| ")]
-        done = subprocess.run([BINARY, "offsets", "--segment", file, "--records"], capture_output=True)
-        ours = [line for line in done.stdout.decode(errors="replace").split("\n") if line.startswith("| ")]
+        result = subprocess.run([BINARY, "offsets", "--segment", file, "--records"], capture_output=True)
+        ours = [line for line in result.stdout.decode(errors="replace").split("\n") if line.startswith("| ")]
         assert list(map(printable, ours)) == list(map(printable, theirs)), file
-        assert done.returncode == 0, (file, done.stderr)
+        assert result.returncode == 0, (file, result.stderr)
         compared += len(ours)
         decoded += len(ours) if dumped.parent.name.startswith("__") else 0
     assert compared > 1500 and decoded > 100
 
 
-def files_below(folder):
-    return {str(path.relative_to(folder)): path.read_bytes() for path in sorted(folder.rglob("*")) if path.is_file()}
+def files_below(directory):
+    return {str(path.relative_to(directory)): path.read_bytes() for path in sorted(directory.rglob("*")) if path.is_file()}
 
 
 def checkpoint_lines(content):
@@ -178,9 +178,9 @@ def checkpoint_lines(content):
 
 
 def test_appended_data_is_laid_out_on_disk_as_in_kafka(make_broker_on, tmp_path):
-    folder = recorded.unpack("data-clean", tmp_path)
-    before = files_below(folder)
-    broker = make_broker_on(folder, *SETTINGS)
+    directory = recorded.unpack("data-clean", tmp_path)
+    before = files_below(directory)
+    broker = make_broker_on(directory, *SETTINGS)
     timestamp = 1_795_250_000_000
     # Send exactly one batch by letting it fill up. A flush would send whatever is queued at that moment.
     producer = confluent_kafka.Producer({"bootstrap.servers": broker.address, "linger.ms": 30_000, "batch.num.messages": 3})
@@ -193,9 +193,9 @@ def test_appended_data_is_laid_out_on_disk_as_in_kafka(make_broker_on, tmp_path)
     start = end - 3
     broker.stop()
     # Open transactions have timed out and are aborted on startup, so their logs are excluded.
-    told = expected_offsets("clean")["partitions"].values()
-    ending = {f"{entry['topic']}-{entry['partition']}" for entry in told if grows_on_startup(entry)}
-    after = files_below(folder)
+    kafka_offsets = expected_offsets("clean")["partitions"].values()
+    ending = {f"{entry['topic']}-{entry['partition']}" for entry in kafka_offsets if grows_on_startup(entry)}
+    after = files_below(directory)
     before, after = ({name: content for name, content in files.items() if name.split("/")[0] not in ending}
                      for files in (before, after))
 

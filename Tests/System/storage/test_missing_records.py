@@ -45,13 +45,13 @@ def read(address, topic, partition=0):
         found.append((message.offset(), int(message.value().split()[1])))
 
 
-def logs(folder):
-    return sorted(folder.glob("*.log"))
+def logs(directory):
+    return sorted(directory.glob("*.log"))
 
 
-def lose_segment(folder, index):
+def lose_segment(directory, index):
     """Removes all files of a segment."""
-    for file in folder.glob(logs(folder)[index].stem + ".*"):
+    for file in directory.glob(logs(directory)[index].stem + ".*"):
         file.unlink()
 
 
@@ -69,50 +69,50 @@ def test_single_node_reports_missing_records_and_serves_the_rest(make_broker, da
     admin.create_topics([NewTopic("t", 1, 1)])["t"].result(30)
     fill(broker.address, "t")
     broker.stop()
-    DAMAGES[damage](broker.folder)
-    verified = martlet("log", "verify", str(broker.folder))
+    DAMAGES[damage](broker.directory)
+    verified = martlet("log", "verify", str(broker.directory))
     assert verified.returncode != 0 and "t-0" in verified.stdout and "missing" in verified.stdout, verified.stdout
     broker.start()
     found = read(broker.address, "t")
     assert len(found) < COUNT and all(offset == number for offset, number in found)
     missing = sorted(set(range(COUNT)) - {offset for offset, _ in found})
-    said = f"{missing[0]}-{missing[-1]}"
-    assert any("ERROR" in line and "missing" in line and said in line for line in broker.log.read_text().splitlines())
+    missing_range = f"{missing[0]}-{missing[-1]}"
+    assert any("ERROR" in line and "missing" in line and missing_range in line for line in broker.log.read_text().splitlines())
     for command in (["cluster", "health"], ["topic", "describe", "t"]):
-        assert said in martlet(*command, "-b", broker.address).stdout
+        assert missing_range in martlet(*command, "-b", broker.address).stdout
     # Lost offsets are never reused, and the missing range is still reported after another restart.
     fill(broker.address, "t", count=1)
     assert read(broker.address, "t") == found + [(COUNT, 0)]
     broker.stop()
     broker.start()
     assert read(broker.address, "t") == found + [(COUNT, 0)]
-    assert said in martlet("cluster", "health", "-b", broker.address).stdout
+    assert missing_range in martlet("cluster", "health", "-b", broker.address).stdout
 
 
 def test_swapped_partition_directories_are_not_served_and_lose_nothing(make_broker):
     broker = make_broker()
     admin = AdminClient({"bootstrap.servers": broker.address})
-    for made in admin.create_topics([NewTopic("t", 2, 1), NewTopic("u", 1, 1)]).values():
-        made.result(30)
+    for created in admin.create_topics([NewTopic("t", 2, 1), NewTopic("u", 1, 1)]).values():
+        created.result(30)
     for topic, partition in (("t", 0), ("t", 1), ("u", 0)):
         fill(broker.address, topic, partition, 100)
     for one, other in (("t-0", "t-1"), ("t-0", "u-0")):
         broker.stop()
-        swap(broker.folder, one, other)
+        swap(broker.directory, one, other)
         broker.start()
-        said = broker.log.read_text()
-        assert f"has the log of {other}" in said or f"has a log of the topic {other[0]}" in said
+        missing_range = broker.log.read_text()
+        assert f"has the log of {other}" in missing_range or f"has a log of the topic {other[0]}" in missing_range
         broker.stop()
-        swap(broker.folder, one, other)
+        swap(broker.directory, one, other)
         broker.start()
     for topic, partition in (("t", 0), ("t", 1), ("u", 0)):
         assert len(read(broker.address, topic, partition)) == 100
 
 
-def swap(folder, one, other):
-    (folder / one).rename(folder / "aside")
-    (folder / other).rename(folder / one)
-    (folder / "aside").rename(folder / other)
+def swap(directory, one, other):
+    (directory / one).rename(directory / "aside")
+    (directory / other).rename(directory / one)
+    (directory / "aside").rename(directory / other)
 
 
 @pytest.mark.parametrize("damage, minimum", [*((damage, 1) for damage in DAMAGES), ("a segment in the middle", 2)])
@@ -125,13 +125,13 @@ def test_last_node_to_stop_recovers_lost_records_from_other_replicas(nodes, dama
     for node in nodes:
         stop(node)
     victim = nodes[-1]
-    DAMAGES[damage](victim.folder)
+    DAMAGES[damage](victim.directory)
     for node in reversed(nodes):
         node.start()
     in_sync(nodes, "t", 3)
     assert read(addresses(nodes), "t") == [(number, number) for number in range(COUNT)]
     until(lambda: json.loads(martlet("cluster", "health", "-o", "json", "-b", addresses(nodes)).stdout)["healthy"])
-    sizes = {node.number: sum(log.stat().st_size for log in logs(node.folder / "t-0")) for node in nodes}
+    sizes = {node.number: sum(log.stat().st_size for log in logs(node.directory / "t-0")) for node in nodes}
     assert len(set(sizes.values())) == 1, sizes
 
 
@@ -140,36 +140,36 @@ def test_broker_restored_from_an_old_backup_does_not_truncate_other_replicas(nod
     # The victim is not a controller, because metadata that a voter loses may have been committed with its vote.
     victim = make_node(controller_quorum_bootstrap_servers=servers)
     victim.start()
-    everybody = [*nodes, victim]
-    for node in everybody:
+    all_nodes = [*nodes, victim]
+    for node in all_nodes:
         until(lambda: len(live(node.address)) == 4)
-    make(everybody, "t", factor=4, min_insync_replicas="1")
-    in_sync(everybody, "t", 4)
-    fill(addresses(everybody), "t", count=100)
+    make(all_nodes, "t", factor=4, min_insync_replicas="1")
+    in_sync(all_nodes, "t", 4)
+    fill(addresses(all_nodes), "t", count=100)
     stop(victim)
-    yesterday = victim.folder.with_name("yesterday")
-    shutil.copytree(victim.folder, yesterday)
+    yesterday = victim.directory.with_name("yesterday")
+    shutil.copytree(victim.directory, yesterday)
     victim.start()
-    in_sync(everybody, "t", 4)
-    fill(addresses(everybody), "t", count=100)
+    in_sync(all_nodes, "t", 4)
+    fill(addresses(all_nodes), "t", count=100)
     for node in [*nodes, victim]:
         stop(node)
-    shutil.rmtree(victim.folder)
-    yesterday.rename(victim.folder)
-    for node in reversed(everybody):
+    shutil.rmtree(victim.directory)
+    yesterday.rename(victim.directory)
+    for node in reversed(all_nodes):
         node.start()
-    in_sync(everybody, "t", 4)
-    assert len(read(addresses(everybody), "t")) == 200
+    in_sync(all_nodes, "t", 4)
+    assert len(read(addresses(all_nodes), "t")) == 200
 
 
 def test_log_that_lost_its_only_segment_is_not_treated_as_empty(make_broker):
     broker = make_broker()
     admin = AdminClient({"bootstrap.servers": broker.address})
-    for made in admin.create_topics([NewTopic("t", 1, 1), NewTopic("empty", 1, 1)]).values():
-        made.result(30)
+    for created in admin.create_topics([NewTopic("t", 1, 1), NewTopic("empty", 1, 1)]).values():
+        created.result(30)
     fill(broker.address, "t", count=10)
     broker.stop()
-    lose_segment(broker.folder / "t-0", 0)
+    lose_segment(broker.directory / "t-0", 0)
     broker.start()
     fill(broker.address, "t", count=1)
     assert read(broker.address, "t") == [(10, 0)]
@@ -180,7 +180,7 @@ def test_missing_partition_metadata_file_is_recreated(make_broker):
     broker = make_broker()
     fill(broker.address, "t", count=10)
     broker.stop()
-    file = broker.folder / "t-0/partition.metadata"
+    file = broker.directory / "t-0/partition.metadata"
     content = file.read_text()
     file.unlink()
     broker.start()
@@ -195,11 +195,11 @@ def test_corrupt_replica_is_rebuilt_from_its_leader(nodes):  # noqa: F811
     fill(addresses(nodes), "t", count=100)
     victim = nodes[-1]
     stop(victim)
-    (log,) = logs(victim.folder / "t-0")
+    (log,) = logs(victim.directory / "t-0")
     with log.open("r+b") as file:
         file.truncate(log.stat().st_size - 100)
     victim.start()
     in_sync(nodes, "t", 3)
-    assert log.stat().st_size == logs(nodes[0].folder / "t-0")[0].stat().st_size
-    kept = [folder.name for folder in victim.folder.glob("t-0.*-stray")]
+    assert log.stat().st_size == logs(nodes[0].directory / "t-0")[0].stat().st_size
+    kept = [directory.name for directory in victim.directory.glob("t-0.*-stray")]
     assert len(kept) == 1 and any(kept[0] in line for line in victim.log.read_text().splitlines() if "filled anew" in line)

@@ -51,7 +51,7 @@ def test_records_in_a_real_object_store_survive_crashes_and_log_directory_loss(k
         assert read(node, "t") == list(range(1500))
         until(lambda: store.names(f"brokers/{CLUSTER}/topics/") and store.names("/cluster/"))
         node.kill()
-        node = make_tiered(store, "rsm.config.key.prefix=brokers/", "martlet.remote.purge.delay.ms=0", folder="two")
+        node = make_tiered(store, "rsm.config.key.prefix=brokers/", "martlet.remote.purge.delay.ms=0", directory="two")
         martlet(node, "cluster", "restore", "-y")
         assert read(node, "t") == list(range(1500))
         martlet(node, "topic", "delete", "t", "-y")
@@ -66,7 +66,7 @@ def test_offsets_timestamps_and_metrics_match_kafka(node, store):
     first = int(time.time() * 1000) - 60_000
     send(node, "t", range(1000), first)
     wait_until_offloaded(node, "t")
-    assert [offset(node, "t", what) for what in (-2, -4, -5, -6, -1)] == [0, 1000, 999, 1000, 1000]
+    assert [offset(node, "t", timestamp) for timestamp in (-2, -4, -5, -6, -1)] == [0, 1000, 999, 1000, 1000]
     restart(node)
     for number in [0, 1, 333, 777, 999]:
         assert until(lambda: (found := offset(node, "t", first + number)) is not None and [found]) == [number]  # noqa: B023
@@ -79,7 +79,7 @@ def test_offsets_timestamps_and_metrics_match_kafka(node, store):
     assert metric(node, 'kafka_server_brokertopicmetrics_remotefetchbytes_total{topic="t"}', "/metrics/kafka") == size
     until(lambda: metric(node, "kafka_server_brokertopicmetrics_remotelogsizebytes", "/metrics/kafka") == size)
     node.stop()
-    assert subprocess.run([BINARY, "log", "verify", node.folder], capture_output=True).returncode == 0
+    assert subprocess.run([BINARY, "log", "verify", node.directory], capture_output=True).returncode == 0
 
 
 def test_read_committed_consumers_and_share_groups_read_from_the_bucket(node):
@@ -89,13 +89,13 @@ def test_read_committed_consumers_and_share_groups_read_from_the_bucket(node):
         producer.init_transactions(60)
     # One transaction spans many objects and is aborted after the other producer's transactions have ended.
     producers[1].begin_transaction()
-    for turn in range(6):
+    for iteration in range(6):
         producers[0].begin_transaction()
-        for number in range(turn * 100, turn * 100 + 100):
+        for number in range(iteration * 100, iteration * 100 + 100):
             producers[0].produce("t", value(number), partition=0)
             producers[1].produce("t", value(900_000), partition=0)
         assert [producer.flush(60) for producer in producers] == [0, 0]
-        (producers[0].abort_transaction if turn % 2 else producers[0].commit_transaction)(60)
+        (producers[0].abort_transaction if iteration % 2 else producers[0].commit_transaction)(60)
     assert offset(node, "t", -5) < 100
     producers[1].abort_transaction(60)
     send(node, "t", [600])
@@ -190,9 +190,9 @@ def test_lost_cluster_is_restored_with_its_settings_and_offsets(node, store, mak
     node.kill()
     store.fault = lambda *_: None
 
-    stranger = make_tiered(store, folder="stranger", cluster="AAAAAAAAAAAAAAAAAAAAAw")
-    assert f"cluster.id={CLUSTER}" in martlet(stranger, "cluster", "restore", "-y", check=False).stderr
-    node = make_tiered(store, folder="two")
+    foreign_broker = make_tiered(store, directory="stranger", cluster="AAAAAAAAAAAAAAAAAAAAAw")
+    assert f"cluster.id={CLUSTER}" in martlet(foreign_broker, "cluster", "restore", "-y", check=False).stderr
+    node = make_tiered(store, directory="two")
     plan = martlet(node, "cluster", "restore", "-y").stdout
     assert "t: 1 partition, 30 records" in plan and "created empty: plain" in plan.split("Does not come back")[1]
     assert read(node, "t") == list(range(30))
@@ -232,7 +232,7 @@ def test_fetch_of_many_remote_partitions_does_not_delay_local_records(make_tiere
     for partition in range(count):
         producer.produce("wide", str(partition), partition=partition)
     assert producer.flush(120) == 0
-    until(lambda: len(list(node.folder.glob("wide-*/local-start-offset"))) == count, 240)
+    until(lambda: len(list(node.directory.glob("wide-*/local-start-offset"))) == count, 240)
     store.fault = lambda method, name: (503, "SlowDown") if method == "GET" and name.endswith(".log") else None
     consumer = Consumer({"bootstrap.servers": node.address, "group.id": "g", "auto.offset.reset": "error", "log_level": 0})
     consumer.assign([TopicPartition("warm", 0, 0), *(TopicPartition("wide", partition, 0) for partition in range(count))])
@@ -251,12 +251,12 @@ def test_fetch_of_many_remote_partitions_does_not_delay_local_records(make_tiere
 
 
 def test_replica_keeps_its_remote_records_when_moved_to_another_log_directory(make_tiered, store, tmp_path):
-    folders = [tmp_path / "one" / name for name in ("data", "more")]
-    node = make_tiered(store, f"log.dirs={folders[0]},{folders[1]}")
+    directories = [tmp_path / "one" / name for name in ("data", "more")]
+    node = make_tiered(store, f"log.dirs={directories[0]},{directories[1]}")
     create(node, "t")
     send(node, "t", range(500))
     wait_until_offloaded(node, "t")
-    target = next(folder for folder in folders if not (folder / "t-0").exists())
+    target = next(directory for directory in directories if not (directory / "t-0").exists())
     (tmp_path / "plan.json").write_text(json.dumps(
         {"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [1], "log_dirs": [str(target)]}]}))
     martlet(node, "cluster", "reassign", "--execute", "--reassignment-json-file", str(tmp_path / "plan.json"))
@@ -285,7 +285,7 @@ def test_tiered_topics_survive_leader_and_disk_failures_on_three_nodes(make_node
         return AdminClient({"bootstrap.servers": first.address, "log_level": 0}).list_topics(timeout=60).topics["t"].partitions[0]
 
     def local_start(node, topic="t"):
-        file = node.folder / f"{topic}-0/local-start-offset"
+        file = node.directory / f"{topic}-0/local-start-offset"
         return int(file.read_text()) if file.exists() else 0
     send(first, "t", range(600))
     send(first, "single", range(300))
@@ -296,7 +296,7 @@ def test_tiered_topics_survive_leader_and_disk_failures_on_three_nodes(make_node
     store.fault = lambda *_: "drop"
     nodes[2].kill()
     until(lambda: state().isrs == [2])
-    shutil.rmtree(nodes[2].folder)
+    shutil.rmtree(nodes[2].directory)
     send(first, "t", range(600, 700))
     nodes[2].start()
     until(lambda: len(state().isrs) == 2)

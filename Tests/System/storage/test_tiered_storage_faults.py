@@ -10,7 +10,7 @@ import threading
 import time
 
 import pytest
-from admin_listener import admin_port, ask
+from admin_listener import admin_port, send_request
 from bucket_faults_fixtures import fill, health
 from bucket_fixtures import (  # noqa: F401
     create,
@@ -44,8 +44,8 @@ def test_local_records_are_served_while_the_bucket_is_unavailable(node, store):
     until(lambda: "the store does not respond" in health(node))
     assert "check that it runs" in health(node) and "a request to the bucket has failed" in node.log.read_text()
     assert "the store does not respond" in martlet(node, "doctor", check=False).stdout
-    until(lambda: b"the store does not respond" in ask(admin_port(node), "/console/")[2])
-    assert waiting.poll() is None and [offset(node, "t", what) for what in (-2, -4)] == [0, 400]
+    until(lambda: b"the store does not respond" in send_request(admin_port(node), "/console/")[2])
+    assert waiting.poll() is None and [offset(node, "t", timestamp) for timestamp in (-2, -4)] == [0, 400]
     store.fault = lambda *_: None
     assert numbers(waiting) == list(range(800))
     wait_until_offloaded(node, "t")
@@ -63,14 +63,14 @@ def test_retention_frees_disk_space_while_the_bucket_is_unavailable(node, store)
     until(lambda: all(int(name.split("/")[-1][:20]) > 1000 for name in store.names(".log")))
 
 
-@pytest.mark.parametrize(("refusal", "words"), [
+@pytest.mark.parametrize(("refusal", "expected_text"), [
     ((507, "XMinioStorageFull"), "the store is full"), ((403, "AccessDenied"), "s3:PutObject"),
                                                 ((503, "SlowDown"), "fewer requests")])
-def test_bucket_that_rejects_uploads_stays_readable_and_local_segments_are_kept(node, store, refusal, words):
+def test_bucket_that_rejects_uploads_stays_readable_and_local_segments_are_kept(node, store, refusal, expected_text):
     fill(node)
     store.fault = lambda method, _: refusal if method == "PUT" else None
     send(node, "t", range(400, 800))
-    until(lambda: words in health(node))
+    until(lambda: expected_text in health(node))
     assert read(node, "t") == list(range(800)) and offset(node, "t", -4) == 400
     assert metric(node, "martlet_bucket_pending_bytes") > 30_000
     store.fault = lambda *_: None
@@ -109,8 +109,8 @@ def test_empty_listing_pages_and_a_new_default_cleanup_policy_hide_no_records(no
 def test_segment_without_its_metadata_object_is_reported(node, store):
     fill(node)
     del store.objects[store.names("/facts/")[0]]
-    done = martlet(node, "consume", "t", "--offset", "start", "-e", check=False)
-    assert done.returncode != 0 and not done.stdout and "its facts are missing" in node.log.read_text()
+    result = martlet(node, "consume", "t", "--offset", "start", "-e", check=False)
+    assert result.returncode != 0 and not result.stdout and "its facts are missing" in node.log.read_text()
 
 
 def test_removing_a_quota_unblocks_throttled_transfers(node, store):
@@ -129,21 +129,21 @@ def test_removing_a_quota_unblocks_throttled_transfers(node, store):
 
 def test_slow_bucket_does_not_delay_local_reads(node, store):
     fill(node)
-    asked, released = threading.Event(), threading.Event()
+    requested, released = threading.Event(), threading.Event()
 
     def hold(method, name):
         if method == "GET" and name.endswith(".log"):
-            asked.set()
+            requested.set()
             released.wait(120)
     store.fault = hold
     waiting = reader(node, "t", "-c", "400", "-X", "fetch.wait.max.ms=10")
-    assert asked.wait(120)
+    assert requested.wait(120)
     try:
         # A single fetch covers both the remote partition and the local one.
         martlet(node, "topic", "create", "warm")
         send(node, "warm", range(100))
-        done = martlet(node, "consume", "t", "warm", "--offset", "start", "-n", "100", "-f", "%t\\n")
-        assert done.stdout.split() == ["warm"] * 100 and waiting.poll() is None
+        result = martlet(node, "consume", "t", "warm", "--offset", "start", "-n", "100", "-f", "%t\\n")
+        assert result.stdout.split() == ["warm"] * 100 and waiting.poll() is None
     finally:
         released.set()
     assert numbers(waiting) == list(range(400))
@@ -214,11 +214,11 @@ def test_temporary_credentials_are_fetched_and_refreshed(source, store, make_tie
 
 
 def test_hanging_credential_source_blocks_nothing_while_credentials_are_valid(store, make_tiered, monkeypatch):
-    asked, finished = [], threading.Event()
+    requested, finished = [], threading.Event()
 
     def issue(*_):
-        asked.append(True)
-        if len(asked) > 1:
+        requested.append(True)
+        if len(requested) > 1:
             finished.wait(120)
         end = (datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=20)).strftime("%Y-%m-%dT%H:%M:%SZ")
         return 200, json.dumps({"AccessKeyId": KEY, "SecretAccessKey": SECRET, "Token": "t", "Expiration": end}).encode()
@@ -227,7 +227,7 @@ def test_hanging_credential_source_blocks_nothing_while_credentials_are_valid(st
     node = make_tiered(store, "martlet.remote.credentials=container")
     try:
         fill(node, 100)
-        until(lambda: len(asked) > 1)
+        until(lambda: len(requested) > 1)
         assert read(node, "t") == list(range(100))
     finally:
         finished.set()
@@ -246,8 +246,8 @@ def test_a_web_identity_token_is_not_sent_to_a_custom_store(store, make_tiered, 
 
 def test_a_request_for_encrypted_uploads_is_refused():
     setting = "rsm.config.encryption.enabled=true"
-    done = subprocess.run([BINARY, "config", "check", "--set", setting], capture_output=True, text=True)
-    assert done.returncode != 0 and "could weaken security" in done.stderr
+    result = subprocess.run([BINARY, "config", "check", "--set", setting], capture_output=True, text=True)
+    assert result.returncode != 0 and "could weaken security" in result.stderr
 
 
 def test_store_with_a_self_signed_certificate(make_tiered, tmp_path):
@@ -270,11 +270,11 @@ def test_store_with_a_self_signed_certificate(make_tiered, tmp_path):
 def test_wrong_bucket_or_prefix_loses_no_records(node, store):
     fill(node)
     good = list(node.settings)
-    for setting, words in [("rsm.config.storage.s3.bucket.name=other", "there is no such bucket"),
+    for setting, expected_text in [("rsm.config.storage.s3.bucket.name=other", "there is no such bucket"),
                            ("rsm.config.key.prefix=other/", "not the one that this cluster has written to")]:
         node.settings = [*good, setting]
         restart(node)
-        until(lambda: words in health(node))  # noqa: B023
+        until(lambda: expected_text in health(node))  # noqa: B023
         assert offset(node, "t", -2) == 0 and not store.names("other/")
     node.settings = good
     restart(node)
@@ -284,13 +284,13 @@ def test_wrong_bucket_or_prefix_loses_no_records(node, store):
 def test_cloned_cluster_does_not_modify_the_bucket(node, store, make_tiered, tmp_path):
     fill(node)
     node.stop()
-    shutil.copytree(node.folder, tmp_path / "copy/data")
+    shutil.copytree(node.directory, tmp_path / "copy/data")
     node.start()
     owner = store.names("owner")[0]
     seen = set()
     # Wait for two rotations, because the clone may also know the next owner token.
     until(lambda: seen.add(store.objects[owner]) or len(seen) >= 3)
-    copy = make_tiered(store, "martlet.remote.purge.delay.ms=0", folder="copy")
+    copy = make_tiered(store, "martlet.remote.purge.delay.ms=0", directory="copy")
     assert read(copy, "t") == list(range(400))
     martlet(copy, "topic", "delete", "t", "-y")
     until(lambda: "another cluster with the same id owns it" in health(copy))
@@ -307,8 +307,8 @@ def test_missing_and_damaged_objects_are_reported_and_never_skipped(node, store)
     restart(node)
     until(lambda: f"finds {bases[1] + bases[3] - bases[2]} records of topic t neither" in health(node))
     for start, end in [(0, 0), (bases[1], bases[2]), (bases[3], bases[4])]:
-        done = martlet(node, "consume", "t", "--offset", str(start), "-e", "-f", "%o\\n", check=False)
-        assert done.returncode != 0 and done.stdout.split() == [str(number) for number in range(start, end)]
+        result = martlet(node, "consume", "t", "--offset", str(start), "-e", "-f", "%o\\n", check=False)
+        assert result.returncode != 0 and result.stdout.split() == [str(number) for number in range(start, end)]
     assert "an object is damaged" in node.log.read_text()
     martlet(node, "topic", "delete-records", "t", "--offset", str(bases[5]), "--execute")
     assert read(node, "t") == list(range(bases[5], 1000))
@@ -317,21 +317,21 @@ def test_missing_and_damaged_objects_are_reported_and_never_skipped(node, store)
 
 def test_quotas_throttle_uploads_and_remote_reads(store, make_tiered):
     node = make_tiered(store, *(f"remote.log.manager.{kind}.max.bytes.per.second=60000" for kind in ("copy", "fetch")))
-    began = time.monotonic()
+    started = time.monotonic()
     fill(node, 1000)
     uploaded, size = time.monotonic(), sum(len(store.objects[name]) for name in store.names(".log"))
     assert read(node, "t") == list(range(1000))
     # The last object and the last chunk are charged to the quota only after they are transferred.
-    assert uploaded - began >= (size - 30_000) / 60_000 and time.monotonic() - uploaded >= (size - 8000) / 60_000
+    assert uploaded - started >= (size - 30_000) / 60_000 and time.monotonic() - uploaded >= (size - 8000) / 60_000
 
 
 def test_invalid_tiering_settings_explain_the_expected_values(broker):
     refused = martlet(broker, "topic", "create", "t", "-c", "remote.storage.enable=true", check=False)
     assert "remote.log.storage.system.enable=true on all nodes" in refused.stderr
     assert "it has no bucket" in martlet(broker, "topic", "restore", check=False).stderr
-    for settings, words in [([], "needs rsm.config.storage.s3.bucket.name"), (["bucket.name=s3://segments"], "without s3://"),
+    for settings, expected_text in [([], "needs rsm.config.storage.s3.bucket.name"), (["bucket.name=s3://segments"], "without s3://"),
                             (["bucket.name=b", "endpoint.url=minio:9000"], "such as https://")]:
         flags = [word for setting in settings for word in ("--set", f"rsm.config.storage.s3.{setting}")]
-        done = subprocess.run([BINARY, "config", "check", "--set", "remote.log.storage.system.enable=true", *flags],
+        result = subprocess.run([BINARY, "config", "check", "--set", "remote.log.storage.system.enable=true", *flags],
                               capture_output=True, text=True)
-        assert done.returncode != 0 and words in done.stdout + done.stderr
+        assert result.returncode != 0 and expected_text in result.stdout + result.stderr

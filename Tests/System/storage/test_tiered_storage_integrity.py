@@ -15,7 +15,7 @@ from share_groups import martlet
 # ruff: noqa: F811
 
 
-def start_three(make_node, store, **first_node):
+def start_three_nodes(make_node, store, **first_node):
     """Starts three nodes, with node 3 as the controller."""
     controller = free_port()
     settings = dict(setting.split("=") for setting in store.settings + QUICK)
@@ -108,9 +108,11 @@ def test_max_timestamp_is_found_after_delete_records_within_an_object(node):
         assert offset(node, "t", -3) in expected
 
 
-@pytest.mark.parametrize("mistake", [{"remote.log.storage.system.enable": "false"}, {"rsm.config.storage.s3.bucket.name": "typo"}])
-def test_one_misconfigured_broker_does_not_stop_the_backup(make_node, store, mistake):
-    _, two, _ = start_three(make_node, store, **mistake)
+@pytest.mark.parametrize(
+    "misconfiguration", [{"remote.log.storage.system.enable": "false"}, {"rsm.config.storage.s3.bucket.name": "typo"}]
+)
+def test_one_misconfigured_broker_does_not_stop_the_backup(make_node, store, misconfiguration):
+    _, two, _ = start_three_nodes(make_node, store, **misconfiguration)
     create(two, "t", "--replica-assignment", "2:3")
     send(two, "t", range(200))
     until(lambda: store.names(".log") and store.names("/topics/"))
@@ -118,10 +120,10 @@ def test_one_misconfigured_broker_does_not_stop_the_backup(make_node, store, mis
 
 
 def test_uploads_skip_a_corrupt_batch_and_the_next_leader_uploads_it(make_node, store):
-    one, two, _ = start_three(make_node, store)
+    one, two, _ = start_three_nodes(make_node, store)
     martlet(one, "topic", "create", "t", "--replica-assignment", "1:2", "-c", "internal.segment.bytes=30000")
     send(one, "t", range(400))
-    with open(sorted(one.folder.glob("t-0/*.log"))[1], "r+b") as segment:
+    with open(sorted(one.directory.glob("t-0/*.log"))[1], "r+b") as segment:
         segment.seek(100)
         segment.write(b"?")
     martlet(one, "topic", "set", "t", "remote.storage.enable=true", "local.retention.ms=1", "-y")
@@ -132,7 +134,7 @@ def test_uploads_skip_a_corrupt_batch_and_the_next_leader_uploads_it(make_node, 
 
 
 def test_unclean_leader_continues_from_the_remote_end_offset(make_node, store):
-    one, two, three = start_three(make_node, store)
+    one, two, three = start_three_nodes(make_node, store)
     create(three, "t", "--replica-assignment", "1:2", "-c", "unclean.leader.election.enable=true")
     send(one, "t", range(100))
     two.kill()

@@ -56,7 +56,7 @@ def upload_sealed(node, numbers):
 
 def snapshot(node, tmp_path, is_running):
     pause(node.process) if is_running else node.stop()
-    shutil.copytree(node.folder, tmp_path / "copy/data")
+    shutil.copytree(node.directory, tmp_path / "copy/data")
     resume_process(node.process) if is_running else node.start()
 
 
@@ -73,7 +73,7 @@ def test_a_restore_keeps_old_records(make_tiered, store, saved, expected):
     # With finite retention, this simulates a restore one month after the cluster was lost.
     description["inherited"]["retention.ms"] = saved
     store.put({name: json.dumps(description).encode()})
-    new = make_tiered(store, "log.retention.bytes=1", "log.cleanup.policy=compact", folder="two")
+    new = make_tiered(store, "log.retention.bytes=1", "log.cleanup.policy=compact", directory="two")
     assert ("Retention changes" in restore(new).stdout) == (saved != expected)
     send(new, "t", range(300, 400))
     wait_until_offloaded(new, "t")
@@ -100,7 +100,7 @@ def test_restore_validates_first_and_can_be_retried(make_tiered, store):
         future.result(60)
     until(lambda: store.contains("/cluster/", "alice") and store.contains("/offsets/", "billing"))
     kill_after_backup(lost, store)
-    new = make_tiered(store, folder="two")
+    new = make_tiered(store, directory="two")
     token = owner_token(store)
     martlet(new, "topic", "create", "t")
     refused = restore(new, check=False).stderr
@@ -108,7 +108,7 @@ def test_restore_validates_first_and_can_be_retried(make_tiered, store):
     assert "nothing to keep" in restore(new, "--keep-local", check=False).stderr
     martlet(new, "topic", "delete", "t", "-y")
     new.stop()
-    new = make_tiered(store, *AUTHORIZER, folder="two")
+    new = make_tiered(store, *AUTHORIZER, directory="two")
     store.fault = lambda method, _: (403, "AccessDenied") if method == "PUT" else None
     assert restore(new, "--timeout", "3s", check=False).returncode != 0 and owner_token(store) == token
     store.fault = lambda *_: None
@@ -123,11 +123,11 @@ def test_force_skips_a_conflicting_topic_and_the_plan_lists_offset_gaps(node, st
     kill_after_backup(node, store)
     [name] = store.remove(store.names(".log")[1:2])
     base, end = map(int, name.split("/")[-1].split("-")[:2])
-    new = make_tiered(store, folder="two")
+    new = make_tiered(store, directory="two")
     martlet(new, "topic", "create", "a")
-    done = restore(new, "--force", check=False)
-    assert f"t: 1 partition, {400 - (end - base)} records" in done.stdout and f"offsets {base}-{end - 1}" in done.stdout
-    assert done.returncode != 0 and "topic a" in done.stderr and read(new, "t", "-o", str(end)) == list(range(end, 400))
+    result = restore(new, "--force", check=False)
+    assert f"t: 1 partition, {400 - (end - base)} records" in result.stdout and f"offsets {base}-{end - 1}" in result.stdout
+    assert result.returncode != 0 and "topic a" in result.stderr and read(new, "t", "-o", str(end)) == list(range(end, 400))
 
 
 def test_offsets_of_a_deleted_topic_are_not_restored(node, store, make_tiered):
@@ -141,7 +141,7 @@ def test_offsets_of_a_deleted_topic_are_not_restored(node, store, make_tiered):
     until(lambda: store.contains("/topics/", "deleted"))
     kill_after_backup(node, store)
     store.put(outdated)
-    new = make_tiered(store, folder="two")
+    new = make_tiered(store, directory="two")
     restore(new)
     assert group_offset(new) < 0 and read(new, "t") == list(range(400))
 
@@ -152,14 +152,14 @@ def test_read_only_restore_changes_nothing_and_full_restore_fences_the_old_clust
     upload_sealed(original, range(400))
     until(lambda: store.names("/topics/") and store.names("/cluster/"))
     token = owner_token(store)
-    drill = make_tiered(store, folder="drill")
+    drill = make_tiered(store, directory="drill")
     restore(drill, "--read-only")
     assert read(drill, "t")[:250] == list(range(250))
     send(drill, "t", range(9000, 9400))
     upload_sealed(original, range(400, 800))
     assert "--read-only" in restore(drill, check=False).stderr and owner_token(store) == token
     original.kill()
-    new = make_tiered(store, HOURLY, folder="two")
+    new = make_tiered(store, HOURLY, directory="two")
     restore(new)
     original.start()
     martlet(original, "topic", "set", "t", "retention.ms=1", "-y")
@@ -173,7 +173,7 @@ def test_records_of_a_cloned_cluster_never_mix_with_the_original(make_tiered, st
     create(original, "t")
     upload_sealed(original, range(300))
     snapshot(original, tmp_path, is_running)
-    copy = make_tiered(store, HOURLY, folder="copy")
+    copy = make_tiered(store, HOURLY, directory="copy")
     upload_sealed(copy, range(9000, 9600))
     martlet(copy, "topic", "delete-records", "t", "--offset", "200", "--execute")
     until(lambda: store.names("/start-"))
@@ -183,7 +183,7 @@ def test_records_of_a_cloned_cluster_never_mix_with_the_original(make_tiered, st
     assert read(original, "t") == list(range(1200))
     until(lambda: "from a copy of this cluster" in health(original))
     kill_after_backup(original, store)
-    first, second = make_tiered(store, folder="first"), make_tiered(store, folder="second")
+    first, second = make_tiered(store, directory="first"), make_tiered(store, directory="second")
     other = re.search(r"--history (\w+)", restore(first, "--read-only").stdout)[1]
     restore(second, "--read-only", "--history", other)
     assert read(first, "t")[:1050] == list(range(1050))
@@ -198,7 +198,7 @@ def test_cluster_rolled_back_to_a_disk_snapshot_keeps_its_own_history(node, stor
     tokens = set()
     until(lambda: tokens.add(owner_token(store)) or len(tokens) >= 3)
     node.kill()
-    copy = make_tiered(store, folder="copy")
+    copy = make_tiered(store, directory="copy")
     assert "disk snapshot" in restore(copy, check=False).stderr
     restore(copy, "--keep-local")
     send(copy, "t", range(300, 1000))

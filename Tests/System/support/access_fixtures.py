@@ -15,31 +15,31 @@ def confluent_settings(address, user):
             "sasl.password": PASSWORDS[user]}
 
 
-def run(address, user, *words, code=0):
+def run(address, user, *args, code=0):
     """Runs a martlet command as `user` and returns its stdout, followed by its stderr if the command is expected to fail."""
     settings = {key: value for key, value in confluent_settings(address, user).items() if key != "bootstrap.servers"}
     flags = [flag for key, value in settings.items() for flag in ("-X", f"{key}={value}")]
-    done = subprocess.run(
-        [str(BINARY), *words, "-b", address, *flags], capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL)
-    assert done.returncode == code, done
-    return done.stdout + done.stderr if code else done.stdout
+    result = subprocess.run(
+        [str(BINARY), *args, "-b", address, *flags], capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL)
+    assert result.returncode == code, result
+    return result.stdout + result.stderr if code else result.stdout
 
 
 class AuthBroker(Broker):
     """A broker that requires SASL authentication and enforces ACLs. `admin` is a super user."""
 
-    def __init__(self, folder, *settings):
-        super().__init__(folder, [
+    def __init__(self, directory, *settings):
+        super().__init__(directory, [
             "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT", "sasl.enabled.mechanisms=PLAIN",
             "sasl.mechanism.inter.broker.protocol=PLAIN", f"listener.name.plaintext.plain.sasl.jaas.config={PLAIN};",
             "group.initial.rebalance.delay.ms=0", *ACCESS, *settings])
 
-    def admin(self, *words, **options):
-        return run(self.address, "admin", *words, **options)
+    def admin(self, *args, **options):
+        return run(self.address, "admin", *args, **options)
 
 
 @pytest.fixture
-def guarded(tmp_path):
+def auth_broker(tmp_path):
     broker = AuthBroker(tmp_path / "data", f"martlet.audit.log={tmp_path / 'audit.log'}")
     yield broker.start()
     if broker.is_running():

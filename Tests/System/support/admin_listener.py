@@ -13,7 +13,7 @@ def admin_port(broker) -> int:
     return int(until(lambda: pattern.search(broker.log.read_text()), 30, "no admin listener")[1])
 
 
-def ask(port, path, headers=None, method="GET"):
+def send_request(port, path, headers=None, method="GET"):
     """Sends an HTTP request and returns the response's status, headers and body."""
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=30)
     try:

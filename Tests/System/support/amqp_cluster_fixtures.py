@@ -15,8 +15,8 @@ def address(node):
 
 
 class AmqpCluster(Cluster):
-    def __init__(self, folder, has_links):
-        super().__init__(folder, has_links)
+    def __init__(self, directory, has_links):
+        super().__init__(directory, has_links)
         self.connections = []
         for node in self.nodes:
             node.amqp_port, node.api = free_port(), Api(free_port())

@@ -18,15 +18,15 @@ class Browser:
     """A browser process with a single tab."""
 
     def __init__(self, *options):
-        self.folder = tempfile.mkdtemp(prefix="browser")
-        self.log = open(pathlib.Path(self.folder) / "log", "wb")
+        self.directory = tempfile.mkdtemp(prefix="browser")
+        self.log = open(pathlib.Path(self.directory) / "log", "wb")
         self.process = subprocess.Popen(
             ["chromium", "--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run",
              "--disable-background-networking", "--disable-component-update", "--disable-sync", "--remote-debugging-port=0",
-             "--remote-allow-origins=*", f"--user-data-dir={self.folder}", *options,
+             "--remote-allow-origins=*", f"--user-data-dir={self.directory}", *options,
              "about:blank"],
             stdout=self.log, stderr=self.log)
-        port = pathlib.Path(self.folder) / "DevToolsActivePort"
+        port = pathlib.Path(self.directory) / "DevToolsActivePort"
         lines = until(lambda: port.exists() and len(port.read_text().splitlines()) == 2 and port.read_text().splitlines())
         self.number = 0
         self.events = []
@@ -43,24 +43,24 @@ class Browser:
         self.process.terminate()
         self.process.wait(timeout=30)
         self.log.close()
-        shutil.rmtree(self.folder, ignore_errors=True)
+        shutil.rmtree(self.directory, ignore_errors=True)
 
     def call(self, method, **parameters):
-        answer = self.ask(method, **parameters)
-        assert "error" not in answer, f"{method}: {answer['error']}"
-        return answer["result"]
+        response = self.send_request(method, **parameters)
+        assert "error" not in response, f"{method}: {response['error']}"
+        return response["result"]
 
-    def ask(self, method, **parameters):
+    def send_request(self, method, **parameters):
         self.number += 1
         message = {"id": self.number, "method": method, "params": parameters}
         if self.session:
             message["sessionId"] = self.session
         self.socket.send(json.dumps(message))
         while True:
-            answer = json.loads(self.socket.recv())
-            if answer.get("id") == self.number:
-                return answer
-            self.events.append(answer)
+            response = json.loads(self.socket.recv())
+            if response.get("id") == self.number:
+                return response
+            self.events.append(response)
 
     # User actions
 
@@ -75,9 +75,9 @@ class Browser:
     def run(self, script):
         """Evaluates a script and returns its value. If the browser is navigating away, the script runs on the next page."""
         def evaluate():
-            answer = self.ask("Runtime.evaluate", expression=script, returnByValue=True, awaitPromise=True)
-            assert "result" in answer or answer["error"]["code"] == NO_PAGE, answer
-            return answer.get("result")
+            response = self.send_request("Runtime.evaluate", expression=script, returnByValue=True, awaitPromise=True)
+            assert "result" in response or response["error"]["code"] == NO_PAGE, response
+            return response.get("result")
         found = until(evaluate, 60, "the browser has no page")
         assert "exceptionDetails" not in found, found["exceptionDetails"]
         return found["result"].get("value")
@@ -102,13 +102,13 @@ class Browser:
         return self.run("(e => e.ariaLabel || e.labels?.[0]?.innerText || e.innerText || e.value || e.tagName)"
                         "(document.activeElement)").strip()
 
-    def tab_to(self, words, limit=150):
-        """Presses Tab until the label or text of the focused element contains `words`."""
+    def tab_to(self, expected_text, limit=150):
+        """Presses Tab until the label or text of the focused element contains `expected_text`."""
         for _ in range(limit):
             self.press("Tab")
-            if words in self.focused():
+            if expected_text in self.focused():
                 return
-        raise AssertionError(f"the tabulator does not lead to {words!r}")
+        raise AssertionError(f"the tabulator does not lead to {expected_text!r}")
 
     # Page inspection
 

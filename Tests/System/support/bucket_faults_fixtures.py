@@ -8,8 +8,8 @@ from share_groups import martlet
 
 
 def health(node):
-    done = martlet(node, "cluster", "health", check=False)
-    return done.stdout + done.stderr
+    result = martlet(node, "cluster", "health", check=False)
+    return result.stdout + result.stderr
 
 
 def fill(node, count=400):

@@ -5,7 +5,7 @@ import struct
 import subprocess
 
 import pytest
-from admin_listener import SETTING, admin_port, ask
+from admin_listener import SETTING, admin_port, send_request
 from confluent_kafka import KafkaException, Producer, TopicPartition
 from harness import until
 from share_groups import SETTINGS, martlet
@@ -29,16 +29,16 @@ def key(monkeypatch, tmp_path):
 
 @pytest.fixture
 def store():
-    made = FaultyStore()
-    yield made
-    made.close()
+    created = FaultyStore()
+    yield created
+    created.close()
 
 
 @pytest.fixture
 def make_tiered(make_broker_on, tmp_path):
-    def make(store, *settings, folder="one", cluster=CLUSTER):
-        (tmp_path / folder).mkdir(exist_ok=True)
-        return make_broker_on(tmp_path / folder / "data", f"cluster.id={cluster}", SETTING, *store.settings, *QUICK, *SETTINGS,
+    def make(store, *settings, directory="one", cluster=CLUSTER):
+        (tmp_path / directory).mkdir(exist_ok=True)
+        return make_broker_on(tmp_path / directory / "data", f"cluster.id={cluster}", SETTING, *store.settings, *QUICK, *SETTINGS,
                               *settings)
     return make
 
@@ -69,8 +69,8 @@ def send(node, topic, numbers, first_time=None, **settings):
 
 def reader(node, topic, *options):
     """Starts a kcat consumer, which exits with an error if its offset is out of range."""
-    words = ["kcat", "-C", "-b", node.address, "-t", topic, "-p", "0", "-e", "-q", "-X", "auto.offset.reset=error", *options]
-    return subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+    args = ["kcat", "-C", "-b", node.address, "-t", topic, "-p", "0", "-e", "-q", "-X", "auto.offset.reset=error", *options]
+    return subprocess.Popen(args, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
 
 def numbers(process):
@@ -84,20 +84,20 @@ def read(node, topic, *options):
     return numbers(reader(node, topic, *options))
 
 
-def offset(node, topic, what):
+def offset(node, topic, timestamp):
     """Returns the offset from a ListOffsets request, or None on error.
 
-    `what` is a timestamp, or -1 (latest), -2 (earliest), -3 (max timestamp), -4 (earliest local), -5 (latest tiered) or -6
+    `timestamp` is a time, or -1 (latest), -2 (earliest), -3 (max timestamp), -4 (earliest local), -5 (latest tiered) or -6
     (earliest pending upload).
     """
-    code, found = raw_offset(node, topic, what)
+    code, found = raw_offset(node, topic, timestamp)
     return None if code else found
 
 
-def raw_offset(node, topic, what):
+def raw_offset(node, topic, timestamp):
     name = topic.encode()
     head = struct.pack(">hhih", 2, 11, 1, -1) + b"\0"
-    body = struct.pack(">ibBB", -1, 0, 2, len(name) + 1) + name + struct.pack(">BiiqBBiB", 2, 0, -1, what, 0, 0, 60_000, 0)
+    body = struct.pack(">ibBB", -1, 0, 2, len(name) + 1) + name + struct.pack(">BiiqBBiB", 2, 0, -1, timestamp, 0, 0, 60_000, 0)
     with socket.create_connection(("127.0.0.1", int(node.address.split(":")[1])), timeout=120) as connection:
         connection.sendall(struct.pack(">i", len(head + body)) + head + body)
         stream = connection.makefile("rb")
@@ -108,11 +108,11 @@ def raw_offset(node, topic, what):
 
 def wait_until_offloaded(node, topic):
     """Waits until the local segments are deleted, so that the records exist only in the bucket."""
-    until(lambda: (end := offset(node, topic, -1)) and offset(node, topic, -4) == end, what="the records stay on the disk")
+    until(lambda: (end := offset(node, topic, -1)) and offset(node, topic, -4) == end, description="the records stay on the disk")
 
 
 def metric(node, name, path="/metrics"):
-    lines = ask(admin_port(node), path)[2].decode().splitlines()
+    lines = send_request(admin_port(node), path)[2].decode().splitlines()
     return sum(float(line.rsplit(" ", 1)[1]) for line in lines if line.startswith(name))
 
 

@@ -12,27 +12,27 @@ from harness import BINARY, SUPPORT, Broker, until
 class CallgrindBroker(Broker):
     """A broker under Callgrind. System calls and copied bytes are counted as well as instructions."""
 
-    def __init__(self, folder, *settings, options=()):
+    def __init__(self, directory, *settings, options=()):
         if platform.machine() != "x86_64" or not shutil.which("valgrind"):
             pytest.skip("the counts are those of valgrind on x86_64")
-        super().__init__(folder, settings)
+        super().__init__(directory, settings)
         self.options = options
-        self.calls = folder.parent / "calls"
-        self.copied = folder.parent / "copied"
-        self.profile = folder.parent / "profile"
+        self.calls = directory.parent / "calls"
+        self.copied = directory.parent / "copied"
+        self.profile = directory.parent / "profile"
         self.dumps = 0
 
     def launch(self):
         # Strip the debug information, which Valgrind cannot always read.
-        program = self.folder.parent / "martlet"
+        program = self.directory.parent / "martlet"
         subprocess.run(["strip", "-o", program, BINARY], check=True)
-        counter = self.folder.parent / "copied_bytes.so"
+        counter = self.directory.parent / "copied_bytes.so"
         source = SUPPORT / "copied_bytes.c"
         subprocess.run(["gcc", "-O1", "-fno-builtin", "-shared", "-fPIC", "-o", counter, source], check=True)
         self.process = subprocess.Popen(
             ["valgrind", "--tool=callgrind", "--trace-syscalls=yes", f"--log-file={self.calls}",
              f"--callgrind-out-file={self.profile}", *self.options, program, "broker",
-             "--set", f"listeners=PLAINTEXT://{self.address}", "--set", f"log.dirs={self.folder}",
+             "--set", f"listeners=PLAINTEXT://{self.address}", "--set", f"log.dirs={self.directory}",
              *(word for setting in self.settings for word in ("--set", setting))],
             stderr=open(self.log, "ab"),
             env={**self.environment, "LD_PRELOAD": str(counter), "COPIED_BYTES": str(self.copied)})
@@ -61,8 +61,8 @@ class CallgrindBroker(Broker):
 class PerThreadCallgrindBroker(CallgrindBroker):
     """A broker with one event loop and per-thread instruction counts."""
 
-    def __init__(self, folder, *settings):
-        super().__init__(folder, "martlet.threads=1", *settings, options=["--separate-threads=yes"])
+    def __init__(self, directory, *settings):
+        super().__init__(directory, "martlet.threads=1", *settings, options=["--separate-threads=yes"])
         self.loop = None
 
     def totals(self):

@@ -81,7 +81,7 @@ class Cluster:
     A proxy keeps accepting connections when its node is down. Pass `has_links=False` to run without proxies.
     """
 
-    def __init__(self, folder, has_links=True):
+    def __init__(self, directory, has_links=True):
         cluster = subprocess.run(
             [str(BINARY), "storage", "random-uuid"], capture_output=True, text=True, check=True).stdout.strip()
         ports = [{name: free_port() for name in ("client", "broker", "controller")} for _ in range(3)]
@@ -90,7 +90,7 @@ class Cluster:
         voters = ",".join(f"{n}@127.0.0.1:{advertised['controller']}" for n, advertised in enumerate(advertised_ports, 1))
         self.nodes = []
         for number, (port, advertised) in enumerate(zip(ports, advertised_ports), 1):
-            node = Node(number, folder, cluster, port["client"], port["controller"], controller_quorum_voters=voters)
+            node = Node(number, directory, cluster, port["client"], port["controller"], controller_quorum_voters=voters)
             node.settings |= {
                 "listeners": f"PLAINTEXT://127.0.0.1:{port['client']},INTERNAL://127.0.0.1:{port['broker']},"
                              f"CONTROLLER://127.0.0.1:{port['controller']}",
@@ -108,9 +108,9 @@ class Cluster:
 
     def make(self, topic, partitions):
         admin = AdminClient({"bootstrap.servers": self.servers})
-        made = admin.create_topics(
+        created = admin.create_topics(
             [NewTopic(topic, partitions, 3, config={"min.insync.replicas": "2"})], request_timeout=20)
-        made[topic].result(timeout=30)
+        created[topic].result(timeout=30)
 
     def cut(self, node):
         for link in self.links[node.number - 1].values():
@@ -122,10 +122,10 @@ class Cluster:
 
     def settle(self, seconds=90):
         """Waits until the cluster is healthy."""
-        done = subprocess.run(
+        result = subprocess.run(
             [str(BINARY), "cluster", "health", "-b", self.servers, "--wait", f"{seconds}s"], capture_output=True, text=True,
             timeout=seconds + 60)
-        assert done.returncode == 0, done.stdout + done.stderr
+        assert result.returncode == 0, result.stdout + result.stderr
 
     def end(self):
         for node in self.nodes:

@@ -7,8 +7,8 @@ ALL = (1, 2, 3)
 class Fault:
     """A fault's description for the log, and the callbacks that inject and clear it."""
 
-    def __init__(self, words, begin, end):
-        self.words, self.begin, self.end = words, begin, end
+    def __init__(self, description, begin, end):
+        self.description, self.begin, self.end = description, begin, end
 
 
 def kill(cluster, nodes, rng):
@@ -26,12 +26,12 @@ def restart(cluster, nodes, rng):
     return Fault(f"orderly stop of node {nodes[0]}", node.stop, node.start)
 
 
-def cut_links(cluster, pairs, words):
+def cut_links(cluster, pairs, description):
     """Returns a fault that drops traffic in one direction for each (source, destination) pair."""
     def each(do):
         for one, other in pairs:
             do(one, other)
-    return Fault(words, lambda: each(cluster.network.cut), lambda: each(cluster.network.heal))
+    return Fault(description, lambda: each(cluster.network.cut), lambda: each(cluster.network.heal))
 
 
 def cut_one_way(cluster, nodes, rng):
@@ -88,33 +88,33 @@ PAIRS = [(kill, kill), (kill, pause), (pause, kill), (pause, pause), (kill, cut_
          (slow, kill), (fill_disk, kill), (fill_disk, restart)]
 
 
-def begin(fault, note):
-    note(f"begins: {fault.words}")
+def begin(fault, log):
+    log(f"begins: {fault.description}")
     fault.begin()
 
 
-def end(fault, note):
+def end(fault, log):
     fault.end()
-    note(f"ends:   {fault.words}")
+    log(f"ends:   {fault.description}")
 
 
-def rolling_restart(cluster, note, nodes):
+def rolling_restart(cluster, log, nodes):
     """Performs a graceful rolling restart of all nodes."""
     for number in nodes:
         stop = restart(cluster, [number], None)
-        begin(stop, note)
-        end(stop, note)
+        begin(stop, log)
+        end(stop, log)
         cluster.settle()
 
 
 class Chaos:
     """Runs every fault and every pair once, in random order, before repeating any."""
 
-    def __init__(self, cluster, rng, note):
-        self.cluster, self.rng, self.note = cluster, rng, note
+    def __init__(self, cluster, rng, log):
+        self.cluster, self.rng, self.log = cluster, rng, log
         self.remaining = []
 
-    def turn(self):
+    def run_round(self):
         """Injects one fault or pair of faults, waits, and clears it."""
         if not self.remaining:
             self.remaining = [(fault,) for fault in SINGLE] + PAIRS + [rolling_restart]
@@ -123,16 +123,16 @@ class Chaos:
         nodes = self.rng.sample(ALL, 3)
         lengths = [self.rng.uniform(0.2, 5.0), self.rng.uniform(0.2, 2.0)]
         if scenario is rolling_restart:
-            rolling_restart(self.cluster, self.note, nodes)
+            rolling_restart(self.cluster, self.log, nodes)
             return
-        faults = [make(self.cluster, place, self.rng) for make, place in zip(scenario, (nodes, nodes[1:] + nodes[:1]))]
+        faults = [make(self.cluster, index, self.rng) for make, index in zip(scenario, (nodes, nodes[1:] + nodes[:1]))]
         for fault, length in zip(faults, lengths):
-            begin(fault, self.note)
+            begin(fault, self.log)
             time.sleep(length)
         # The first fault may be cleared last, so a node can start while another is still down or while its disk is still full.
         if self.rng.random() < 0.5:
             faults.reverse()
         gap = self.rng.uniform(0, 2)
-        for place, fault in enumerate(faults):
-            time.sleep(gap if place else 0)
-            end(fault, self.note)
+        for index, fault in enumerate(faults):
+            time.sleep(gap if index else 0)
+            end(fault, self.log)

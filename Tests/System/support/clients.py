@@ -150,10 +150,10 @@ class KcatClient:
                         "-H", "source=kcat"], input=lines.encode(), check=True, timeout=600)
 
     def consume(self, topic, count):
-        done = subprocess.run(["kcat", "-b", self.address, "-t", topic, "-p", "0", "-C", "-q", "-e", "-o", "beginning",
+        result = subprocess.run(["kcat", "-b", self.address, "-t", topic, "-p", "0", "-C", "-q", "-e", "-o", "beginning",
                                "-c", str(count), "-f", "%o\t%k\t%s\t%h\n"], capture_output=True, check=True,
                               timeout=600)
-        for line in done.stdout.decode().splitlines():
+        for line in result.stdout.decode().splitlines():
             offset, key, value, headers = line.split("\t")
             yield int(offset), key, value, headers
 

@@ -28,26 +28,26 @@ def split_command(value):
 
 
 class Service:
-    def __init__(self, name, spec, host, root, folder):
+    def __init__(self, name, spec, host, root, directory):
         self.name, self.spec, self.host, self.root = name, spec, host, root
         self.names = {name, spec.get("hostname", name), spec.get("container_name", name)}
-        self.folder = folder / name
+        self.directory = directory / name
         for mounted in ("tmp", "data"):
-            (self.folder / mounted).mkdir(parents=True)
-            (self.folder / mounted).chmod(0o1777)
+            (self.directory / mounted).mkdir(parents=True)
+            (self.directory / mounted).chmod(0o1777)
         given = spec.get("environment") or {}
         pairs = given.items() if isinstance(given, dict) else (entry.split("=", 1) for entry in given)
         self.variables = BASE | {name: self.unescape(value) for name, value in pairs}
         self.is_small = spec["image"] == "martlet"
-        self.mounts = {"/tmp": self.folder / "tmp"} | ({} if self.is_small else {"/var/lib/kafka/data": self.folder / "data"})
+        self.mounts = {"/tmp": self.directory / "tmp"} | ({} if self.is_small else {"/var/lib/kafka/data": self.directory / "data"})
         for volume in spec.get("volumes", []):
             source, target = volume.split(":")[:2]
             # A named volume starts empty.
-            self.mounts[target] = FILES / source if "/" in source else self.folder / "data"
+            self.mounts[target] = FILES / source if "/" in source else self.directory / "data"
         depends = spec.get("depends_on", [])
         self.depends = {each: (depends[each] if isinstance(depends, dict) else {}).get("condition") for each in depends}
         self.process = None
-        self.output = self.folder / "output"
+        self.output = self.directory / "output"
 
     @staticmethod
     def unescape(value):
@@ -57,8 +57,10 @@ class Service:
         mounts = " && ".join(f"mount --bind {shlex.quote(str(source))} \"$0\"{target}" for target, source in self.mounts.items())
         script = (f'{mounts} && mount -t proc proc "$0/proc" && mount --rbind /dev "$0/dev" && place=$1 && shift &&'
                   ' exec unshare --root="$0" --wd="$place" --setuid=1000 --setgid=1000 "$@"')
-        place = self.spec.get("working_dir", "/")
-        return Network.at(self.host, "unshare", "--mount", "sh", "-c", script, str(self.root), place, *map(self.unescape, command))
+        working_dir = self.spec.get("working_dir", "/")
+        return Network.at(
+            self.host, "unshare", "--mount", "sh", "-c", script, str(self.root), working_dir, *map(self.unescape, command)
+        )
 
     def start(self):
         own = split_command(self.spec.get("entrypoint")) + split_command(self.spec.get("command"))
@@ -80,17 +82,17 @@ class Service:
 
 
 def main():
-    root, file, folder = map(pathlib.Path, sys.argv[1:])
+    root, file, directory = map(pathlib.Path, sys.argv[1:])
     content = yaml.safe_load(file.read_text())
     network = Network(len(content["services"]))
     services = {
-        name: Service(name, spec, host, root, folder) for host, (name, spec) in enumerate(content["services"].items(), 1)}
+        name: Service(name, spec, host, root, directory) for host, (name, spec) in enumerate(content["services"].items(), 1)}
     hosts = [f"{network.address(each.host)} {' '.join(sorted(each.names))}\n" for each in services.values()]
     (root / "etc/hosts").write_text("127.0.0.1 localhost\n" + "".join(hosts))
     for service in services.values():
         for name, condition in service.depends.items():
             if condition == "service_healthy":
-                until(services[name].is_healthy, what=f"{name} is not healthy")
+                until(services[name].is_healthy, description=f"{name} is not healthy")
         service.start()
     brokers, topics = content["x-test"]["brokers"], content["x-test"]["topics"]
     # Services that only create topics are listed last.

@@ -7,17 +7,17 @@ import urllib.parse
 
 import pytest
 from access_fixtures import AuthBroker
-from admin_listener import SETTING, admin_port, ask
+from admin_listener import SETTING, admin_port, send_request
 from browser import Browser
 from harness import BINARY, until
 
 MARKUP = "<img src=x onerror=window.isBroken=1>\"'&<script>window.isBroken=1</script>"
 
 
-def run(broker, *words, check=True, **options):
-    done = subprocess.run([str(BINARY), *words, "-b", broker.address], capture_output=True, text=True, timeout=120, **options)
-    assert done.returncode == 0 or not check, done
-    return done.stdout
+def run(broker, *args, check=True, **options):
+    result = subprocess.run([str(BINARY), *args, "-b", broker.address], capture_output=True, text=True, timeout=120, **options)
+    assert result.returncode == 0 or not check, result
+    return result.stdout
 
 
 def record(value, key=None, **headers):
@@ -50,7 +50,7 @@ def port(broker):
     """Returns the admin port once the console is ready, which is shortly after the broker starts listening."""
     number = admin_port(broker)
     if getattr(broker, "console_port", None) != number:
-        until(lambda: b"The node opens its logs" not in ask(number, "/console/")[2])
+        until(lambda: b"The node opens its logs" not in send_request(number, "/console/")[2])
         broker.console_port = number
     return number
 
@@ -70,7 +70,7 @@ def post(broker, screen, /, headers=None, cookie=None, **form):
 
 
 @pytest.fixture
-def guarded(tmp_path):
+def auth_broker(tmp_path):
     broker = AuthBroker(tmp_path / "data", SETTING)
     yield broker.start()
     if broker.is_running():

@@ -1,10 +1,10 @@
 """Fixtures and helpers that test_console_pages.py shares with other tests."""
-from admin_listener import ask
+from admin_listener import send_request
 from console_fixtures import port
 
 
 def page(broker, screen, **headers):
-    return ask(port(broker), f"/console/{screen}", headers)[2].decode()
+    return send_request(port(broker), f"/console/{screen}", headers)[2].decode()
 
 
 def rows(text):

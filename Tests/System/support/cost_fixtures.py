@@ -29,10 +29,10 @@ class Peer:
         """Sends a request in a flexible version, which uses compact lengths."""
         self.socket.sendall(data(struct.pack(">hhi", key, version, 7) + text("cost") + b"\0" + body))
 
-    def answer(self):
+    def read_response(self):
         size, = struct.unpack(">i", self.stream.read(4))
         return self.stream.read(size)[4:]
 
-    def ask(self, key, version, body):
+    def send_request(self, key, version, body):
         self.send(key, version, body)
-        return self.answer()
+        return self.read_response()

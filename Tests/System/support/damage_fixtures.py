@@ -4,5 +4,5 @@ import subprocess
 from harness import BINARY
 
 
-def martlet(*words):
-    return subprocess.run([str(BINARY), *words], capture_output=True, text=True, timeout=60)
+def martlet(*args):
+    return subprocess.run([str(BINARY), *args], capture_output=True, text=True, timeout=60)

@@ -22,9 +22,9 @@ class Damaged(ValueError):
     """A file does not match its documented format."""
 
 
-def require(condition, what):
+def require(condition, description):
     if not condition:
-        raise Damaged(what)
+        raise Damaged(description)
 
 
 # File types.

@@ -24,44 +24,45 @@ def build_if_missing(path, *command):
     with open(path.with_name(path.name + ".lock"), "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not path.exists():
-            done = subprocess.run([str(word) for word in command], capture_output=True, text=True)
-            if done.returncode != 0:
-                reason = [line for line in done.stderr.splitlines() if line.startswith("E: ")] or done.stderr.splitlines()
+            result = subprocess.run([str(word) for word in command], capture_output=True, text=True)
+            if result.returncode != 0:
+                reason = [line for line in result.stderr.splitlines() if line.startswith("E: ")] or result.stderr.splitlines()
                 pytest.skip(f"no Debian can be made here, which takes root rights and the network: {reason[-1]}")
     return path
 
 
-def in_chroot(root, *words, user="0:0"):
-    """Returns a command that runs `words` in a chroot. Its mounts are private to its processes and disappear when they exit."""
+def in_chroot(root, *args, user="0:0"):
+    """Returns a command that runs `args` in a chroot. Its mounts are private to its processes and disappear when they exit."""
     script = f'mount -t proc proc "$0/proc" && mount --rbind /dev "$0/dev" && exec chroot --userspec={user} "$0" "$@"'
-    return ["unshare", "--mount", "sh", "-c", script, str(root), *map(str, words)]
+    return ["unshare", "--mount", "sh", "-c", script, str(root), *map(str, args)]
 
 
 class Debian:
     """An unpacked Debian root filesystem in which packages can be installed."""
 
-    def __init__(self, archive, folder):
-        self.root = folder
-        folder.mkdir()
+    def __init__(self, archive, directory):
+        self.root = directory
+        directory.mkdir()
         run_as_root("unshare", "--mount", "true")
-        subprocess.run(["tar", "--extract", "--numeric-owner", f"--file={archive}", f"--directory={folder}"], check=True)
+        subprocess.run(["tar", "--extract", "--numeric-owner", f"--file={archive}", f"--directory={directory}"], check=True)
 
-    def command(self, *words, user="0:0", folder="/"):
-        return in_chroot(self.root, "sh", "-c", f'cd {folder} && exec "$@"', "sh", *words, user=user)
+    def command(self, *args, user="0:0", directory="/"):
+        return in_chroot(self.root, "sh", "-c", f'cd {directory} && exec "$@"', "sh", *args, user=user)
 
-    def run(self, *words, folder="/", variables=None, **options):
+    def run(self, *args, directory="/", variables=None, **options):
         environment = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL": "C.UTF-8", "DEBIAN_FRONTEND": "noninteractive"}
-        done = subprocess.run(
-            self.command(*words, folder=folder), capture_output=True, text=True, env=environment | (variables or {}), **options)
-        assert done.returncode == 0, f"{words}: {done.stdout}{done.stderr}"
-        return done.stdout
+        result = subprocess.run(
+            self.command(*args, directory=directory), capture_output=True, text=True, env=environment | (variables or {}),
+            **options)
+        assert result.returncode == 0, f"{args}: {result.stdout}{result.stderr}"
+        return result.stdout
 
     def install(self, package):
         (self.root / "tmp/new.deb").write_bytes(package.read_bytes())
         return self.run("dpkg", "--install", "/tmp/new.deb")
 
 
-def with_dependencies(folder):
+def with_dependencies(directory):
     """Returns a Debian system with the package's dependencies and the tools that the tests need."""
     fields = subprocess.run(
         ["dpkg-deb", "--field", str(package()), "Depends"], capture_output=True, text=True, check=True).stdout
@@ -71,4 +72,4 @@ def with_dependencies(folder):
     archive = build_if_missing(
         ROOT / f".build/debian/{key}.tar", ROOT / "Tools/Package/debian-root", ROOT / f".build/debian/{key}.tar",
         "--include=" + ",".join(names))
-    return Debian(archive, folder)
+    return Debian(archive, directory)

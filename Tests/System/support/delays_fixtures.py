@@ -4,6 +4,6 @@ import json
 from share_groups import martlet
 
 
-def waiting(node, *words):
-    done = martlet(node, "scheduled", "list", *words, "-o", "json", check=False)
-    return json.loads(done.stdout) if done.returncode == 0 else None
+def waiting(node, *args):
+    result = martlet(node, "scheduled", "list", *args, "-o", "json", check=False)
+    return json.loads(result.stdout) if result.returncode == 0 else None

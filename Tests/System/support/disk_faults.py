@@ -14,10 +14,10 @@ SIZE = ONLY + 256
 class FaultyDisk:
     """Builds and controls the LD_PRELOAD library. Its control fields are exposed as attributes, named as in disk_faults.c."""
 
-    def __init__(self, folder: pathlib.Path, root: pathlib.Path):
-        library = folder / "disk_faults.so"
+    def __init__(self, directory: pathlib.Path, root: pathlib.Path):
+        library = directory / "disk_faults.so"
         subprocess.run(["gcc", "-O2", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library, SOURCE, "-ldl"], check=True)
-        path = folder / "disk_faults"
+        path = directory / "disk_faults"
         path.write_bytes(bytes(SIZE))
         with path.open("r+b") as file:
             self.__dict__["memory"] = mmap.mmap(file.fileno(), SIZE)

@@ -10,16 +10,16 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from harness import BINARY, until
 
 
-def cluster(folder, settings=()):
+def cluster(directory, settings=()):
     """Starts three nodes with the default timeouts, and creates a single-partition topic."""
-    made = Cluster(folder, has_links=False)
-    for node in made.nodes:
+    created = Cluster(directory, has_links=False)
+    for node in created.nodes:
         del node.settings["broker.heartbeat.interval.ms"]
         node.settings.update(settings)
-    made.start()
-    made.make("t", 1)
-    made.settle()
-    return made
+    created.start()
+    created.make("t", 1)
+    created.settle()
+    return created
 
 
 class Probe:
@@ -86,7 +86,7 @@ def pause(cluster, node, event):
     event(node)
     time.sleep(1)
     try:
-        until(lambda: time.monotonic() - probe.last <= 0.5, what="the partition accepts no writes")
+        until(lambda: time.monotonic() - probe.last <= 0.5, description="the partition accepts no writes")
     finally:
         longest = probe.stop()
     return longest
@@ -94,11 +94,11 @@ def pause(cluster, node, event):
 
 def replaced(cluster, node, name):
     others = ",".join(other.address for other in cluster.nodes if other is not node)
-    began = time.monotonic()
+    started = time.monotonic()
     node.kill()
     admin = AdminClient({"bootstrap.servers": others, "log_level": 0})
     admin.create_topics([NewTopic(name, 1, 1)], request_timeout=30)[name].result(timeout=60)
-    return time.monotonic() - began
+    return time.monotonic() - started
 
 
 def stopped(node):
@@ -108,7 +108,7 @@ def stopped(node):
 
 def committed(cluster, group, offset):
     """Commits a group offset from a new client, and returns the seconds until the commit succeeds."""
-    began = time.monotonic()
+    started = time.monotonic()
     consumer = Consumer({
         "bootstrap.servers": cluster.servers, "group.id": group, "enable.auto.commit": False, "log_level": 0,
         "reconnect.backoff.ms": 10, "reconnect.backoff.max.ms": 50, "retry.backoff.ms": 10, "retry.backoff.max.ms": 50})
@@ -120,6 +120,6 @@ def committed(cluster, group, offset):
             return None
 
     until(try_commit, 60)
-    took = time.monotonic() - began
+    took = time.monotonic() - started
     consumer.close()
     return took

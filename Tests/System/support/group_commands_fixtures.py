@@ -15,8 +15,8 @@ def cluster(make_broker):
                        "group.consumer.session.timeout.ms=6000")
 
 
-def martlet(cluster, *words, check=True, **options):
-    return subprocess.run([BINARY, *words, "-b", cluster.address], check=check, capture_output=True, text=True, timeout=60,
+def martlet(cluster, *args, check=True, **options):
+    return subprocess.run([BINARY, *args, "-b", cluster.address], check=check, capture_output=True, text=True, timeout=60,
                           **options)
 
 
@@ -26,8 +26,8 @@ def fill(cluster, topic, partitions, count):
     martlet(cluster, "produce", topic, "-K", ":", input=lines)
 
 
-def member(cluster, group, topic, output, *words):
-    return subprocess.Popen([BINARY, "consume", topic, "-g", group, "--from-beginning", "-b", cluster.address, *MEMBER, *words],
+def member(cluster, group, topic, output, *args):
+    return subprocess.Popen([BINARY, "consume", topic, "-g", group, "--from-beginning", "-b", cluster.address, *MEMBER, *args],
                             stdout=output, stderr=subprocess.PIPE)
 
 
@@ -42,5 +42,5 @@ def caught_up(cluster, group):
 
 
 def members(cluster, group):
-    done = martlet(cluster, "group", "members", group, "-o", "json", check=False)
-    return json.loads(done.stdout)["members"] if done.returncode == 0 else []
+    result = martlet(cluster, "group", "members", group, "-o", "json", check=False)
+    return json.loads(result.stdout)["members"] if result.returncode == 0 else []

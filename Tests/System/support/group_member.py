@@ -15,16 +15,16 @@ SESSION_MS, HEARTBEAT_MS, COMMIT_MS = 6000, 200, 100
 LIBRARY, STRATEGY, ADDRESS, GROUP, TOPIC, NAME = sys.argv[1:7]
 INSTANCE = sys.argv[7] if len(sys.argv) > 7 else None
 
-ending = False
+stopping = False
 
 
 def request_stop(*_):
-    global ending
-    ending = True
+    global stopping
+    stopping = True
 
 
-def report(*words):
-    os.write(1, (" ".join([NAME, *map(str, words)]) + "\n").encode())
+def report(*args):
+    os.write(1, (" ".join([NAME, *map(str, args)]) + "\n").encode())
 
 
 def report_partitions(word, partitions):
@@ -45,7 +45,7 @@ def confluent():
     consumer = confluent_kafka.Consumer(settings)
     consumer.subscribe([TOPIC], on_assign=lambda _, p: report_partitions("assigned", p),
                        on_revoke=lambda _, p: report_partitions("revoked", p), on_lost=lambda _, p: report_partitions("revoked", p))
-    while not ending:
+    while not stopping:
         message = consumer.poll(0.1)
         if message is None or message.error():
             continue
@@ -79,7 +79,7 @@ def kafka_python():
         partition_assignment_strategy=[assignors[STRATEGY]], session_timeout_ms=SESSION_MS, fetch_max_wait_ms=100,
         heartbeat_interval_ms=HEARTBEAT_MS, auto_commit_interval_ms=COMMIT_MS)
     consumer.subscribe([TOPIC], listener=Listener())
-    while not ending:
+    while not stopping:
         try:
             # A shorter timeout can expire during a JoinGroup request, and kafka-python then loses the response.
             polled = consumer.poll(timeout_ms=3000)
@@ -112,7 +112,7 @@ async def aiokafka():
         heartbeat_interval_ms=HEARTBEAT_MS, auto_commit_interval_ms=COMMIT_MS)
     consumer.subscribe([TOPIC], listener=Listener())
     await consumer.start()
-    while not ending:
+    while not stopping:
         for records in (await consumer.getmany(timeout_ms=100)).values():
             for record in records:
                 report("read", record.partition, record.value.decode())

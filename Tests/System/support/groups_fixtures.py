@@ -28,7 +28,7 @@ class Member(threading.Thread):
     def __init__(self, broker, shared, strategy="range", instance=None, session_ms=6000):
         super().__init__(daemon=True)
         self.shared = shared
-        self.ending = threading.Event()
+        self.stopping = threading.Event()
         self.owned = set()
         self.failure = None
         settings = {
@@ -47,7 +47,7 @@ class Member(threading.Thread):
     def run(self):
         try:
             self.consumer.subscribe(["t"], on_assign=self.assigned, on_revoke=self.revoked, on_lost=self.revoked)
-            while not self.ending.is_set():
+            while not self.stopping.is_set():
                 message = self.consumer.poll(0.05)
                 if message is None:
                     continue
@@ -66,11 +66,11 @@ class Member(threading.Thread):
 
     def revoked(self, consumer, partitions):
         gone = {p.partition for p in partitions}
-        self.shared.give(self, gone)
+        self.shared.assign(self, gone)
         self.owned -= gone
 
     def end(self):
-        self.ending.set()
+        self.stopping.set()
         self.join(TIMEOUT_SECONDS)
         assert not self.is_alive()
         assert self.failure is None, self.failure
@@ -99,15 +99,15 @@ class GroupState:
                 self.owners[partition] = member
             self.lock.notify_all()
 
-    def give(self, member, partitions):
+    def assign(self, member, partitions):
         with self.lock:
             for partition in partitions:
                 if self.owners.get(partition) is member:
                     del self.owners[partition]
 
-    def wait(self, condition, what):
+    def wait(self, condition, description):
         with self.lock:
-            assert self.lock.wait_for(condition, TIMEOUT_SECONDS), what
+            assert self.lock.wait_for(condition, TIMEOUT_SECONDS), description
 
     def wait_for_records(self, count):
         self.wait(lambda: len(self.values) >= count, f"{count} records")

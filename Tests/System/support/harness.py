@@ -33,12 +33,12 @@ PORTS = itertools.cycle(worker_ports(
     int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")), int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1))))
 
 
-def until(condition, seconds=120, what="it did not come to that"):
+def until(condition, seconds=120, description="it did not come to that"):
     """Polls `condition` and returns its first truthy result."""
     deadline = time.monotonic() + seconds
     while not (found := condition()):
         if time.monotonic() > deadline:
-            raise TimeoutError(f"not within {seconds} s: {what}")
+            raise TimeoutError(f"not within {seconds} s: {description}")
         time.sleep(0.02)
     return found
 
@@ -53,13 +53,13 @@ def free_port() -> int:
                 continue
 
 
-def run_as_root(*words):
+def run_as_root(*args):
     """Runs a privileged command, such as `mount`. Skips the test if the command is not permitted, as for an ordinary user and
     sometimes for root in a container.
     """
-    done = subprocess.run([str(word) for word in words], capture_output=True, text=True)
-    if done.returncode != 0:
-        pytest.skip(f"`{words[0]}` is not allowed here: {done.stderr.strip().splitlines()[0]}")
+    result = subprocess.run([str(word) for word in args], capture_output=True, text=True)
+    if result.returncode != 0:
+        pytest.skip(f"`{args[0]}` is not allowed here: {result.stderr.strip().splitlines()[0]}")
 
 
 def pause(process: subprocess.Popen):
@@ -88,20 +88,20 @@ def resume_process(process: subprocess.Popen):
 class Broker:
     """A broker process with its own data directory."""
 
-    def __init__(self, folder: pathlib.Path, settings=(), environment=None):
-        self.folder = folder
+    def __init__(self, directory: pathlib.Path, settings=(), environment=None):
+        self.directory = directory
         self.port = free_port()
         self.address = f"127.0.0.1:{self.port}"
         self.settings = list(settings)
         # Use two event loops even on small machines, so that cross-loop communication is always tested.
         self.environment = {"MARTLET_THREADS": "2", **os.environ, **(environment or {})}
         self.process = None
-        self.log = folder.parent / "broker.log"
+        self.log = directory.parent / "broker.log"
 
     def launch(self):
         """Starts the process without waiting for it to listen."""
         arguments = [str(BINARY), "broker", "--set", f"listeners=PLAINTEXT://{self.address}",
-                     "--set", f"log.dirs={self.folder}"]
+                     "--set", f"log.dirs={self.directory}"]
         for setting in self.settings:
             arguments += ["--set", setting]
         self.process = subprocess.Popen(

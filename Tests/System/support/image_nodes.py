@@ -43,25 +43,25 @@ def variables(number, count):
 class Container:
     """A network host that runs in the unpacked image with a private /tmp."""
 
-    def __init__(self, number, count, root, folder):
+    def __init__(self, number, count, root, directory):
         self.number, self.root = number, root
-        self.temporary = folder / f"tmp-{number}"
+        self.temporary = directory / f"tmp-{number}"
         self.temporary.mkdir()
         self.temporary.chmod(0o1777)
         self.variables = BASE | variables(number, count)
-        self.output = folder / f"kafka-{number}.log"
+        self.output = directory / f"kafka-{number}.log"
         self.process = subprocess.Popen(
             self.command("/etc/kafka/docker/run"), env=self.variables, stdin=subprocess.DEVNULL, stdout=open(self.output, "wb"))
 
-    def command(self, *words):
+    def command(self, *args):
         script = ('mount --bind "$0" "$1/tmp" && mount -t proc proc "$1/proc" && mount --rbind /dev "$1/dev" &&'
                   ' exec chroot --userspec=1000:1000 "$@"')
-        return Network.at(self.number, "unshare", "--mount", "sh", "-c", script, str(self.temporary), str(self.root), *words)
+        return Network.at(self.number, "unshare", "--mount", "sh", "-c", script, str(self.temporary), str(self.root), *args)
 
-    def run(self, *words, **options):
-        done = subprocess.run(self.command(*words), env=self.variables, capture_output=True, text=True, timeout=60, **options)
-        assert done.returncode == 0, f"{words}: {done.stderr}"
-        return done.stdout
+    def run(self, *args, **options):
+        result = subprocess.run(self.command(*args), env=self.variables, capture_output=True, text=True, timeout=60, **options)
+        assert result.returncode == 0, f"{args}: {result.stderr}"
+        return result.stdout
 
     def is_ready(self):
         assert self.process.poll() is None, self.output.read_text()
@@ -69,19 +69,19 @@ class Container:
 
 
 def main():
-    root, count, folder = pathlib.Path(sys.argv[1]), int(sys.argv[2]), pathlib.Path(sys.argv[3])
+    root, count, directory = pathlib.Path(sys.argv[1]), int(sys.argv[2]), pathlib.Path(sys.argv[3])
     network = Network(count)
     hosts = "".join(f"{network.address(number)} kafka-{number}\n" for number in network.hosts[1:])
     (root / "etc/hosts").write_text("127.0.0.1 localhost\n" + hosts)
-    nodes = [Container(number, count, root, folder) for number in network.hosts[1:]]
+    nodes = [Container(number, count, root, directory) for number in network.hosts[1:]]
     until(lambda: all(node.is_ready() for node in nodes))
     for node in nodes:
         node.run("martlet", "cluster", "health", "--node")
     first, last = nodes[0], nodes[-1]
     first.run("martlet", "topic", "create", "orders", "-r", f"{count}", "-b", "kafka-1:19092")
     first.run("martlet", "produce", "orders", "-b", "kafka-1:19092", input="apple\npear\n")
-    said = last.run("martlet", "consume", "orders", "--offset", "start", "-e", "-f", "%s\\n", "-b", f"kafka-{count}:19092")
-    assert sorted(said.split()) == ["apple", "pear"], said
+    output = last.run("martlet", "consume", "orders", "--offset", "start", "-e", "-f", "%s\\n", "-b", f"kafka-{count}:19092")
+    assert sorted(output.split()) == ["apple", "pear"], output
     # Call Kafka's scripts the way health checks and init containers do.
     tools, server = "/opt/kafka/bin/kafka-", ["--bootstrap-server", "kafka-1:19092"]
     first.run(f"{tools}broker-api-versions.sh", *server)
@@ -90,9 +90,9 @@ def main():
     assert first.run(f"{tools}topics.sh", *server, "--list", "--exclude-internal").split() == ["made", "orders"]
     first.run(f"{tools}console-producer.sh", *server, "--topic", "made", "--property", "parse.key=true", "--property",
               "key.separator=:", input="a:plum\n")
-    said = first.run(f"{tools}console-consumer.sh", *server, "--topic", "made", "--from-beginning", "--max-messages", "1",
+    output = first.run(f"{tools}console-consumer.sh", *server, "--topic", "made", "--from-beginning", "--max-messages", "1",
                      "--group", "g")
-    assert said == "plum\n"
+    assert output == "plum\n"
     assert first.run(f"{tools}consumer-groups.sh", *server, "--list").split() == ["g"]
     assert sum(int(line.split(":")[2]) for line in first.run(f"{tools}get-offsets.sh", *server, "--topic", "made").split()) == 1
     first.run(f"{tools}configs.sh", *server, "--alter", "--entity-type", "topics", "--entity-name", "made", "--add-config",

@@ -14,21 +14,21 @@ def base64url(content: bytes) -> str:
     return base64.urlsafe_b64encode(content).rstrip(b"=").decode()
 
 
-def openssl(*words, **options) -> bytes:
-    return subprocess.run(["openssl", *map(str, words)], check=True, capture_output=True, **options).stdout
+def openssl(*args, **options) -> bytes:
+    return subprocess.run(["openssl", *map(str, args)], check=True, capture_output=True, **options).stdout
 
 
 class Issuer:
     """Serves its public keys (JWKS) at `keys_address`, and issues tokens at `token_address` for valid client credentials."""
 
-    def __init__(self, folder: pathlib.Path, clients=None, certificate=None):
+    def __init__(self, directory: pathlib.Path, clients=None, certificate=None):
         """`certificate` is a PEM file with the issuer's certificate and private key. If it is given, the issuer uses HTTPS."""
-        self.folder = folder
+        self.directory = directory
         self.clients = clients or {"robot": "robot-secret"}
         self.keys = {}
         self.lifetime = 300
         # The paths requested so far, and whether requests should fail.
-        self.asked = []
+        self.requested = []
         self.is_down = False
         # Whether to URL-decode client IDs and secrets, which RFC 6749 requires but few issuers do.
         self.decodes = False
@@ -51,7 +51,7 @@ class Issuer:
                 return self.respond({"access_token": token, "token_type": "Bearer", "expires_in": issuer.lifetime})
 
             def respond(self, value, status=200):
-                issuer.asked.append(self.path)
+                issuer.requested.append(self.path)
                 content = json.dumps(value).encode()
                 self.send_response(503 if issuer.is_down else status)
                 self.send_header("Content-Type", "application/json")
@@ -59,7 +59,7 @@ class Issuer:
                 self.end_headers()
                 self.wfile.write(content)
 
-            def log_message(self, *words):
+            def log_message(self, *args):
                 pass
 
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
@@ -77,7 +77,7 @@ class Issuer:
         self.server.server_close()
 
     def add_key(self, name, is_published=True):
-        file = self.folder / f"{name}.pem"
+        file = self.directory / f"{name}.pem"
         openssl("genrsa", "-out", file, 2048)
         modulus = openssl("rsa", "-in", file, "-noout", "-modulus").decode().strip().split("=")[1]
         if is_published:
@@ -92,7 +92,7 @@ class Issuer:
         text = ".".join(base64url(json.dumps(part).encode()) for part in parts)
         if algorithm == "none":
             return text + "."
-        file = self.folder / f"{key}.pem"
+        file = self.directory / f"{key}.pem"
         if algorithm == "HS256":
             # Algorithm confusion: use the public key as the HMAC secret, which a careless server would accept.
             secret = openssl("rsa", "-in", file, "-pubout").hex()

@@ -22,27 +22,27 @@ def current_cgroup() -> pathlib.Path:
 def memory_cgroup(limit: int):
     """Creates a child of this process's cgroup. Skips the test if that is not possible."""
     own = current_cgroup()
-    folder = own / f"martlet-test-{os.getpid()}"
-    run_as_root("mkdir", folder)
+    directory = own / f"martlet-test-{os.getpid()}"
+    run_as_root("mkdir", directory)
     try:
-        files = [folder / name for name in ("memory.limit_in_bytes", "memory.max")]
+        files = [directory / name for name in ("memory.limit_in_bytes", "memory.max")]
         found = [file for file in files if file.exists()]
         if not found:
             pytest.skip("the control group of the tests may not limit the memory of others (cgroup.subtree_control)")
         found[0].write_text(str(limit))
         # Disable swap: cgroup v2 does not OOM-kill a process that can be swapped out.
         with contextlib.suppress(OSError):
-            (folder / "memory.swap.max").write_text("0")
-        yield folder
+            (directory / "memory.swap.max").write_text("0")
+        yield directory
     finally:
-        run_as_root("rmdir", folder)
+        run_as_root("rmdir", directory)
 
 
 class LimitedBroker(Broker):
     """A broker that runs in the cgroup `group`."""
 
-    def __init__(self, folder, group, settings=()):
-        super().__init__(folder, settings)
+    def __init__(self, directory, group, settings=()):
+        super().__init__(directory, settings)
         self.group = group
 
     def launch(self):

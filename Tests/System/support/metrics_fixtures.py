@@ -5,7 +5,7 @@ import subprocess
 from harness import BINARY
 
 
-def figures(broker):
-    done = subprocess.run([BINARY, "cluster", "metrics", "-o", "json", "-b", broker.address], check=True,
+def read_metrics(broker):
+    result = subprocess.run([BINARY, "cluster", "metrics", "-o", "json", "-b", broker.address], check=True,
                           capture_output=True, text=True)
-    return {row["name"]: row["value"] for row in json.loads(done.stdout)}
+    return {row["name"]: row["value"] for row in json.loads(result.stdout)}

@@ -24,9 +24,9 @@ def enter():
     os.execvp(unshare[0], [*unshare, sys.executable, *sys.argv])
 
 
-def run(*words):
-    done = subprocess.run([str(word) for word in words], capture_output=True, text=True)
-    assert done.returncode == 0, f"{' '.join(map(str, words))}: {done.stderr.strip()}"
+def run(*args):
+    result = subprocess.run([str(word) for word in args], capture_output=True, text=True)
+    assert result.returncode == 0, f"{' '.join(map(str, args))}: {result.stderr.strip()}"
 
 
 class Network:
@@ -68,13 +68,13 @@ class Network:
         return f"02:00:00:00:00:{host or 100:02x}"
 
     @staticmethod
-    def at(host, *words):
-        """Returns a command that runs `words` on a host. nsenter execs the program, so the caller knows the program's PID."""
-        return ["nsenter", f"--net=/run/netns/n{host}", *words]
+    def at(host, *args):
+        """Returns a command that runs `args` on a host. nsenter execs the program, so the caller knows the program's PID."""
+        return ["nsenter", f"--net=/run/netns/n{host}", *args]
 
     def _set_neighbor(self, one, other, mac_address):
-        place = ("ip", "-n", f"n{one}") if one else ("ip",)
-        run(*place, "neigh", "replace", self.address(other), "lladdr", mac_address, "nud", "permanent",
+        ip_command = ("ip", "-n", f"n{one}") if one else ("ip",)
+        run(*ip_command, "neigh", "replace", self.address(other), "lladdr", mac_address, "nud", "permanent",
             "dev", "eth0" if one else "bridge0")
 
     def cut(self, one, other):
@@ -93,8 +93,8 @@ class Network:
 
     def slow(self, host, kilobits):
         """Limits a host to `kilobits` per second in both directions, using a token bucket whose queue drops excess packets."""
-        for place in (("tc",), ("tc", "-n", f"n{host}")):
-            run(*place, "qdisc", "add", "dev", "eth0" if len(place) > 1 else f"port{host}", "root", "tbf",
+        for ip_command in (("tc",), ("tc", "-n", f"n{host}")):
+            run(*ip_command, "qdisc", "add", "dev", "eth0" if len(ip_command) > 1 else f"port{host}", "root", "tbf",
                 "rate", f"{kilobits}kbit", "burst", "16k", "latency", "400ms")
 
     def unthrottle(self, host):

@@ -14,8 +14,8 @@ DISK = 2 << 30
 class HostNode(Node):
     """A node that runs on its own host of the virtual network."""
 
-    def __init__(self, number, folder, cluster, network, voters, **settings):
-        super().__init__(number, folder, cluster, 9092, 9093, controller_quorum_voters=voters, **SHORT_SESSION, **settings)
+    def __init__(self, number, directory, cluster, network, voters, **settings):
+        super().__init__(number, directory, cluster, 9092, 9093, controller_quorum_voters=voters, **SHORT_SESSION, **settings)
         self.host = network.address(number)
         self.address = f"{self.host}:9092"
         # Use a short lag time, so that a partitioned follower leaves the ISR before the fault ends.
@@ -41,14 +41,14 @@ class HostNode(Node):
 
 
 class NetworkCluster:
-    def __init__(self, folder, **settings):
+    def __init__(self, directory, **settings):
         self.network = Network(COUNT)
         cluster = subprocess.run(
             [str(BINARY), "storage", "random-uuid"], capture_output=True, text=True, check=True).stdout.strip()
         voters = ",".join(f"{n}@{self.network.address(n)}:9093" for n in range(1, COUNT + 1))
-        self.nodes = [HostNode(n, folder, cluster, self.network, voters, **settings) for n in range(1, COUNT + 1)]
+        self.nodes = [HostNode(n, directory, cluster, self.network, voters, **settings) for n in range(1, COUNT + 1)]
         self.servers = ",".join(node.address for node in self.nodes)
-        self.disk = folder / "disk"
+        self.disk = directory / "disk"
         self.disk.mkdir()
         run("mount", "-t", "tmpfs", "-o", f"size={DISK}", "tmpfs", self.disk)
         self.small = self.nodes[-1]
@@ -65,9 +65,9 @@ class NetworkCluster:
 
     def make(self, topic, partitions):
         admin = AdminClient({"bootstrap.servers": self.servers})
-        made = admin.create_topics(
+        created = admin.create_topics(
             [NewTopic(topic, partitions, COUNT, config={"min.insync.replicas": "2"})], request_timeout=20)
-        made[topic].result(timeout=30)
+        created[topic].result(timeout=30)
 
     def fill_disk(self, free):
         """Shrinks the tmpfs to its current usage plus `free` bytes. Filling it with a file would consume memory."""
@@ -86,10 +86,10 @@ class NetworkCluster:
 
     def settle(self, seconds=90):
         """Waits until the cluster is healthy."""
-        done = subprocess.run(
+        result = subprocess.run(
             [str(BINARY), "cluster", "health", "-b", self.servers, "--wait", f"{seconds}s"], capture_output=True, text=True,
             timeout=seconds + 60)
-        assert done.returncode == 0, done.stdout + done.stderr
+        assert result.returncode == 0, result.stdout + result.stderr
 
     def end(self):
         for node in self.nodes:

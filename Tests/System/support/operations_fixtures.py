@@ -6,11 +6,11 @@ from history import faults, read
 from replication_fixtures import addresses
 
 
-def martlet(nodes, *words, code=0):
-    done = subprocess.run(
-        [str(BINARY), *words, "-b", addresses(nodes)], capture_output=True, text=True, timeout=120)
-    assert done.returncode == code, done.stdout + done.stderr
-    return done.stdout
+def martlet(nodes, *args, code=0):
+    result = subprocess.run(
+        [str(BINARY), *args, "-b", addresses(nodes)], capture_output=True, text=True, timeout=120)
+    assert result.returncode == code, result.stdout + result.stderr
+    return result.stdout
 
 
 def healthy(nodes):

@@ -17,7 +17,7 @@ def counts(node, name="jobs"):
     return found["ready"], found["unacked"], found["delayed"], found["dead"]
 
 
-def letters(node, topic):
+def dead_letters(node, topic):
     """Returns the value and reason of each dead letter. Unlike `counts`, this does not wake up the queue."""
     found = martlet(node, "consume", topic, "--offset", "start", "-e", "-f", "%s\\t%h\\n", check=False).stdout.splitlines()
     return [(line.split("\t")[0], line.rsplit("message=", 1)[1]) for line in found]
@@ -43,8 +43,8 @@ def take(consumer, count, kind=AcknowledgeType.ACCEPT):
 class WorkerProcess:
     """Runs `martlet work` on the `jobs` queue and collects its output lines."""
 
-    def __init__(self, address, *words):
-        self.process = subprocess.Popen([BINARY, "work", "queue.jobs", "-b", address, *words], stdout=subprocess.PIPE, text=True)
+    def __init__(self, address, *args):
+        self.process = subprocess.Popen([BINARY, "work", "queue.jobs", "-b", address, *args], stdout=subprocess.PIPE, text=True)
         self.lines = []
         threading.Thread(target=lambda: self.lines.extend(line.strip() for line in self.process.stdout), daemon=True).start()
 

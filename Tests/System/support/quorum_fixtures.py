@@ -14,11 +14,11 @@ SHORT_SESSION = {"broker.session.timeout.ms": 3000}
 class Node:
     """A broker in a cluster. If it is given a controller port, it is also a controller."""
 
-    def __init__(self, number, folder, cluster, port, controller=None, **settings):
+    def __init__(self, number, directory, cluster, port, controller=None, **settings):
         self.number = number
         self.address = f"127.0.0.1:{port}"
-        self.folder = folder / f"data-{number}"
-        self.log = folder / f"node-{number}.log"
+        self.directory = directory / f"data-{number}"
+        self.log = directory / f"node-{number}.log"
         listeners = f"PLAINTEXT://{self.address}"
         if controller:
             listeners += f",CONTROLLER://127.0.0.1:{controller}"
@@ -26,7 +26,7 @@ class Node:
             "process.roles": "broker,controller" if controller else "broker", "node.id": number, "cluster.id": cluster,
             "listeners": listeners, "controller.listener.names": "CONTROLLER",
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
-            "log.dirs": self.folder, "broker.heartbeat.interval.ms": 500,
+            "log.dirs": self.directory, "broker.heartbeat.interval.ms": 500,
             # Take metadata snapshots often enough for a short test to see some.
             "metadata.log.max.record.bytes.between.snapshots": 4000, "metadata.max.retention.ms": 1000,
             "internal.metadata.log.segment.bytes": 6000,
@@ -61,15 +61,15 @@ def cluster():
 
 @pytest.fixture
 def make_node(tmp_path, cluster):
-    made = []
+    created = []
 
     def make(*arguments, **settings):
-        number = len(made) + 1
-        made.append(Node(number, tmp_path, cluster, free_port(), *arguments, **settings))
-        return made[-1]
+        number = len(created) + 1
+        created.append(Node(number, tmp_path, cluster, free_port(), *arguments, **settings))
+        return created[-1]
 
     yield make
-    for node in made:
+    for node in created:
         if node.running():
             node.kill()
 
@@ -78,10 +78,10 @@ def make_node(tmp_path, cluster):
 def nodes(make_node):
     controllers = [free_port() for _ in range(3)]
     voters = ",".join(f"{n}@127.0.0.1:{port}" for n, port in enumerate(controllers, 1))
-    made = [make_node(port, controller_quorum_voters=voters) for port in controllers]
-    for node in made:
+    created = [make_node(port, controller_quorum_voters=voters) for port in controllers]
+    for node in created:
         node.start()
-    return made
+    return created
 
 
 def is_open(port):

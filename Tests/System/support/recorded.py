@@ -3,12 +3,12 @@ import pathlib
 import subprocess
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
-FOLDER = ROOT / ".build/recorded"
+DIRECTORY = ROOT / ".build/recorded"
 subprocess.run([ROOT / "Tests/Support/RecordedData/unpack"], check=True)
 
 
-def unpack(archive: str, folder: pathlib.Path) -> pathlib.Path:
-    """Extracts an archive, such as `data-clean`, into `folder`. Returns the path of its single top-level directory."""
-    before = set(folder.iterdir())
-    subprocess.run(["tar", "-xf", FOLDER / f"{archive}.tar", "-C", folder], check=True)
-    return (set(folder.iterdir()) - before).pop()
+def unpack(archive: str, directory: pathlib.Path) -> pathlib.Path:
+    """Extracts an archive, such as `data-clean`, into `directory`. Returns the path of its single top-level directory."""
+    before = set(directory.iterdir())
+    subprocess.run(["tar", "-xf", DIRECTORY / f"{archive}.tar", "-C", directory], check=True)
+    return (set(directory.iterdir()) - before).pop()

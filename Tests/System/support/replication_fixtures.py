@@ -76,7 +76,7 @@ def in_sync(nodes, topic, count):
 
 
 @pytest.fixture
-def three(nodes):
+def three_nodes(nodes):
     for node in nodes:
         until(lambda: len(live(node.address)) == 3)
     return nodes

@@ -52,26 +52,27 @@ def flags(properties):
 
 
 class SaslBroker(Broker):
-    """A broker whose second listener, at the address `guarded`, requires SASL authentication."""
+    """A broker whose second listener, at the address `sasl_address`, requires SASL authentication."""
 
-    def __init__(self, folder, *settings):
-        super().__init__(folder)
-        self.guarded = f"127.0.0.1:{free_port()}"
+    def __init__(self, directory, *settings):
+        super().__init__(directory)
+        self.sasl_address = f"127.0.0.1:{free_port()}"
         self.settings = [
-            f"listeners=PLAINTEXT://{self.address},CLIENTS://{self.guarded}",
+            f"listeners=PLAINTEXT://{self.address},CLIENTS://{self.sasl_address}",
             "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CLIENTS:SASL_PLAINTEXT", *settings]
 
-    def run(self, *words, properties=None, **options):
+    def run(self, *args, properties=None, **options):
         """Runs a martlet command against the SASL listener."""
         return subprocess.run(
-            [str(BINARY), *words, "-b", self.guarded, "--timeout", "5s", *flags(properties or {})], capture_output=True, timeout=60,
+            [str(BINARY), *args, "-b", self.sasl_address, "--timeout", "5s", *flags(properties or {})], capture_output=True,
+            timeout=60,
             **options)
 
     def metric(self, name, *labels):
         """Returns the sum of a metric over the series that contain every string in `labels`."""
-        done = subprocess.run(
+        result = subprocess.run(
             [str(BINARY), "cluster", "metrics", "-b", self.address], capture_output=True, text=True, check=True, timeout=60)
-        found = [line for line in done.stdout.splitlines() if f" {name}" in line and all(label in line for label in labels)]
+        found = [line for line in result.stdout.splitlines() if f" {name}" in line and all(label in line for label in labels)]
         return sum(float(line.split()[-1]) for line in found)
 
 
@@ -141,19 +142,19 @@ def aiokafka(address, topic, login):
 
 
 def kcat(address, topic, login):
-    words = ["kcat", "-b", address, *flags(login.properties()), "-t", topic]
-    subprocess.run([*words, "-P"], input=b"\n".join(VALUES), check=True, timeout=60)
-    done = subprocess.run([*words, "-C", "-e", "-q"], check=True, capture_output=True, timeout=60)
-    assert sorted(done.stdout.splitlines(), key=int) == VALUES
+    args = ["kcat", "-b", address, *flags(login.properties()), "-t", topic]
+    subprocess.run([*args, "-P"], input=b"\n".join(VALUES), check=True, timeout=60)
+    result = subprocess.run([*args, "-C", "-e", "-q"], check=True, capture_output=True, timeout=60)
+    assert sorted(result.stdout.splitlines(), key=int) == VALUES
 
 
 def martlet(address, topic, login):
     own = login.properties() | ({"sasl.oauthbearer.token": login.token()} if login.token else {})
 
-    def run(*words, **options):
-        done = subprocess.run([str(BINARY), *words, "-b", address, *flags(own)], capture_output=True, timeout=60, **options)
-        assert done.returncode == 0, done
-        return done.stdout
+    def run(*args, **options):
+        result = subprocess.run([str(BINARY), *args, "-b", address, *flags(own)], capture_output=True, timeout=60, **options)
+        assert result.returncode == 0, result
+        return result.stdout
 
     run("produce", topic, input=b"\n".join(VALUES) + b"\n")
     assert sorted(run("consume", topic, "--offset", "start", "-e", "-f", "%s\\n").splitlines(), key=int) == VALUES

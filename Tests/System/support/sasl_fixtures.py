@@ -10,14 +10,14 @@ PLAIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_a
 class AuthBroker(SaslBroker):
     """A broker that accepts password authentication (PLAIN and SCRAM)."""
 
-    def __init__(self, folder, *settings):
+    def __init__(self, directory, *settings):
         super().__init__(
-            folder, "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
+            directory, "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
             f"listener.name.clients.plain.sasl.jaas.config={PLAIN}", *settings)
 
-    def command(self, *words, user, password, mechanism="PLAIN", **options):
-        return self.run(*words, properties=Login(mechanism, user, password).properties(), **options)
+    def command(self, *args, user, password, mechanism="PLAIN", **options):
+        return self.run(*args, properties=Login(mechanism, user, password).properties(), **options)
 
-    def user(self, *words, **options):
+    def user(self, *args, **options):
         return subprocess.run(
-            [str(BINARY), "user", *words, "-b", self.address], capture_output=True, text=True, timeout=60, **options)
+            [str(BINARY), "user", *args, "-b", self.address], capture_output=True, text=True, timeout=60, **options)

@@ -14,12 +14,12 @@ NO_TIMEOUTS = [
     f"group.share.{bound}{name}.ms=3600000" for bound in ("", "max.") for name in ("record.lock.duration", "session.timeout")]
 
 
-def martlet(broker, *words, check=True, input=None):
+def martlet(broker, *args, check=True, input=None):
     """Runs a martlet command against a broker."""
     from harness import BINARY
-    done = subprocess.run([str(BINARY), *words, "-b", broker.address], capture_output=True, text=True, timeout=120, input=input)
-    assert done.returncode == 0 or not check, done.stdout + done.stderr
-    return done
+    result = subprocess.run([str(BINARY), *args, "-b", broker.address], capture_output=True, text=True, timeout=120, input=input)
+    assert result.returncode == 0 or not check, result.stdout + result.stderr
+    return result
 
 
 def produce(address, topic, count, per_batch=10, **fields):

@@ -48,7 +48,7 @@ class Store:
         return ["remote.log.storage.system.enable=true", f"rsm.config.storage.s3.bucket.name={BUCKET}",
                 f"rsm.config.storage.s3.endpoint.url={self.scheme}://127.0.0.1:{self.port}"]
 
-    def ask(self, method, target):
+    def send_request(self, method, target):
         stamp = datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%SZ")
         headers = {"host": f"127.0.0.1:{self.port}", "x-amz-content-sha256": hashlib.sha256().hexdigest(), "x-amz-date": stamp}
         scope = f"{stamp[:8]}/us-east-1/s3/aws4_request"
@@ -70,7 +70,7 @@ class Store:
         found = []
         while True:
             after = f"&start-after={urllib.parse.quote(found[-1], safe='')}" if found else ""
-            status, page = self.ask("GET", f"/{BUCKET}?list-type=2{after}")
+            status, page = self.send_request("GET", f"/{BUCKET}?list-type=2{after}")
             assert status == 200, page
             found += re.findall("<Key>(.*?)</Key>", page)
             if "<IsTruncated>true" not in page:
@@ -78,31 +78,39 @@ class Store:
 
 
 class RealStore(Store):
-    def __init__(self, kind, folder):
+    def __init__(self, kind, directory):
         self.port = free_port()
-        (folder / "data").mkdir(parents=True)
+        (directory / "data").mkdir(parents=True)
         program = RealStore.program(kind)
         if kind == "minio":
-            words = ["server", "--quiet", "--certs-dir", folder / "certs", "--address", f"127.0.0.1:{self.port}", folder / "data"]
+            args = [
+                "server",
+                "--quiet",
+                "--certs-dir",
+                directory / "certs",
+                "--address",
+                f"127.0.0.1:{self.port}",
+                directory / "data",
+            ]
         else:
             user = {"name": "broker", "credentials": [{"accessKey": KEY, "secretKey": SECRET}], "actions": ["Admin"]}
-            (folder / "users.json").write_text(json.dumps({"identities": [user]}))
-            words = ["server", f"-dir={folder}/data", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-filer",
+            (directory / "users.json").write_text(json.dumps({"identities": [user]}))
+            args = ["server", f"-dir={directory}/data", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-filer",
                      "-s3",
-                     f"-s3.config={folder}/users.json", f"-s3.port={self.port}", "-s3.port.iceberg=0", "-volume.max=100",
+                     f"-s3.config={directory}/users.json", f"-s3.port={self.port}", "-s3.port.iceberg=0", "-volume.max=100",
                      "-master.volumeSizeLimitMB=1000", "-volume.minFreeSpace=0"]
             ports = ["master.port", "volume.port", "filer.port"]
-            words += [f"-{name}={free_port()}" for name in [*ports, *(f"{name}.grpc" for name in [*ports, "s3.port"])]]
-        variables = {"HOME": str(folder), "MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET, "MINIO_UPDATE": "off",
+            args += [f"-{name}={free_port()}" for name in [*ports, *(f"{name}.grpc" for name in [*ports, "s3.port"])]]
+        variables = {"HOME": str(directory), "MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET, "MINIO_UPDATE": "off",
                      "MINIO_BROWSER": "off", "PATH": os.environ["PATH"]}
-        self.process = subprocess.Popen([program, *words], env=variables, stdin=subprocess.DEVNULL,
-                                        stdout=open(folder / "log", "wb"),
+        self.process = subprocess.Popen([program, *args], env=variables, stdin=subprocess.DEVNULL,
+                                        stdout=open(directory / "log", "wb"),
                                         stderr=subprocess.STDOUT)
 
         def is_ready():
-            assert self.process.poll() is None, (folder / "log").read_text()
+            assert self.process.poll() is None, (directory / "log").read_text()
             time.sleep(0.1)
-            return self.ask("PUT", f"/{BUCKET}")[0] in (200, 409)
+            return self.send_request("PUT", f"/{BUCKET}")[0] in (200, 409)
         try:
             until(is_ready, 180, f"{kind} does not serve")
         except BaseException:
@@ -188,17 +196,17 @@ class Handler(http.server.BaseHTTPRequestHandler):
         body, (path, _, query) = self.rfile.read(size), self.path.partition("?")
         name = urllib.parse.unquote(path.removeprefix(f"/{BUCKET}").removeprefix("/"))
         if page := self.store.pages.get(path):
-            answer = page(self.headers, body)
+            response = page(self.headers, body)
         else:
-            answer = self.store.fault(self.command, name) or self.validation_error(path, body)
-        if answer == "drop" or len(body) < size:
+            response = self.store.fault(self.command, name) or self.validation_error(path, body)
+        if response == "drop" or len(body) < size:
             self.close_connection = True
             return
-        if not answer:
+        if not response:
             with self.store.lock:
                 self.store.counts[self.command, name] += 1
-                answer = self.perform(name, dict(urllib.parse.parse_qsl(query)), body)
-        status, content, *headers = answer
+                response = self.perform(name, dict(urllib.parse.parse_qsl(query)), body)
+        status, content, *headers = response
         content = f"<Error><Code>{content}</Code><Message>no</Message></Error>".encode() if isinstance(content, str) else content
         self.send_response(status)
         for header in [("content-length", len(content)), *headers]:
@@ -251,11 +259,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
             return 206, objects[name][int(span[1]):int(span[2]) + 1]
         return 200, objects[name], ("etag", tag)
 
-    def listing(self, prefix, after, by_folders):
+    def listing(self, prefix, after, has_delimiter):
         names = sorted(name for name in self.store.objects if name.startswith(prefix) and name > after)
-        if by_folders:
-            folders = sorted({prefix + name.removeprefix(prefix).split("/")[0] for name in names})
-            entries = [f"<CommonPrefixes><Prefix>{folder}/</Prefix></CommonPrefixes>" for folder in folders]
+        if has_delimiter:
+            directories = sorted({prefix + name.removeprefix(prefix).split("/")[0] for name in names})
+            entries = [f"<CommonPrefixes><Prefix>{directory}/</Prefix></CommonPrefixes>" for directory in directories]
         else:
             entries = [f"<Contents><Key>{name}</Key><Size>{len(self.store.objects[name])}</Size></Contents>" for name in names]
         # Use short pages, so that listings are paginated.

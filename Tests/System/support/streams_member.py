@@ -82,7 +82,7 @@ class StreamsMember:
         assert not self.login or client.login(*self.login)[0] == 0
         return client
 
-    def ask(self, client, key, version, body):
+    def send_request(self, client, key, version, body):
         client.request(key, version, b"\0" + body + b"\0")
         if (response := client.response()) is None:
             raise ConnectionError("the broker has closed the connection")
@@ -90,7 +90,7 @@ class StreamsMember:
 
     def find_coordinator(self):
         self.servers.append(self.servers.pop(0))
-        reader = self.ask(self.connect(self.servers[0]), 10, 3, text(self.group) + b"\0")
+        reader = self.send_request(self.connect(self.servers[0]), 10, 3, text(self.group) + b"\0")
         (_, code), _, _, host, (port,) = reader.numbers(">ih"), reader.text(), reader.take(4), reader.text(), reader.numbers(">i")
         if code:
             raise ConnectionError(f"no coordinator: {code}")
@@ -111,7 +111,7 @@ class StreamsMember:
         """Sends a heartbeat and returns the error code, or None if no coordinator responded."""
         try:
             self.coordinator = self.coordinator or self.find_coordinator()
-            reader = self.ask(self.coordinator, 88, 1, self.request(self.epoch if epoch is None else epoch))
+            reader = self.send_request(self.coordinator, 88, 1, self.request(self.epoch if epoch is None else epoch))
             (_, code), self.message, _ = reader.numbers(">ih"), reader.text(), reader.text()
         except OSError:
             code = COORDINATOR_ERRORS[0]

@@ -7,32 +7,32 @@ from harness import BINARY, Broker, free_port
 PASSWORD = "secret"
 
 
-def openssl(folder, *words):
-    subprocess.run(["openssl", *map(str, words)], cwd=folder, check=True, capture_output=True)
+def openssl(directory, *args):
+    subprocess.run(["openssl", *map(str, args)], cwd=directory, check=True, capture_output=True)
 
 
 @pytest.fixture(scope="session")
 def certificates(tmp_path_factory):
     """A directory with a test CA, and with broker and client certificates in both PEM and PKCS#12 format."""
-    folder = tmp_path_factory.mktemp("certificates")
-    openssl(folder, "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", 90, "-subj", "/CN=test-ca", "-keyout", "ca.key",
+    directory = tmp_path_factory.mktemp("certificates")
+    openssl(directory, "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", 90, "-subj", "/CN=test-ca", "-keyout", "ca.key",
             "-out", "ca.pem")
     for name in ("broker", "client"):
-        openssl(folder, "req", "-newkey", "rsa:2048", "-nodes", "-subj", f"/CN={name}/OU=ops", "-addext",
+        openssl(directory, "req", "-newkey", "rsa:2048", "-nodes", "-subj", f"/CN={name}/OU=ops", "-addext",
                 "subjectAltName=DNS:localhost,IP:127.0.0.1", "-keyout", f"{name}.key", "-out", f"{name}.csr")
-        openssl(folder, "x509", "-req", "-in", f"{name}.csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial",
+        openssl(directory, "x509", "-req", "-in", f"{name}.csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial",
                 "-copy_extensions", "copy", "-days", 90, "-out", f"{name}.crt")
-        (folder / f"{name}.pem").write_text((folder / f"{name}.crt").read_text() + (folder / f"{name}.key").read_text())
-        openssl(folder, "pkcs12", "-export", "-in", f"{name}.crt", "-inkey", f"{name}.key", "-passout", f"pass:{PASSWORD}",
+        (directory / f"{name}.pem").write_text((directory / f"{name}.crt").read_text() + (directory / f"{name}.key").read_text())
+        openssl(directory, "pkcs12", "-export", "-in", f"{name}.crt", "-inkey", f"{name}.key", "-passout", f"pass:{PASSWORD}",
                 "-out", f"{name}.p12")
-    return folder
+    return directory
 
 
 class TlsBroker(Broker):
     """A broker whose second listener, at the address `secure`, uses TLS."""
 
-    def __init__(self, folder, certificates, *settings):
-        super().__init__(folder)
+    def __init__(self, directory, certificates, *settings):
+        super().__init__(directory)
         port = free_port()
         self.secure = f"localhost:{port}"
         self.trust = str(certificates / "ca.pem")
@@ -40,22 +40,22 @@ class TlsBroker(Broker):
             f"listeners=PLAINTEXT://{self.address},SSL://127.0.0.1:{port}",
             f"ssl.keystore.location={certificates}/broker.p12", f"ssl.keystore.password={PASSWORD}", *settings]
 
-    def martlet(self, *words, properties=(), **options):
+    def martlet(self, *args, properties=(), **options):
         given = ["security.protocol=SSL", f"ssl.ca.location={self.trust}", *properties]
         flags = [flag for each in given for flag in ("-X", each)]
-        return subprocess.run([str(BINARY), *words, "-b", self.secure, *flags], capture_output=True, timeout=120, **options)
+        return subprocess.run([str(BINARY), *args, "-b", self.secure, *flags], capture_output=True, timeout=120, **options)
 
 
 @pytest.fixture
 def make_tls_broker(tmp_path, certificates):
-    made = []
+    created = []
 
     def make(*settings):
-        made.append(TlsBroker(tmp_path / f"data{len(made)}", certificates, *settings))
-        return made[-1].start()
+        created.append(TlsBroker(tmp_path / f"data{len(created)}", certificates, *settings))
+        return created[-1].start()
 
     yield make
-    for broker in made:
+    for broker in created:
         if broker.is_running():
             broker.kill()
 
@@ -64,10 +64,10 @@ def make_tls_broker(tmp_path, certificates):
 def starts(tmp_path, certificates):
     """A function that starts a broker with a TLS listener and the given settings. It returns "started", or stderr on failure."""
     def start(*settings):
-        words = [flag for setting in settings for flag in ("--set", setting)]
+        args = [flag for setting in settings for flag in ("--set", setting)]
         process = subprocess.Popen(
             [str(BINARY), "broker", "--set", f"log.dirs={tmp_path}/data", "--set",
-             f"listeners=SSL://127.0.0.1:{free_port()}", *words],
+             f"listeners=SSL://127.0.0.1:{free_port()}", *args],
             stderr=subprocess.PIPE, text=True)
         lines = []
         for line in process.stderr:

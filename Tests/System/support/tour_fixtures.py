@@ -38,7 +38,7 @@ def run(kind, tmp_path, brokers, cwd, page="README.md", before="", after="", fir
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin/martlet").symlink_to(BINARY)
     environment = os.environ | {"MARTLET_BROKERS": brokers, "PATH": f"{tmp_path / 'bin'}:{os.environ['PATH']}"}
-    done = subprocess.run(["bash", "-euxo", "pipefail", "-c", script], cwd=cwd, env=environment,
+    result = subprocess.run(["bash", "-euxo", "pipefail", "-c", script], cwd=cwd, env=environment,
                           capture_output=True, text=True, timeout=600)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done
+    assert result.returncode == 0, result.stdout + result.stderr
+    return result

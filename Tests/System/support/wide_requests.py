@@ -26,11 +26,11 @@ class Field:
     is_tagged: bool
 
     @staticmethod
-    def parse(words):
-        kind, mark, nullable = words[1].partition("?")
-        versions = words[2] if len(words) > 2 and VERSIONS.fullmatch(words[2]) else "0+"
+    def parse(tokens):
+        kind, mark, nullable = tokens[1].partition("?")
+        versions = tokens[2] if len(tokens) > 2 and VERSIONS.fullmatch(tokens[2]) else "0+"
         nullable = (nullable or "0+") if mark else None
-        return Field(words[0], kind.strip("[]"), kind.startswith("["), nullable, versions, "tag" in words)
+        return Field(tokens[0], kind.strip("[]"), kind.startswith("["), nullable, versions, "tag" in tokens)
 
 
 @dataclasses.dataclass
@@ -48,19 +48,19 @@ def schemas():
     for file in (ROOT / "Protocol").glob("*/*.schema"):
         structs, open_structs = {}, []
         for line in file.read_text().splitlines():
-            words = re.sub("(--|//).*", "", line).split()
-            if words == ["}"]:
+            expected_text = re.sub("(--|//).*", "", line).split()
+            if expected_text == ["}"]:
                 open_structs.pop()
-            elif words and not open_structs:
-                structs, open_structs = {words[1]: []}, [words[1]]
-                if words[0] == "request":
-                    head = dict(zip(words[2::2], words[3::2]))
-                    found[int(head["key"])] = Schema(words[1], int(head["key"]), head.get("flexible"), structs)
-            elif words:
-                if words[0] != "struct":
-                    structs[open_structs[-1]].append(Field.parse(words))
-                if words[-1] == "{":
-                    open_structs.append(Field.parse(words).kind)
+            elif expected_text and not open_structs:
+                structs, open_structs = {expected_text[1]: []}, [expected_text[1]]
+                if expected_text[0] == "request":
+                    head = dict(zip(expected_text[2::2], expected_text[3::2]))
+                    found[int(head["key"])] = Schema(expected_text[1], int(head["key"]), head.get("flexible"), structs)
+            elif expected_text:
+                if expected_text[0] != "struct":
+                    structs[open_structs[-1]].append(Field.parse(expected_text))
+                if expected_text[-1] == "{":
+                    open_structs.append(Field.parse(expected_text).kind)
                     structs[open_structs[-1]] = []
     return dict(sorted(found.items()))
 

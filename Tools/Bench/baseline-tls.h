@@ -1,4 +1,4 @@
-// TLS I/O for floor.c. OpenSSL retains its buffers, and the socket is read and written 64 KiB at a time.
+// TLS I/O for baseline.c. OpenSSL retains its buffers, and the socket is read and written 64 KiB at a time.
 #include <openssl/ssl.h>
 #include <poll.h>
 
@@ -8,7 +8,7 @@ static void begin_session(struct peer *peer) {
     static SSL_CTX *context;
     if (!context) {
         context = SSL_CTX_new(TLS_server_method());
-        const char *path = getenv("FLOOR_KEY");
+        const char *path = getenv("BASELINE_KEY");
         if (!SSL_CTX_use_certificate_chain_file(context, path) || !SSL_CTX_use_PrivateKey_file(context, path, SSL_FILETYPE_PEM)) die("key");
         SSL_CTX_set_read_ahead(context, 1);
         SSL_CTX_set_default_read_buffer_len(context, CHUNK);

@@ -3,7 +3,7 @@
 // get a success response without any group lookup. Requires io_uring. Each request must arrive whole and fit in 256
 // bytes. There are no limits and no error handling.
 //
-//     floor-heartbeats PORT
+//     baseline-heartbeats PORT
 #define _GNU_SOURCE
 #include "CLinux.h"
 #include <arpa/inet.h>
@@ -80,7 +80,7 @@ static void serve(martlet_ring *ring, martlet_transfer *received, int count) {
 }
 
 int main(int count, char **arguments) {
-    if (count != 2) return fprintf(stderr, "floor-heartbeats PORT\n"), 2;
+    if (count != 2) return fprintf(stderr, "baseline-heartbeats PORT\n"), 2;
     int listener = socket(AF_INET, SOCK_STREAM, 0), on = 1, poller = epoll_create1(0);
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(atoi(arguments[1]))};
     address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);

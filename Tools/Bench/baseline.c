@@ -2,13 +2,13 @@
 // partition), it verifies the CRC, sets the base offset and leader epoch, appends the batch to a file with one write,
 // and responds. For a Fetch request (v11), it sends a header and then a range of that file with sendfile.
 //
-//     floor PORT FILE RECORDS_PER_BATCH [FILES]
+//     baseline PORT FILE RECORDS_PER_BATCH [FILES]
 //
 // With FILES, partition N is written to FILE.N; otherwise there is only FILE.0. Fetches always read FILE.0. Fetched
 // batches must be the same size as the first, so that a file position can be computed from an offset. The server is a
 // single-threaded epoll loop with none of a real broker's limits, error handling, or recovery.
 //
-// Build with -DWITH_TLS to serve TLS. FLOOR_KEY is the path of a file with the certificate and private key.
+// Build with -DWITH_TLS to serve TLS. BASELINE_KEY is the path of a file with the certificate and private key.
 #define _GNU_SOURCE
 #include "CLinux.h"
 #include <arpa/inet.h>
@@ -114,7 +114,7 @@ static void fetch(struct peer *peer, char *at, uint32_t correlation) {
 }
 
 #ifdef WITH_TLS
-#include "floor-tls.h"
+#include "baseline-tls.h"
 #else
 static void begin_session(struct peer *peer) {}
 
@@ -191,7 +191,7 @@ static void accept_connection(int listener) {
 }
 
 int main(int count, char **arguments) {
-    if (count != 4 && count != 5) return fprintf(stderr, "floor PORT FILE RECORDS_PER_BATCH [FILES]\n"), 2;
+    if (count != 4 && count != 5) return fprintf(stderr, "baseline PORT FILE RECORDS_PER_BATCH [FILES]\n"), 2;
     records_per_batch = atoi(arguments[3]);
     int files = count == 5 ? atoi(arguments[4]) : 1;
     logs = calloc(files, sizeof *logs);
