@@ -1,20 +1,21 @@
-// Text of users in formats of others: Prometheus, CSV, JSON, HTML, log lines, shells. Swift compares whole characters,
-// and takes a quotation mark with an accent behind it for another one than the mark. So escapes look at scalars or
-// bytes.
+// Checks the code that escapes user input for Prometheus, CSV, JSON, HTML, log lines and shells. Swift compares
+// grapheme clusters, so a quotation mark followed by a combining accent does not equal a plain quotation mark and would
+// go unescaped. Escaping must therefore operate on Unicode scalars or bytes.
 
 import Foundation
 import Testing
 
 @Suite struct EscapingTests {
-    /// Signs that begin or end something in one of these formats.
-    private static let sign = ##""(\\"|\\\\|'|<|>|&)""##
+    /// Matches the string literal for a character that is a delimiter in one of these formats.
+    private static let delimiter = ##""(\\"|\\\\|'|<|>|&)""##
     private static let lineEnd = ##""(\\n|\\r)""##
 
-    @Test func `escapes look at scalars or bytes, never at characters`() throws {
-        let replacement = try NSRegularExpression(pattern: #"\.replacing\((\#(Self.sign)|\#(Self.lineEnd)), with:"#)
+    @Test func `escaping operates on scalars or bytes, never on characters`() throws {
+        let replacement = try NSRegularExpression(
+            pattern: #"\.replacing\((\#(Self.delimiter)|\#(Self.lineEnd)), with:"#)
         let comparison = try NSRegularExpression(
             pattern:
-                #"(\$0 [!=]= |(?<!joined\()separator: |firstIndex\(of: |contains\(|components\(separatedBy: )\#(Self.sign)"#
+                #"(\$0 [!=]= |(?<!joined\()separator: |firstIndex\(of: |contains\(|components\(separatedBy: )\#(Self.delimiter)"#
         )
         for file in Tree.swift("Sources") {
             for (index, line) in file.lines.enumerated() where !Self.isAllowed(file.path) {
@@ -22,7 +23,7 @@ import Testing
                 #expect(
                     replacement.firstMatch(in: line, range: range) == nil,
                     "\(file.path):\(index + 1) replaces characters: a sign with an accent behind it stays")
-                // The text may stand in one of the lines before.
+                // The scalar or byte view may be obtained on one of the preceding lines.
                 let statement = file.lines[max(0, index - 2)...index].joined()
                 let isSafe = ["unicodeScalars", "utf8", "Unicode.Scalar"].contains { statement.contains($0) }
                 #expect(
@@ -32,11 +33,13 @@ import Testing
         }
     }
 
-    @Test func `no switch over characters looks for such a sign`() throws {
-        let choice = try NSRegularExpression(pattern: #"^\s*case .*\#(Self.sign)(,|:)"#)
+    @Test func `no switch over characters matches a delimiter`() throws {
+        let casePattern = try NSRegularExpression(pattern: #"^\s*case .*\#(Self.delimiter)(,|:)"#)
         for file in Tree.swift("Sources") where !Self.isAllowed(file.path) {
             for (index, line) in file.lines.enumerated() {
-                guard choice.firstMatch(in: line, range: NSRange(line.startIndex..., in: line)) != nil else { continue }
+                guard casePattern.firstMatch(in: line, range: NSRange(line.startIndex..., in: line)) != nil else {
+                    continue
+                }
                 let function = file.lines[..<index].reversed().prefix { $0 != "    }" }.joined()
                 #expect(
                     ["unicodeScalars", "utf8", "Unicode.Scalar", "UnicodeScalar"].contains { function.contains($0) },
@@ -45,7 +48,7 @@ import Testing
         }
     }
 
-    /// These read texts with quotation marks, and write none.
+    /// These files only parse quoted text and never write it.
     private static func isAllowed(_ path: String) -> Bool {
         [
             "Sources/Client/ClientCore/BrokerAddresses.swift",

@@ -1,4 +1,4 @@
-// Checks of the source tree: imports, unsafe code, trapping conversions, and the paths that the documentation names.
+// Lints the source tree: imports, unsafe code, trapping integer conversions, and paths referenced in the documentation.
 
 import Foundation
 import Testing
@@ -11,7 +11,7 @@ import Testing
 
     private static let modules = Dictionary(uniqueKeysWithValues: rows.map { ($0[0], Array($0.dropFirst())) })
 
-    /// Modules of the toolchain, and the modules that may import them.
+    /// Maps each toolchain module to the project modules that may import it.
     private static let toolchain: [String: Set<String>] = [
         "Synchronization": [
             "Authorization", "Basics", "Bytes", "Environment", "Security", "Log", "Quotas", "Partitions", "Reactor",
@@ -19,8 +19,7 @@ import Testing
             "KafkaApi", "DelayedDelivery", "Tiering", "S3", "KafkaAdminApi",
             "Broker", "Monitoring", "HttpServerIO", "Console", "HttpEndpoints",
             "ClientCore", "Records", "KafkaConnection", "Commands", "martlet", "MartletClient", "ShareGroups",
-            "Listeners", "Amqp", "DataPath",
-            "CommandKit", "RecordCommands",
+            "Listeners", "Amqp", "DataPath", "CommandKit", "RecordCommands",
         ],
         "Glibc": ["Reactor", "HttpServerIO"],
     ]
@@ -38,7 +37,7 @@ import Testing
         }
     }
 
-    @Test func `the log and what a broker does with it know nothing of Kafka's messages`() {
+    @Test func `storage and data path modules do not import the Kafka protocol`() {
         for file in Tree.swift("Sources") where ["Log", "Partitions", "Records", "DataPath"].contains(file.module) {
             #expect(
                 Set(file.imports).isDisjoint(with: ["KafkaProtocolCore", "KafkaProtocol"]),
@@ -60,12 +59,12 @@ import Testing
 
     private static func allowed(_ module: String) -> Set<String> {
         var found: Set<String> = []
-        var open = modules[module] ?? []
-        while !open.isEmpty {
-            let next = open.removeLast()
+        var pending = modules[module] ?? []
+        while !pending.isEmpty {
+            let next = pending.removeLast()
             if found.insert(next).inserted, let more = modules[next] {
-                // C modules are for the modules that list them.
-                open += more.filter { modules[$0] != nil }
+                // C modules are not transitive: only modules that list them directly may import them.
+                pending += more.filter { modules[$0] != nil }
             }
         }
         return found.union(toolchain.filter { $0.value.contains(module) }.keys)
@@ -73,14 +72,14 @@ import Testing
 
     /// Both callers add the port to the table that the startup log and `martlet doctor` print.
     @Test func `only registered listeners open ports`() {
-        let opening = Tree.swift("Sources").filter { file in
+        let listeningFiles = Tree.swift("Sources").filter { file in
             !["Reactor", "HttpServerIO", "Security"].contains(file.module)
                 && file.lines.contains {
                     $0.contains("HttpServer(") || $0.contains(".listen(") && !$0.contains(".listen()")
                 }
         }
         #expect(
-            opening.map(\.path) == [
+            listeningFiles.map(\.path) == [
                 "Sources/App/HttpEndpoints/AdminServer.swift", "Sources/Node/Listeners/Listeners.swift",
             ])
     }
@@ -89,32 +88,32 @@ import Testing
         let files = Tree.swift("Sources/Base/Configuration/Keys")
         #expect(!files.isEmpty)
         for file in files {
-            let words = file.lines.flatMap { $0.split(separator: " ") }
-            let declared = words.indices.filter { words[$0].hasPrefix("Setting<") }.map { "\(words[$0 - 2]).key," }
-            #expect(declared == words.filter { $0.hasSuffix(".key,") }.map(String.init), "\(file.path)")
+            let tokens = file.lines.flatMap { $0.split(separator: " ") }
+            let declared = tokens.indices.filter { tokens[$0].hasPrefix("Setting<") }.map { "\(tokens[$0 - 2]).key," }
+            #expect(declared == tokens.filter { $0.hasSuffix(".key,") }.map(String.init), "\(file.path)")
         }
     }
 
-    @Test func `tests build for release, too`() {
+    @Test func `tests avoid testable imports so that they build in release mode`() {
         for file in Tree.swift("Tests") {
             #expect(!file.lines.contains { $0.hasPrefix("@" + "testable") }, "\(file.path) needs a debug build")
         }
     }
 
-    @Test func `every file of the sources says what it owns`() {
+    @Test func `every source file has a header comment`() {
         for file in Tree.swift("Sources") where !file.path.hasSuffix("Package.swift") {
             #expect(file.lines.first?.hasPrefix("//") ?? false, "\(file.path) has no head comment")
         }
     }
 
-    /// What may stand nowhere in the sources, and the modules where it may after all.
+    /// Text that is banned from the sources, and the modules exempt from each ban.
     private static let banned: [(text: String, modules: Set<String>)] = [
         ("try" + "! ", []), ("fatal" + "Error(", []), ("@unchecked " + "Sendable", ["Basics", "Reactor"]),
         ("import " + "Foundation", []), ("import " + "Dispatch", []), ("Task" + ".sleep", []), ("TO" + "DO", []),
         ("FIX" + "ME", []), ("internal " + "import", []),
     ]
 
-    @Test func `banned words stand nowhere`() {
+    @Test func `the sources contain no banned constructs`() {
         for file in Tree.swift("Sources") {
             for (index, line) in file.lines.enumerated() {
                 for (text, modules) in Self.banned where line.contains(text) && !modules.contains(file.module) {
@@ -124,11 +123,11 @@ import Testing
         }
     }
 
-    @Test func `unsafe code stays in the modules that are for it`() {
+    @Test func `unsafe code is confined to approved modules and files`() {
         for file in Tree.swift("Sources")
         where !["Bytes", "Reactor", "Security", "HttpClientIO", "HttpServerIO"].contains(file.module) {
             if file.module == "Records", file.path.contains("/Compression/") { continue }
-            // Each wraps a library.
+            // Each of these files wraps a library.
             if file.path == "Sources/Coordination/Groups/Consumer/Xxh3.swift" { continue }
             if file.path == "Sources/Storage/S3/Digest.swift" { continue }
             if file.path == "Sources/App/martlet/Build.swift" { continue }
@@ -136,19 +135,20 @@ import Testing
             if file.path == "Sources/Base/Patterns/JavaPattern.swift" { continue }
             for (index, line) in file.lines.enumerated() {
                 let code = line.split(separator: "//", maxSplits: 1, omittingEmptySubsequences: false)[0]
-                // What is said in texts is no code; every other part between quotation marks is one.
+                // Ignore string literals. After splitting on quotation marks, the even-numbered parts are code.
                 let parts = code.split(separator: "\"", omittingEmptySubsequences: false).enumerated()
-                let words = parts.filter { $0.offset.isMultiple(of: 2) }.flatMap { part in
+                let tokens = parts.filter { $0.offset.isMultiple(of: 2) }.flatMap { part in
                     part.element.split { !$0.isLetter && $0 != "_" }
                 }
-                #expect(!words.contains { $0 == "unsafe" }, "\(file.path):\(index + 1) is unsafe")
+                #expect(!tokens.contains { $0 == "unsafe" }, "\(file.path):\(index + 1) is unsafe")
             }
         }
     }
 
-    /// `Int32(x)` ends the process when `x` does not fit, and `x` may come from a client, a peer or a disk. The other
-    /// initializers say what happens then. Literals fit, and a text that is no number gives nil.
-    @Test func `a conversion to fewer bits says what happens to numbers that do not fit`() throws {
+    /// `Int32(x)` traps if `x` does not fit, and `x` may come from a client, a peer or a disk. The labeled initializers
+    /// make the overflow behavior explicit. Literals always fit, and parsing a string returns nil on failure, so both
+    /// are allowed.
+    @Test func `narrowing integer conversions specify their overflow behavior`() throws {
         let conversion = try NSRegularExpression(
             pattern:
                 #"(?<![\w.])U?Int(8|16|32)(\.init\)|\((?!exactly:|clamping:|truncatingIfNeeded:|bitPattern:|ascii:|-?[0-9_x]+\)))"#
@@ -175,8 +175,8 @@ import Testing
         }
     }
 
-    /// Whether a conversion between two parts of a line gives an optional, as only that of a text does: the compiler
-    /// takes no other where nil is expected.
+    /// Whether the conversion between `before` and `after` is used as an optional. If so, it parses a string, because
+    /// an integer conversion would not compile there.
     private static func isParsing(_ before: Substring, _ after: Substring, next: String) -> Bool {
         let start = before.split(separator: " ").first ?? ""
         let isCondition = ["guard", "if", "while", "}"].contains(start) || after.hasSuffix(",") || after.hasSuffix("{")
@@ -195,7 +195,7 @@ import Testing
         return rest.hasPrefix(" ??") || rest.hasPrefix(" != nil") || after[..<end].contains("radix:")
     }
 
-    @Test func `paths that the documentation names exist`() {
+    @Test func `paths referenced in the documentation exist`() {
         let documents = Tree.files("Docs", ["md"]) + Tree.files("Protocol", ["md"])
         for document in documents + [SourceFile(path: "README.md", lines: Tree.lines("README.md"))] {
             for path in document.lines.flatMap(Self.paths) {
@@ -205,7 +205,7 @@ import Testing
         }
     }
 
-    /// Names in backticks that begin with a top-level folder.
+    /// Returns the backtick-quoted names in a line that start with a top-level directory.
     private static func paths(in line: String) -> [String] {
         line.split(separator: "`", omittingEmptySubsequences: false).enumerated().compactMap { index, part in
             guard index % 2 == 1, !part.contains(" "), !part.contains("*"), !part.contains("<") else { return nil }

@@ -1,8 +1,8 @@
-// The source tree as the lint tests see it.
+// Reads the source tree for the lint tests.
 
 import Foundation
 
-/// A Swift file of the project, by its path from the root.
+/// A project file, with its path relative to the repository root.
 struct SourceFile {
     var path: String
     var lines: [String]
@@ -13,13 +13,14 @@ struct SourceFile {
     /// Modules named in import declarations.
     var imports: [String] {
         lines.compactMap { line in
-            let words = line.split(separator: " ").map(String.init)
-            guard let index = words.firstIndex(of: "import"), index <= 2, !line.hasPrefix("//"), words.count > index + 1
+            let tokens = line.split(separator: " ").map(String.init)
+            guard let index = tokens.firstIndex(of: "import"), index <= 2, !line.hasPrefix("//"),
+                tokens.count > index + 1
             else { return nil }
-            let isDeclaration = words[..<index].allSatisfy {
+            let isDeclaration = tokens[..<index].allSatisfy {
                 ["public", "package", "internal", "private", "fileprivate"].contains($0) || $0.hasPrefix("@")
             }
-            return isDeclaration ? words[index + 1] : nil
+            return isDeclaration ? tokens[index + 1] : nil
         }
     }
 }
@@ -43,7 +44,7 @@ enum Tree {
         return found.sorted { $0.path < $1.path }
     }
 
-    /// The lines of one file; none if it is missing.
+    /// The non-empty lines of a file, or an empty array if the file is missing.
     static func lines(_ path: String) -> [String] {
         let text = (try? String(contentsOf: root.appendingPathComponent(path), encoding: .utf8)) ?? ""
         return text.split(separator: "\n").map(String.init)

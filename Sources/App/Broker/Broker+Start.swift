@@ -48,7 +48,7 @@ extension Broker {
         let replicas = ReplicaService(node: node, local: opened.replicas, image: opened.metadata.controller.image)
         let listeners = Listeners(replicas)
         let server = Server(
-            replicas, listeners: listeners, apis: .complete, saslRules: try saslSettings(node, replicas: replicas),
+            replicas, listeners: listeners, apis: .complete, saslSettings: try saslSettings(node, replicas: replicas),
             bucket: bucket)
         let broker = Broker(
             node: node, replicas: replicas, listeners: listeners, server: server, networks: networks,

@@ -98,8 +98,7 @@ final class NodeLifecycle {
 
     init(
         controllerClient: ControllerClient, loop: any EventLoop, node: NodeConfiguration,
-        registrationInfo: RegistrationInfo,
-        logger: Logger
+        registrationInfo: RegistrationInfo, logger: Logger
     ) {
         self.controllerClient = controllerClient
         self.loop = loop

@@ -214,8 +214,7 @@ struct OpenedDirectories {
 
     private static func format(
         _ directories: [LogDirectory], existingIdentities: [MetaProperties?], environment: Environment,
-        node: NodeConfiguration,
-        logger: Logger
+        node: NodeConfiguration, logger: Logger
     ) throws(StartFailure) -> [MetaProperties?] {
         var random = RandomSourceGenerator(environment.random)
         let options = try FormatOptions.automatic(node)
@@ -268,8 +267,7 @@ struct OpenedDirectories {
     /// because a new one would lack this node's metadata and Raft votes.
     static func formatRemaining(
         _ found: [(directory: LogDirectory, identity: MetaProperties?)], environment: Environment,
-        node: NodeConfiguration,
-        cluster: String
+        node: NodeConfiguration, cluster: String
     ) throws(StartFailure) -> [String] {
         let formatted = found.filter { $0.identity != nil }
         let validated = try validateIdentities(

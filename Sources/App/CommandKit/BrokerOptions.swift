@@ -51,14 +51,14 @@ package struct BrokerOptions: Sendable {
     package func configuration() throws -> NodeConfiguration {
         var values = systemDefaults()
         if let file { values += try BrokerOptions.read(file) }
-        let variables = Process.variables
+        let variables = Process.environmentVariables
         values += try parseStoreVariables(variables) { path in try BrokerOptions.text(ofFile: path, limit: 1 << 16) }
         values += parseEnvironment(variables.filter { !hasClusterIdOption || $0.name != "CLUSTER_ID" })
-        for text in ignoredVariables(variables) { Diagnostics.print("martlet: \(text)") }
+        for text in ignoredVariableWarnings(variables) { Diagnostics.print("martlet: \(text)") }
         values += settings
         let files = RealFileSystem()
         return try NodeConfiguration(
-            values, acceptsUnsupported: acceptsUnsupported, refusesUnknown: refusesUnknown, isForStart: isForStart,
+            values, acceptsUnsupported: acceptsUnsupported, rejectsUnknown: refusesUnknown, isForStartup: isForStart,
             isFormatted: { (try? files.attributes($0 + "/" + MetaProperties.fileName)).flatMap(\.self) != nil },
             readJaasFile: BrokerOptions.readJaasFile)
     }

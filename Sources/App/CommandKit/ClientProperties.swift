@@ -46,7 +46,9 @@ extension Arguments {
             }
             let name = String(pair[..<equals])
             if SecurityProperties.ignored.contains(name) { continue }
-            if let reason = SecurityProperties.refused[name] { throw UsageError(description: "-X \(name): \(reason)") }
+            if let reason = SecurityProperties.unsupported[name] {
+                throw UsageError(description: "-X \(name): \(reason)")
+            }
             guard Arguments.knownProperties.contains(name) else {
                 let hint =
                     closest(to: name, known: Arguments.knownProperties.sorted()).map { "; did you mean \($0)?" } ?? ""
@@ -59,7 +61,7 @@ extension Arguments {
 
     private func fileProperties(withDefaults: Bool, hasExplicitBrokers: Bool) throws -> [String: String] {
         func variable(_ name: String) -> String? {
-            Process.variables.first { $0.name == name && !$0.value.isEmpty }?.value
+            Process.environmentVariables.first { $0.name == name && !$0.value.isEmpty }?.value
         }
         if let name = value("--profile") {
             guard value("--command-config") == nil else {
@@ -101,7 +103,7 @@ extension Arguments {
         for property in parseProperties(text, file: path) where property.key != "transactional.id" {
             if Arguments.knownProperties.contains(property.key) {
                 parsed[property.key] = property.value
-            } else if let reason = SecurityProperties.refused[property.key] {
+            } else if let reason = SecurityProperties.unsupported[property.key] {
                 throw Failure("\(property.source): \(property.key): \(reason)", code: .usage)
             } else if property.key.hasPrefix("ssl.") || property.key.hasPrefix("sasl."),
                 !SecurityProperties.ignored.contains(property.key)

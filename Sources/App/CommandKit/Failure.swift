@@ -121,6 +121,6 @@ extension Failure {
 package enum Diagnostics {
     package static func print(_ text: String) {
         let lines = text.split(separator: "\n", omittingEmptySubsequences: false).map(\.printable)
-        Process.write(lines.joined(separator: "\n") + "\n", toError: true)
+        Process.write(lines.joined(separator: "\n") + "\n", toStandardError: true)
     }
 }

@@ -15,7 +15,7 @@ package struct Profiles {
 
     package init() throws(Failure) {
         func variable(_ name: String) -> String? {
-            Process.variables.first { $0.name == name && !$0.value.isEmpty }?.value
+            Process.environmentVariables.first { $0.name == name && !$0.value.isEmpty }?.value
         }
         guard let base = variable("XDG_CONFIG_HOME") ?? variable("HOME").map({ $0 + "/.config" }), base.hasPrefix("/")
         else {

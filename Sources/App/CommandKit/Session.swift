@@ -126,8 +126,10 @@ package final class Session: BlockingClient {
 
 extension Arguments {
     package func bootstrap(_ properties: [String: String]) throws(UsageError) -> [SocketAddress] {
-        let variable = Process.variables.first { $0.name == "MARTLET_BROKERS" && !$0.value.allSatisfy(\.isWhitespace) }?
-            .value
+        let variable = Process.environmentVariables.first {
+            $0.name == "MARTLET_BROKERS" && !$0.value.allSatisfy(\.isWhitespace)
+        }?
+        .value
         let candidates = [
             ("-b", value("-b")), ("bootstrap.servers", properties["bootstrap.servers"]), ("MARTLET_BROKERS", variable),
         ]
@@ -156,7 +158,7 @@ extension Arguments {
         guard StandardStream.input.isTerminal else {
             throw UsageError(description: "\(prompt) Confirm with -y, since standard input is not a terminal")
         }
-        Process.write("\(prompt) [y/N] ", toError: true)
+        Process.write("\(prompt) [y/N] ", toStandardError: true)
         guard let answer = readLine(), ["y", "yes"].contains(answer.lowercased()) else {
             throw Failure("nothing was changed")
         }

@@ -8,7 +8,7 @@ package import HttpServerIO
 import Reactor
 import Synchronization
 
-/// Any thread may call.
+/// Thread-safe.
 package final class Console: Sendable {
     package typealias FindEndpoint = @Sendable () throws(ConsoleUnavailable) -> ConsoleEndpoint
 
@@ -46,37 +46,37 @@ package final class Console: Sendable {
     /// Whether the path of a request belongs to the console.
     package static func serves(_ path: String) -> Bool { path.hasPrefix(prefix) || path == "/console" || path == "/" }
 
-    /// Handles a request on the HTTP server's thread. The caller has validated the Host header. `closed` is set if the
-    /// console is unavailable on this listener.
-    package func handle(_ exchange: HttpExchange, isManagementPort: Bool, closed: ConsoleUnavailable?) {
+    /// Handles a request on the HTTP server's thread. The caller has validated the Host header. `unavailable` is set if
+    /// the console is unavailable on this listener.
+    package func handle(_ exchange: HttpExchange, isManagementPort: Bool, unavailable: ConsoleUnavailable?) {
         let request = exchange.request
         guard request.path.hasPrefix(Console.prefix) else {
             return exchange.respond(ConsoleResponse.redirect("console/"))
         }
-        let screen = String(request.path.dropFirst(Console.prefix.count))
+        let pageName = String(request.path.dropFirst(Console.prefix.count))
         // Page URLs are flat and links are relative, so redirect nested paths: `groups/NAME` goes to the group list.
-        let parts = screen.split(separator: "/", omittingEmptySubsequences: false)
+        let parts = pageName.split(separator: "/", omittingEmptySubsequences: false)
         if parts.count > 1 {
             let name = PageRouter.exists(String(parts[0])) ? String(parts[0]) : ""
             return exchange.respond(ConsoleResponse.redirect(String(repeating: "../", count: parts.count - 1) + name))
         }
-        if let asset = Assets.response(screen, request: request) { return exchange.respond(asset) }
+        if let asset = Assets.response(pageName, request: request) { return exchange.respond(asset) }
         if let rejection = ConsoleGuard.rejection(of: request) {
             return exchange.respond(ConsoleResponse.plain(rejection))
         }
         let service: Service
         do throws(ConsoleUnavailable) {
-            if let closed { throw closed }
+            if let unavailable { throw unavailable }
             service = try start()
         } catch {
-            return exchange.respond(ConsoleResponse.closed(error))
+            return exchange.respond(ConsoleResponse.unavailable(error))
         }
         let confinedExchange = Confined(exchange, to: exchange.server)
         service.workers.run {
             Thread.lowerPriority()
             let sessionStore = isManagementPort ? service.managementSessionStore : service.sessionStore
             let (response, delay) = ConsoleRequestHandler(sessionStore: sessionStore, activity: self.activity).respond(
-                to: request, screen: screen)
+                to: request, pageName: pageName)
             confinedExchange.confinement.post {
                 guard delay > .zero else { return confinedExchange.value.respond(response) }
                 confinedExchange.value.respond(after: delay) { response }
@@ -85,7 +85,7 @@ package final class Console: Sendable {
     }
 
     private func start() throws(ConsoleUnavailable) -> Service {
-        if let known = service.withLock(\.self) { return known }
+        if let existing = service.withLock(\.self) { return existing }
         let endpoint = try findEndpoint()
         var settings = RealEnvironment.Settings(loopCount: 1, poolThreads: 1)
         settings.maxIdleBytes = 4 << 20
@@ -99,23 +99,23 @@ package final class Console: Sendable {
         let loop = real.environment.loops[0]
         loop.post {
             Thread.lowerPriority()
-            // The second point follows soon, since a rate needs two.
+            // Take the second sample early, because computing a rate needs two.
             self.measure(self.activity)
-            _ = loop.schedule(at: loop.now + .seconds(5)) { self.keepMeasuring(on: loop) }
+            _ = loop.schedule(at: loop.now + .seconds(5)) { self.samplePeriodically(on: loop) }
         }
         let workers = ThreadPool()
         workers.start(count: Console.workerCount, stackSize: 1 << 20)
-        let made = Service(
+        let created = Service(
             sessionStore: SessionStore(endpoint, environment: real.environment),
             managementSessionStore: SessionStore(
                 endpoint, environment: real.environment, managementAccount: managementAccount), workers: workers)
-        service.withLock { $0 = made }
-        return made
+        service.withLock { $0 = created }
+        return created
     }
 
     /// Adds a chart point every minute after the first request.
-    private func keepMeasuring(on loop: any EventLoop) {
+    private func samplePeriodically(on loop: any EventLoop) {
         measure(activity)
-        _ = loop.schedule(at: loop.now + ActivityHistory.interval) { self.keepMeasuring(on: loop) }
+        _ = loop.schedule(at: loop.now + ActivityHistory.interval) { self.samplePeriodically(on: loop) }
     }
 }

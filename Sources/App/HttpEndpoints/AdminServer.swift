@@ -81,8 +81,7 @@ package final class AdminServer: Sendable {
 
     private func open(
         _ listener: Listener, as service: OpenPort.Service, setting: (name: String, isNeeded: Bool),
-        for purpose: String,
-        limits: HttpLimits, logger: Logger,
+        for purpose: String, limits: HttpLimits, logger: Logger,
         handler: @escaping HttpServer.Handler
     ) throws(StartFailure) {
         let bindAddress = SocketAddress(host: listener.host, port: listener.port)
@@ -125,7 +124,7 @@ package final class AdminServer: Sendable {
         guard Console.serves(exchange.request.path), configuration[BrokerKeys.console] != "off" else { return false }
         console.handle(
             exchange, isManagementPort: isManagementPort,
-            closed: configuration.consoleRejection(at: listener).map { ConsoleUnavailable($0) })
+            unavailable: configuration.consoleRejection(at: listener).map { ConsoleUnavailable($0) })
         return true
     }
 

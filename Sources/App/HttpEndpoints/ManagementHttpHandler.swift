@@ -33,7 +33,7 @@ enum ManagementHttpHandler {
         // CSRF protection: browsers attach cached credentials to forms from any site.
         guard request.method == .get || request.method == .head || isSameOrigin(request.headers) else {
             return exchange.respond(
-                response(ManagementError.refused("another web site has sent this request").response))
+                response(ManagementError.unauthorized("another web site has sent this request").response))
         }
         guard let (user, password) = credentials(request.headers["authorization"]) else {
             return exchange.respond(unauthorizedResponse)
@@ -74,7 +74,7 @@ enum ManagementHttpHandler {
             let request = ManagementRequest(method: method, target: target, body: ByteSlice(Array(body.utf8)))
             server.authenticate(Array(user.utf8), password: Array(password.utf8), from: peer, isLocal: isLocal) {
                 caller in
-                guard let caller else { return respond(ManagementError.refused("Not_Authorized").response) }
+                guard let caller else { return respond(ManagementError.unauthorized("Not_Authorized").response) }
                 server.manage(request, by: caller, completion: respond)
             }
         }
@@ -98,7 +98,7 @@ enum ManagementHttpHandler {
     }
 
     private static var unauthorizedResponse: HttpResponse {
-        var httpResponse = response(ManagementError.refused("Not_Authorized").response)
+        var httpResponse = response(ManagementError.unauthorized("Not_Authorized").response)
         httpResponse.headers.append(("WWW-Authenticate", "Basic realm=\"Martlet\""))
         return httpResponse
     }

@@ -12,7 +12,7 @@ enum MetricsPage {
     static func response(_ families: [MetricFamily], to request: HttpRequest) -> HttpResponse {
         let format = MetricsText.Format(accept: request.headers["accept"])
         var headers = [("Content-Type", format.contentType), ("Vary", "Accept, Accept-Encoding")]
-        var body = ByteSlice(Array(MetricsText.page(families, format: format).utf8))
+        var body = ByteSlice(Array(MetricsText.render(families, format: format).utf8))
         if body.count >= minBytesToCompress, acceptsGzip(request.headers["accept-encoding"]),
             let compressed = try? CompressionType.gzip.compress(body, level: 1)
         {

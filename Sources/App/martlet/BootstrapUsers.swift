@@ -33,12 +33,13 @@ enum BootstrapUsers {
         guard let name = values["name"], !name.isEmpty, let password = values["password"], !password.isEmpty else {
             throw usageError("name or password is missing")
         }
-        guard let iterations = values["iterations"].map({ Int($0) }) ?? ScramMechanism.iterations.lowerBound,
-            ScramMechanism.iterations.contains(iterations)
+        guard let iterations = values["iterations"].map({ Int($0) }) ?? ScramMechanism.iterationRange.lowerBound,
+            ScramMechanism.iterationRange.contains(iterations)
         else { throw usageError("iterations must be from 4096 to 16384") }
         let salt = secureRandomBytes(ScramCredential.saltSize)
         let credential = try ScramCredential(
-            mechanism, saltedPassword: try mechanism.salted(password, salt: salt, iterations: iterations), salt: salt,
+            mechanism, saltedPassword: try mechanism.saltedPassword(password, salt: salt, iterations: iterations),
+            salt: salt,
             iterations: iterations)
         return UserScramCredentialRecord {
             $0.name = name

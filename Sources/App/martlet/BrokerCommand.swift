@@ -40,7 +40,7 @@ enum BrokerCommand {
         let runtime = try RealEnvironment.make(
             loopCount: threads > 0 ? threads : max(1, ProcessorLimit.current - 1),
             poolThreads: node[BrokerKeys.poolThreads])
-        let logger = Logger(clock: runtime.environment.clock) { Process.write($0, toError: true) }
+        let logger = Logger(clock: runtime.environment.clock) { Process.write($0, toStandardError: true) }
         if Build.isQuick {
             logger.info(
                 "broker", message: "this is the quick build of make run; make build makes the one for production")
@@ -61,7 +61,8 @@ enum BrokerCommand {
             admin = try AdminServer.start(node, environment: runtime.environment, progress: progress, logger: logger)
             let bucket: any Bucket =
                 node.hasBucket
-                ? S3Bucket(node, variables: Process.variables, clock: runtime.environment.clock, logger: logger)
+                ? S3Bucket(
+                    node, variables: Process.environmentVariables, clock: runtime.environment.clock, logger: logger)
                 : NoBucket()
             // Runs before the first response is sent, because that client may immediately request metrics or send a
             // signal.
@@ -79,7 +80,7 @@ enum BrokerCommand {
                 Process.exit(1)
             }
         } catch {
-            Process.write("martlet broker: \(error)\(advice(on: error))\n", toError: true)
+            Process.write("martlet broker: \(error)\(advice(on: error))\n", toStandardError: true)
             Process.exit(1)
         }
         // Wait for the thread pool to drain, so that no file is left half written.
@@ -106,7 +107,7 @@ enum BrokerCommand {
         notifier.value.notifyReady()
         // Testcontainers and scripts wait for this Kafka log line.
         logger.info("broker", message: "Transitioning from RECOVERY to RUNNING")
-        Process.releaseCode()
+        Process.releaseCodePages()
     }
 
     /// Returns a suggested fix for a startup error whose message does not include one.

@@ -33,7 +33,7 @@ final class LocalClusterSupervisor: Sendable {
             return state.running
         }
         for node in running.values { node.terminate() }
-        stateChanged.locked { stateChanged.wakeAll() }
+        stateChanged.withLock { stateChanged.wakeAll() }
     }
 
     /// Starts a process and returns it; nil if shutdown has begun.
@@ -48,15 +48,15 @@ final class LocalClusterSupervisor: Sendable {
 
     func nodeExited(_ number: Int) {
         state.withLock { $0.running[number] = nil }
-        stateChanged.locked { stateChanged.wakeAll() }
+        stateChanged.withLock { stateChanged.wakeAll() }
     }
 
     /// Blocks until a stop is requested and all nodes have exited. Kills any node still running `limit` after the
     /// request.
     func waitForExit(killingAfter limit: Duration) {
-        stateChanged.locked { while !isStopping { stateChanged.wait() } }
+        stateChanged.withLock { while !isStopping { stateChanged.wait() } }
         let end = SystemClock().now + limit
-        stateChanged.locked {
+        stateChanged.withLock {
             while state.withLock({ !$0.running.isEmpty }), stateChanged.wait(untilNanoseconds: end.nanoseconds) {}
         }
         for node in state.withLock(\.running).values { node.kill() }
@@ -65,7 +65,7 @@ final class LocalClusterSupervisor: Sendable {
     /// Blocks for `delay`, or until a stop is requested.
     func wait(_ delay: Duration) {
         let end = SystemClock().now + delay
-        stateChanged.locked {
+        stateChanged.withLock {
             while !isStopping, stateChanged.wait(untilNanoseconds: end.nanoseconds) {}
         }
     }
@@ -116,8 +116,8 @@ struct LocalClusterNode: Sendable {
         let process = try ChildProcess(
             shell:
                 #"cd "$MARTLET_TRIAL_FOLDER" && exec "$MARTLET_TRIAL_PROGRAM" broker server.properties 2>>broker.log"#,
-            variables: variables, prefix: "MARTLET_TRIAL_", input: ByteSlice([]))
-        try files.writeText("\(process.identifier)\n", to: directory + "/pid")
+            variables: variables, excludedPrefix: "MARTLET_TRIAL_", input: ByteSlice([]))
+        try files.writeText("\(process.pid)\n", to: directory + "/pid")
         return process
     }
 

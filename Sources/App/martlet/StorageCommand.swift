@@ -85,7 +85,7 @@ enum StorageCommand {
                 formatted.contains(directory)
                     ? "formatted \(directory) for cluster \(cluster)" : "\(directory) was formatted before")
         }
-        for problem in node.startProblems { Diagnostics.print("warning: the node will not start yet: \(problem)") }
+        for problem in node.startupProblems { Diagnostics.print("warning: the node will not start yet: \(problem)") }
     }
 
     private static let info = CommandSpec(

@@ -29,7 +29,7 @@ final class SystemdNotifier {
     private var timer: TimerToken?
 
     private init(_ environment: Environment) {
-        socket = NotifySocket(Process.variables)
+        socket = NotifySocket(Process.environmentVariables)
         self.environment = environment
         loops = environment.loops
     }

@@ -36,7 +36,7 @@ enum TryCommand {
         try arguments.requireAtMost(1)
         let runtime = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
         let files = runtime.environment.fileSystem
-        guard let program = Process.program, let workingDirectory = Process.currentDirectory else {
+        guard let program = Process.executablePath, let workingDirectory = Process.currentDirectory else {
             throw Failure("the path of the program or of this folder is not known")
         }
         let directoryArgument = arguments.positional.first ?? "data-cluster"

@@ -3,7 +3,7 @@
 package struct ByteRateLimiter {
     /// When the next transfer may start.
     package private(set) var nextStart = Instant(nanoseconds: .min)
-    /// Changing the rate discards the accumulated delay, so raising a very low limit takes effect at once.
+    /// Changing the rate discards the accumulated delay, which a very low limit may have made huge.
     package var bytesPerSecond = Double.infinity {
         didSet { if bytesPerSecond != oldValue { nextStart = Instant(nanoseconds: .min) } }
     }

@@ -75,16 +75,14 @@ package enum TimeExpression {
     package static func calendar(_ text: String) -> Timestamp? {
         var rest = text[...]
         guard let year = number(&rest, count: 4), skipCharacter(&rest, character: "-"),
-            let month = number(&rest, count: 2),
-            skipCharacter(&rest, character: "-"),
+            let month = number(&rest, count: 2), skipCharacter(&rest, character: "-"),
             let day = number(&rest, count: 2), (1...12).contains(month),
             (1...daysInMonth(year, month: month)).contains(day)
         else { return nil }
         var milliseconds = daysSinceEpoch(year, month: month, day: day) * 86_400_000
         if rest.isEmpty { return Timestamp(milliseconds: milliseconds) }
         guard skipCharacter(&rest, character: "T") || skipCharacter(&rest, character: " "),
-            let hour = number(&rest, count: 2),
-            skipCharacter(&rest, character: ":"),
+            let hour = number(&rest, count: 2), skipCharacter(&rest, character: ":"),
             let minute = number(&rest, count: 2), hour < 24, minute < 60
         else { return nil }
         milliseconds += hour * 3_600_000 + minute * 60_000

@@ -4,34 +4,34 @@ package struct BoundedSetting: Sendable {
     package let group: Setting<Int>
     /// Applies to groups that do not set their own value.
     package let broker: Setting<Int>
-    let lowest: Setting<Int>?
-    let highest: Setting<Int>?
+    let minimum: Setting<Int>?
+    let maximum: Setting<Int>?
 
     /// The values that groups may use on `node`.
     package func bounds(on node: NodeConfiguration) -> ClosedRange<Int> {
-        let lowerBound = lowest.map { node[$0] } ?? 0
-        return lowerBound...max(lowerBound, highest.map { node[$0] } ?? .max)
+        let lowerBound = minimum.map { node[$0] } ?? 0
+        return lowerBound...max(lowerBound, maximum.map { node[$0] } ?? .max)
     }
 
     package static let shareDeliveryCountLimit = BoundedSetting(
         group: GroupKeys.shareDeliveryCountLimit, broker: BrokerKeys.groupShareDeliveryCountLimit,
-        lowest: BrokerKeys.groupShareMinDeliveryCountLimit, highest: BrokerKeys.groupShareMaxDeliveryCountLimit)
+        minimum: BrokerKeys.groupShareMinDeliveryCountLimit, maximum: BrokerKeys.groupShareMaxDeliveryCountLimit)
     package static let shareRecordLockDuration = BoundedSetting(
         group: GroupKeys.shareRecordLockDurationMs, broker: BrokerKeys.groupShareRecordLockDurationMs,
-        lowest: BrokerKeys.groupShareMinRecordLockDurationMs, highest: BrokerKeys.groupShareMaxRecordLockDurationMs)
+        minimum: BrokerKeys.groupShareMinRecordLockDurationMs, maximum: BrokerKeys.groupShareMaxRecordLockDurationMs)
     package static let sharePartitionMaxRecordLocks = BoundedSetting(
         group: GroupKeys.sharePartitionMaxRecordLocks, broker: BrokerKeys.groupSharePartitionMaxRecordLocks,
-        lowest: BrokerKeys.groupShareMinPartitionMaxRecordLocks,
-        highest: BrokerKeys.groupShareMaxPartitionMaxRecordLocks)
+        minimum: BrokerKeys.groupShareMinPartitionMaxRecordLocks,
+        maximum: BrokerKeys.groupShareMaxPartitionMaxRecordLocks)
     package static let streamsNumWarmupReplicas = BoundedSetting(
         group: GroupKeys.streamsNumWarmupReplicas, broker: BrokerKeys.groupStreamsNumWarmupReplicas,
-        lowest: nil, highest: BrokerKeys.groupStreamsMaxWarmupReplicas)
+        minimum: nil, maximum: BrokerKeys.groupStreamsMaxWarmupReplicas)
     package static let streamsNumStandbyReplicas = BoundedSetting(
         group: GroupKeys.streamsNumStandbyReplicas, broker: BrokerKeys.groupStreamsNumStandbyReplicas,
-        lowest: nil, highest: BrokerKeys.groupStreamsMaxStandbyReplicas)
+        minimum: nil, maximum: BrokerKeys.groupStreamsMaxStandbyReplicas)
     package static let streamsTaskOffsetInterval = BoundedSetting(
         group: GroupKeys.streamsTaskOffsetIntervalMs, broker: BrokerKeys.groupStreamsTaskOffsetIntervalMs,
-        lowest: BrokerKeys.groupStreamsMinTaskOffsetIntervalMs, highest: nil)
+        minimum: BrokerKeys.groupStreamsMinTaskOffsetIntervalMs, maximum: nil)
 
     static let all: [BoundedSetting] =
         GroupTimingKeys.all.flatMap { [$0.heartbeat, $0.session, $0.assignment] } + [
@@ -49,38 +49,39 @@ package struct GroupTimingKeys: Sendable {
     package static let consumer = GroupTimingKeys(
         heartbeat: BoundedSetting(
             group: GroupKeys.consumerHeartbeatIntervalMs, broker: BrokerKeys.groupConsumerHeartbeatIntervalMs,
-            lowest: BrokerKeys.groupConsumerMinHeartbeatIntervalMs,
-            highest: BrokerKeys.groupConsumerMaxHeartbeatIntervalMs),
+            minimum: BrokerKeys.groupConsumerMinHeartbeatIntervalMs,
+            maximum: BrokerKeys.groupConsumerMaxHeartbeatIntervalMs),
         session: BoundedSetting(
             group: GroupKeys.consumerSessionTimeoutMs, broker: BrokerKeys.groupConsumerSessionTimeoutMs,
-            lowest: BrokerKeys.groupConsumerMinSessionTimeoutMs, highest: BrokerKeys.groupConsumerMaxSessionTimeoutMs),
+            minimum: BrokerKeys.groupConsumerMinSessionTimeoutMs, maximum: BrokerKeys.groupConsumerMaxSessionTimeoutMs),
         assignment: BoundedSetting(
             group: GroupKeys.consumerAssignmentIntervalMs, broker: BrokerKeys.groupConsumerAssignmentIntervalMs,
-            lowest: BrokerKeys.groupConsumerMinAssignmentIntervalMs,
-            highest: BrokerKeys.groupConsumerMaxAssignmentIntervalMs))
+            minimum: BrokerKeys.groupConsumerMinAssignmentIntervalMs,
+            maximum: BrokerKeys.groupConsumerMaxAssignmentIntervalMs))
     package static let share = GroupTimingKeys(
         heartbeat: BoundedSetting(
             group: GroupKeys.shareHeartbeatIntervalMs, broker: BrokerKeys.groupShareHeartbeatIntervalMs,
-            lowest: BrokerKeys.groupShareMinHeartbeatIntervalMs, highest: BrokerKeys.groupShareMaxHeartbeatIntervalMs),
+            minimum: BrokerKeys.groupShareMinHeartbeatIntervalMs, maximum: BrokerKeys.groupShareMaxHeartbeatIntervalMs),
         session: BoundedSetting(
             group: GroupKeys.shareSessionTimeoutMs, broker: BrokerKeys.groupShareSessionTimeoutMs,
-            lowest: BrokerKeys.groupShareMinSessionTimeoutMs, highest: BrokerKeys.groupShareMaxSessionTimeoutMs),
+            minimum: BrokerKeys.groupShareMinSessionTimeoutMs, maximum: BrokerKeys.groupShareMaxSessionTimeoutMs),
         assignment: BoundedSetting(
             group: GroupKeys.shareAssignmentIntervalMs, broker: BrokerKeys.groupShareAssignmentIntervalMs,
-            lowest: BrokerKeys.groupShareMinAssignmentIntervalMs, highest: BrokerKeys.groupShareMaxAssignmentIntervalMs)
+            minimum: BrokerKeys.groupShareMinAssignmentIntervalMs, maximum: BrokerKeys.groupShareMaxAssignmentIntervalMs
+        )
     )
     package static let streams = GroupTimingKeys(
         heartbeat: BoundedSetting(
             group: GroupKeys.streamsHeartbeatIntervalMs, broker: BrokerKeys.groupStreamsHeartbeatIntervalMs,
-            lowest: BrokerKeys.groupStreamsMinHeartbeatIntervalMs,
-            highest: BrokerKeys.groupStreamsMaxHeartbeatIntervalMs),
+            minimum: BrokerKeys.groupStreamsMinHeartbeatIntervalMs,
+            maximum: BrokerKeys.groupStreamsMaxHeartbeatIntervalMs),
         session: BoundedSetting(
             group: GroupKeys.streamsSessionTimeoutMs, broker: BrokerKeys.groupStreamsSessionTimeoutMs,
-            lowest: BrokerKeys.groupStreamsMinSessionTimeoutMs, highest: BrokerKeys.groupStreamsMaxSessionTimeoutMs),
+            minimum: BrokerKeys.groupStreamsMinSessionTimeoutMs, maximum: BrokerKeys.groupStreamsMaxSessionTimeoutMs),
         assignment: BoundedSetting(
             group: GroupKeys.streamsAssignmentIntervalMs, broker: BrokerKeys.groupStreamsAssignmentIntervalMs,
-            lowest: BrokerKeys.groupStreamsMinAssignmentIntervalMs,
-            highest: BrokerKeys.groupStreamsMaxAssignmentIntervalMs))
+            minimum: BrokerKeys.groupStreamsMinAssignmentIntervalMs,
+            maximum: BrokerKeys.groupStreamsMaxAssignmentIntervalMs))
 
     static let all: [GroupTimingKeys] = [consumer, share, streams]
 }

@@ -23,11 +23,11 @@ extension ConfigurationKey {
                 ? "\(name) must be a list of IP addresses or up to \(ConnectionOverrides.maxNames) host names with a number each, such as"
                     + " 10.0.0.7:20,::1:5" : nil
         case .string where range == .shareStart:
-            return ShareStart(text) == nil
+            return ShareOffsetResetStrategy(text) == nil
                 ? "The value must be either 'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>', such as"
                     + " by_duration:PT1H" : nil
         case .string, .password:
-            if case .oneOf(let choices) = range, !choices.contains(text) { return choiceReason(choices) }
+            if case .oneOf(let choices) = range, !choices.contains(text) { return invalidChoiceMessage(choices) }
             return nil
         case .list where range == .replicas:
             return ThrottledReplicas(text) == nil
@@ -38,19 +38,19 @@ extension ConfigurationKey {
                 ? "\(name) must be a list of delays with their units, such as 500ms,10s,5m,2h, each up to a week, or rocketmq"
                 : nil
         case .list where range == .clients:
-            guard let wrong = splitList(text).first(where: { ClientMatch($0) == nil }) else { return nil }
+            guard let invalid = splitList(text).first(where: { ClientMatch($0) == nil }) else { return nil }
             let known = ClientMatch.Attribute.allCases.map(\.rawValue).joined(separator: ", ")
             return
-                "Illegal client matching pattern: \(wrong). Write ATTRIBUTE=EXPRESSION; there are the attributes \(known)"
+                "Illegal client matching pattern: \(invalid). Write ATTRIBUTE=EXPRESSION; there are the attributes \(known)"
         case .list:
             guard case .oneOf(let choices) = range else { return nil }
             let items = splitList(text)
-            guard items.allSatisfy(choices.contains) else { return choiceReason(choices) }
+            guard items.allSatisfy(choices.contains) else { return invalidChoiceMessage(choices) }
             return Set(items).count == items.count ? nil : "Values must not be duplicated"
         }
     }
 
-    private func choiceReason(_ choices: [String]) -> String {
+    private func invalidChoiceMessage(_ choices: [String]) -> String {
         "String must be one of: " + choices.joined(separator: ", ")
     }
 
@@ -69,10 +69,10 @@ extension ConfigurationKey {
     }
 }
 
-/// Parses a whole number. White space around it is ignored.
+/// Parses an integer, ignoring surrounding whitespace.
 package func parseInteger(_ text: String) -> Int? { Int(text) ?? Int(trimmed(text)) }
 
-/// Returns whether a value is true. White space and case are ignored.
+/// Returns whether `text` is "true", ignoring case and surrounding whitespace.
 package func isTrue(_ text: String) -> Bool { trimmed(text).lowercased() == "true" }
 
 /// Parses a number, ignoring surrounding whitespace. Rejects NaN, which passes every range check and cannot be
@@ -97,7 +97,7 @@ package func parseDelayList(_ text: String) -> [Duration]? {
     return delays.count <= 100 ? delays : nil
 }
 
-/// Returns the items of a list without the white space around them.
+/// Splits a comma-separated list, trimming whitespace and dropping empty items.
 package func splitList(_ text: String) -> [String] {
     text.split(separator: ",").map { trimmed($0) }.filter { !$0.isEmpty }
 }

@@ -1,4 +1,5 @@
-// Configuration values with their origins, and problems with them. Precedence: flag, environment, file, default.
+// Configuration values, their origins, and configuration errors. Precedence, highest first: command-line flag,
+// environment variable, file, default.
 
 /// The origin of an effective value.
 package enum ConfigurationOrigin: String, Sendable, Comparable {
@@ -19,7 +20,7 @@ package enum ConfigurationOrigin: String, Sendable, Comparable {
     package static func < (left: ConfigurationOrigin, right: ConfigurationOrigin) -> Bool { left.rank < right.rank }
 }
 
-/// A `key=value` from one of the origins.
+/// A `key=value` pair and where it was set.
 package struct ConfiguredValue: Hashable, Sendable {
     package var key: String
     package var value: String
@@ -51,9 +52,9 @@ package struct ConfigurationProblem: Error, Hashable, Sendable, CustomStringConv
     package var description: String { (source.isEmpty ? "" : source + ": ") + "\(key): \(reason)" }
 }
 
-/// All problems of a configuration.
+/// All errors found while validating a configuration.
 package struct InvalidConfiguration: Error, Hashable, Sendable, CustomStringConvertible {
-    /// At least one.
+    /// Never empty.
     package var problems: [ConfigurationProblem]
 
     package init(_ problems: [ConfigurationProblem]) { self.problems = problems }

@@ -1,4 +1,4 @@
-// The value of `max.connections.per.ip.overrides`: limits for single clients, by address or host name.
+// The value of `max.connections.per.ip.overrides`: connection limits for individual IP addresses or host names.
 
 package import Basics
 

@@ -1,8 +1,8 @@
-// Maps environment variables to keys as Kafka's container images do: `KAFKA_LOG_DIRS` is `log.dirs`, two underscores
-// mean an underscore and three mean a dash. `CLUSTER_ID` is the id with which empty log directories are formatted.
+// Maps environment variables to settings as Kafka's container images do: `KAFKA_LOG_DIRS` is `log.dirs`, two
+// underscores mean an underscore and three mean a dash. `CLUSTER_ID` is used to format empty log directories.
 //
-// Other programs also set variables that begin with KAFKA_: Kafka's scripts and tools, and Kubernetes for a service
-// with the name kafka. These must not prevent a start.
+// Kafka's scripts and tools also set variables that begin with KAFKA_, as does Kubernetes for a service named kafka.
+// Such variables must not prevent startup.
 
 import Basics
 
@@ -25,14 +25,14 @@ package func parseEnvironment(_ variables: [(name: String, value: String)]) -> [
         values.insert(
             ConfiguredValue(key: JaasFile.key, value: path, origin: .environment, source: "KAFKA_OPTS"), at: 0)
     }
-    return (ImageDefaults.apply(to: variables) ? ImageDefaults.values : []) + values
+    return (ImageDefaults.areApplicable(to: variables) ? ImageDefaults.values : []) + values
 }
 
-/// The cluster id for directories that are formatted at this start. It has no effect on formatted directories.
+/// Supplies the cluster ID when directories are formatted at startup. Ignored if they are already formatted.
 let clusterIdVariable = "CLUSTER_ID"
 
 /// Returns warnings for variables that look like settings but have no effect.
-package func ignoredVariables(_ variables: [(name: String, value: String)]) -> [String] {
+package func ignoredVariableWarnings(_ variables: [(name: String, value: String)]) -> [String] {
     variables.compactMap { name, value in
         let keys = keys(ofVariable: name)
         guard !keys.isEmpty, !keys.contains(where: isKnown), !isServiceLinkVariable(name, value: value),
@@ -48,7 +48,7 @@ package func ignoredVariables(_ variables: [(name: String, value: String)]) -> [
     }
 }
 
-/// Variables of the scripts in Kafka's images and of Martlet's commands.
+/// Variables read by the Kafka image scripts or the Martlet CLI. They are not broker settings.
 private let scriptVariables: Set<String> = [
     "KAFKA_VERSION", "KAFKA_HEAP_OPTS", "KAFKA_LOG4J_OPTS", "KAFKA_OPTS", "KAFKA_JMX_OPTS",
     "KAFKA_JVM_PERFORMANCE_OPTS",
@@ -62,8 +62,8 @@ private let rabbitMqVariables = [
     "RABBITMQ_DEFAULT_VHOST": "martlet.amqp.default.vhost",
 ]
 
-/// Whether Kubernetes or a container link has made the variable for a service: `KAFKA_PORT=tcp://10.0.0.1:9092`,
-/// `KAFKA_SERVICE_HOST`.
+/// Whether Kubernetes or a container link injected the variable for service discovery, such as
+/// `KAFKA_PORT=tcp://10.0.0.1:9092` or `KAFKA_SERVICE_HOST`.
 private func isServiceLinkVariable(_ name: String, value: String) -> Bool {
     if ["tcp://", "udp://", "sctp://"].contains(where: value.hasPrefix) { return true }
     let tokens = name.split(separator: "_")
@@ -98,7 +98,7 @@ private func keys(ofVariable name: String) -> [String] {
 
 // MARK: Keystores and truststores
 
-/// Where Kafka's images have key stores, trust stores, and files with their passwords.
+/// The directory in Kafka's images that holds keystores, truststores and their password files.
 private let storeDirectory = "/etc/kafka/secrets/"
 /// For each variable that names a file in that directory: the setting, and whether its value is the file's content
 /// rather than its path.

@@ -1,5 +1,5 @@
-// Limits of group configurations (KIP-848). Each value must be in the range that the node configures, and the heartbeat
-// interval must be below the session timeout.
+// Validates group configurations (KIP-848). Each value must be within the broker's configured bounds, and the heartbeat
+// interval must be less than the session timeout.
 
 extension NodeConfiguration {
     /// Returns the first bounds violation in the group configuration `group`. If `group` is empty, checks the node's
@@ -7,10 +7,10 @@ extension NodeConfiguration {
     package func problem(withTimesOf group: [String: String] = [:]) -> ConfigurationProblem? {
         for setting in BoundedSetting.all {
             let (key, value) = value(of: setting, group: group)
-            let isBelow = setting.lowest.map { value < self[$0] } ?? false
-            let isAbove = setting.highest.map { value > self[$0] } ?? false
+            let isBelow = setting.minimum.map { value < self[$0] } ?? false
+            let isAbove = setting.maximum.map { value > self[$0] } ?? false
             guard isBelow || isAbove else { continue }
-            let range = [setting.lowest, setting.highest].compactMap(\.self).map { "\($0.name) is \(self[$0])" }
+            let range = [setting.minimum, setting.maximum].compactMap(\.self).map { "\($0.name) is \(self[$0])" }
             return ConfigurationProblem(
                 key: key, reason: "\(value) is out of range: \(range.joined(separator: ", "))")
         }
@@ -51,7 +51,7 @@ extension NodeConfiguration {
 
     /// Returns a group setting's effective value and the name of the setting that supplied it.
     private func value(of setting: BoundedSetting, group: [String: String]) -> (key: String, value: Int) {
-        if let own = group[setting.group.name].flatMap(parseInteger) { return (setting.group.name, own) }
+        if let groupValue = group[setting.group.name].flatMap(parseInteger) { return (setting.group.name, groupValue) }
         return (setting.broker.name, self[setting.broker])
     }
 }

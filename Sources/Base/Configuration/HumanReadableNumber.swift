@@ -8,7 +8,7 @@ struct Unit {
     var size: Int
     var isTime: Bool
 
-    /// Returns nil for keys without a unit, such as counts.
+    /// Returns nil for settings without a unit, such as counts.
     init?(of key: String) {
         let times = [
             (".ms", "milliseconds", 1), (".millis", "milliseconds", 1), (".seconds", "seconds", 1000),
@@ -38,9 +38,12 @@ struct HumanReadableNumber {
         let separators = " _'\u{a0}\u{202f}\u{2009}"
         let sign = text.hasPrefix("-") ? "-" : ""
         let rest = text.dropFirst(sign.count)
-        let written = rest.prefix { $0.isASCII && $0.isNumber || $0 == "." || $0 == "," || separators.contains($0) }
-        var digits = written.filter { !separators.contains($0) }
-        // Commas and points between groups of three digits are separators, except for a single point.
+        let numericPrefix = rest.prefix {
+            $0.isASCII && $0.isNumber || $0 == "." || $0 == "," || separators.contains($0)
+        }
+        var digits = numericPrefix.filter { !separators.contains($0) }
+        // Commas and periods before groups of three digits are thousands separators, but a lone period is a decimal
+        // point.
         for mark in [",", "."] as [Character] where digits.contains(mark) {
             let groups = digits.split(separator: mark, omittingEmptySubsequences: false)
             guard groups.dropFirst().allSatisfy({ $0.count == 3 }), mark == "," || groups.count > 2 else { continue }
@@ -48,10 +51,11 @@ struct HumanReadableNumber {
         }
         guard let number = Double(sign + digits) else { return nil }
         self.number = number
-        unit = trimmed(rest.dropFirst(written.count)).lowercased()
+        unit = trimmed(rest.dropFirst(numericPrefix.count)).lowercased()
     }
 
-    /// Returns the whole number in units of `target`, or nil if the number has a fraction or the unit does not match.
+    /// Converts the number to `target` units. Returns nil if the result is not an integer or the units are
+    /// incompatible.
     func integerText(in target: Unit?) -> String? {
         var value = number
         if !unit.isEmpty {
@@ -60,7 +64,7 @@ struct HumanReadableNumber {
             guard let factor = units.first(where: { $0.names.contains(unit) })?.factor else { return nil }
             value = number * Double(factor) / Double(target.size)
         }
-        // A Double has no exact value for larger numbers.
+        // A Double cannot represent larger integers exactly.
         guard value == value.rounded(), abs(value) < 9e15 else { return nil }
         return Int(exactly: value).map(String.init)
     }

@@ -1,6 +1,6 @@
-// The defaults of the container images. Nothing outside a container can reach its loopback address, so the listeners
-// bind to all addresses. The values rank below every other source, so that a mounted configuration file can close a
-// port.
+// Default settings for the container images. A container's loopback address is unreachable from outside, so listeners
+// bind to all interfaces. These values have the lowest precedence, so a mounted configuration file can disable a
+// listener.
 
 package enum ImageDefaults {
     /// The images set this variable to `true`.
@@ -16,7 +16,7 @@ package enum ImageDefaults {
         "martlet.management.listener": "http://:15672", "martlet.amqp.guest.remote": "true",
     ]
 
-    package static func apply(to variables: [(name: String, value: String)]) -> Bool {
+    package static func areApplicable(to variables: [(name: String, value: String)]) -> Bool {
         variables.contains { $0.name == variable && isTrue($0.value) }
     }
 

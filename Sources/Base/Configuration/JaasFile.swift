@@ -27,12 +27,12 @@ package struct JaasFile: Sendable {
         self.problem = problem
     }
 
-    /// Returns the entry with `module` of the section for `listener`.
+    /// Returns the entry for the login module `module` in the listener's section.
     func entry(_ listener: String, module: String) -> JaasEntry? {
         section(listener)?.first { $0.module == module }
     }
 
-    /// Returns the entries of the section for `listener`; nil if it has none.
+    /// Returns the entries in the listener's section, or nil if no section applies.
     func section(_ listener: String) -> [JaasEntry]? {
         sections["\(listener.lowercased()).KafkaServer"] ?? sections["KafkaServer"]
     }

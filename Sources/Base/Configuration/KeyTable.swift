@@ -28,24 +28,24 @@ package struct ConfigurationKey: Sendable {
         case any
         case between(Double?, Double?)
         case oneOf([String])
-        /// Replicas in the form of `ThrottledReplicas`.
+        /// A replica list, parsed by `ThrottledReplicas`.
         case replicas
-        /// Addresses and host names with a number each, as `ConnectionOverrides` reads them.
+        /// Per-host limits, parsed by `ConnectionOverrides`.
         case addresses
-        /// Durations, as `parseDelayList` reads them.
+        /// Durations, parsed by `parseDelayList`.
         case delays
-        /// Entries that `ClientMatch` reads.
+        /// Client match patterns, parsed by `ClientMatch`.
         case clients
-        /// A value of `ShareStart`.
+        /// An offset reset strategy, parsed by `ShareOffsetResetStrategy`.
         case shareStart
 
-        static func atLeast(_ lowest: Double) -> Range { .between(lowest, nil) }
+        static func atLeast(_ minimum: Double) -> Range { .between(minimum, nil) }
     }
 
     package let name: String
     package let kind: Kind
     package let isNullable: Bool
-    /// Nil if the key has no default.
+    /// Nil if the setting has no default.
     package let defaultValue: String?
     package let range: Range
     package let mode: Mode
@@ -56,14 +56,14 @@ package struct ConfigurationKey: Sendable {
 /// Setting definitions, indexed by name.
 package struct KeyTable: Sendable {
     package let keys: [ConfigurationKey]
-    private let positions: [String: Int]
+    private let indexByName: [String: Int]
 
     init(_ keys: [ConfigurationKey]) {
         self.keys = keys
-        positions = Dictionary(keys.enumerated().map { ($1.name, $0) }) { first, _ in first }
+        indexByName = Dictionary(keys.enumerated().map { ($1.name, $0) }) { first, _ in first }
     }
 
-    package subscript(name: String) -> ConfigurationKey? { positions[name].map { keys[$0] } }
+    package subscript(name: String) -> ConfigurationKey? { indexByName[name].map { keys[$0] } }
 
     /// Returns the closest setting name, if any is similar. Ignores case and treats dots, underscores and dashes alike.
     package func suggestion(for name: String) -> String? {
@@ -114,7 +114,7 @@ func trimmed(_ text: some StringProtocol) -> String {
     return String(String.UnicodeScalarView(scalars[first...last]))
 }
 
-/// Also true for characters without a width, such as a byte order mark.
+/// Matches whitespace and zero-width characters such as a byte order mark.
 private func isBlank(_ scalar: Unicode.Scalar) -> Bool {
     switch scalar.value {
     case 0x20, 0x09...0x0d: true

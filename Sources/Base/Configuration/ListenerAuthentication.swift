@@ -7,7 +7,7 @@ package import Basics
 package let saslMechanisms = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"]
 
 extension NodeConfiguration {
-    /// The mechanisms that `listener` offers, in the order of the configuration.
+    /// The mechanisms enabled on `listener`, in configured order.
     package func mechanisms(of listener: String) -> [String] {
         splitList(value(BrokerKeys.saslEnabledMechanisms.name, for: listener)?.value ?? "").map { $0.uppercased() }
     }
@@ -135,19 +135,21 @@ extension NodeConfiguration {
     }
 
     private func outboundAuthenticationProblems(_ listener: String) -> [ConfigurationProblem] {
-        guard hasQuorumPeers, let own = outboundMechanism(for: listener) else { return [] }
-        guard saslMechanisms.contains(own.name) else {
+        guard hasQuorumPeers, let outbound = outboundMechanism(for: listener) else { return [] }
+        guard saslMechanisms.contains(outbound.name) else {
             return [
                 ConfigurationProblem(
-                    key: own.key,
-                    reason: "\(own.name) is not served; expected one of \(saslMechanisms.joined(separator: ", "))")
+                    key: outbound.key,
+                    reason: "\(outbound.name) is not served; expected one of \(saslMechanisms.joined(separator: ", "))")
             ]
         }
         // OAUTHBEARER settings are validated where tokens are requested.
-        guard own.name != "OAUTHBEARER", jaasEntry(listener, mechanism: own.name)?.account == nil else { return [] }
+        guard outbound.name != "OAUTHBEARER", jaasEntry(listener, mechanism: outbound.name)?.account == nil else {
+            return []
+        }
         return [
             ConfigurationProblem(
-                key: jaasConfigKey(listener, mechanism: own.name),
+                key: jaasConfigKey(listener, mechanism: outbound.name),
                 reason: "needs username and password, by which this node logs in at others")
         ]
     }

@@ -15,7 +15,7 @@ package struct ListenerKey {
         "max.connections", "max.connection.creation.rate", "connections.max.reauth.ms",
     ]
 
-    /// The name of the listener, in upper case as in `listeners`.
+    /// The listener name, uppercased as in `listeners`.
     package let listener: String
     package let key: ConfigurationKey
 
@@ -24,15 +24,15 @@ package struct ListenerKey {
         guard name.hasPrefix(ListenerKey.prefix) else { return nil }
         let rest = name.dropFirst(ListenerKey.prefix.count)
         guard let dot = rest.firstIndex(of: "."), rest[..<dot] == rest[..<dot].lowercased() else { return nil }
-        var own = String(rest[rest.index(after: dot)...])
-        for mechanism in saslMechanisms where own.hasPrefix(mechanism.lowercased() + ".") {
-            own.removeFirst(mechanism.count + 1)
+        var baseName = String(rest[rest.index(after: dot)...])
+        for mechanism in saslMechanisms where baseName.hasPrefix(mechanism.lowercased() + ".") {
+            baseName.removeFirst(mechanism.count + 1)
         }
-        guard let key = KeyTable.broker[own],
+        guard let key = KeyTable.broker[baseName],
             key.name.hasPrefix("ssl.") || key.name.hasPrefix("sasl.") || ListenerKey.connectionKeys.contains(key.name)
         else { return nil }
         // A JAAS configuration has no effect without a mechanism prefix.
-        if own == rest[rest.index(after: dot)...], own == "sasl.jaas.config" { return nil }
+        if baseName == rest[rest.index(after: dot)...], baseName == "sasl.jaas.config" { return nil }
         listener = rest[..<dot].uppercased()
         self.key = key
     }
@@ -65,7 +65,7 @@ package struct ListenerKey {
     }
 
     /// Whether `name` is a listener's keystore or truststore setting.
-    package static func isStore(_ name: String) -> Bool {
+    package static func isKeystoreSetting(_ name: String) -> Bool {
         ListenerKey(name).map { storeKeys.contains($0.key.name) } ?? false
     }
 
@@ -93,16 +93,16 @@ extension NodeConfiguration {
     package func value(
         _ key: String, for listener: String, changes: [String: String] = [:]
     ) -> (name: String, value: String)? {
-        let own = ListenerKey.name(key, of: listener)
-        if let value = changes[own] { return (own, value) }
-        if let value = configured[own]?.value { return (own, value) }
+        let prefixedName = ListenerKey.name(key, of: listener)
+        if let value = changes[prefixedName] { return (prefixedName, value) }
+        if let value = configured[prefixedName]?.value { return (prefixedName, value) }
         return self[key].map { (key, $0) }
     }
 
     /// Returns the value of `key` for a SASL mechanism on `listener` and the setting that supplied it.
     package func value(_ key: String, for listener: String, mechanism: String) -> (name: String, value: String)? {
-        let own = ListenerKey.name("\(mechanism.lowercased()).\(key)", of: listener)
-        if let value = configured[own]?.value { return (own, value) }
+        let prefixedName = ListenerKey.name("\(mechanism.lowercased()).\(key)", of: listener)
+        if let value = configured[prefixedName]?.value { return (prefixedName, value) }
         return value(key, for: listener)
     }
 

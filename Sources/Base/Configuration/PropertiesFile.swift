@@ -9,25 +9,25 @@ package func propertiesText(_ bytes: [UInt8]) throws(TextEncodingError) -> Strin
         return try decodeText(bytes)
     } catch {
         guard case .notUtf8 = error.reason else { throw error }
-        return try decodeText(withPlainComments(bytes))
+        return try decodeText(withAsciiComments(bytes))
     }
 }
 
-/// Replaces all bytes beyond ASCII in comments by question marks.
-private func withPlainComments(_ bytes: [UInt8]) -> [UInt8] {
+/// Replaces non-ASCII bytes in comments with question marks.
+private func withAsciiComments(_ bytes: [UInt8]) -> [UInt8] {
     let lineFeed = UInt8(ascii: "\n")
     var isContinued = false
     let lines = bytes.split(separator: lineFeed, omittingEmptySubsequences: false).map { line -> [UInt8] in
-        let isPlain = !isContinued && isComment(line.drop(while: isSpace))
-        isContinued = !isPlain && line.last == backslash
-        return isPlain ? line.map { $0 < 0x80 ? $0 : UInt8(ascii: "?") } : Array(line)
+        let isCommentLine = !isContinued && isComment(line.drop(while: isSpace))
+        isContinued = !isCommentLine && line.last == backslash
+        return isCommentLine ? line.map { $0 < 0x80 ? $0 : UInt8(ascii: "?") } : Array(line)
     }
     return Array(lines.joined(separator: [lineFeed]))
 }
 
-/// Parses the text of a properties file like java.util.Properties: lines of the form `key=value`, `key: value` or `key
-/// value`, comments with `#` and `!`, and a backslash at the end that continues the line. The parser works on bytes, so
-/// that a combining character does not hide the separator before it. `file` is the name for messages.
+/// Parses a properties file like java.util.Properties. Keys and values are separated by `=`, `:` or whitespace,
+/// comments start with `#` or `!`, and a trailing backslash continues the line. The parser works on bytes so that a
+/// combining character cannot hide the preceding separator. `file` appears in error messages.
 package func parseProperties(_ text: String, file: String = "") -> [ConfiguredValue] {
     var values: [ConfiguredValue] = []
     var pending: (line: Int, text: [UInt8])?
@@ -47,7 +47,7 @@ package func parseProperties(_ text: String, file: String = "") -> [ConfiguredVa
     return values
 }
 
-/// Splits the text at line feeds, carriage returns, and pairs of both.
+/// Splits the text at LF, CR and CRLF.
 private func lines(of text: String) -> [ArraySlice<UInt8>] {
     let lineFeed = UInt8(ascii: "\n")
     let carriageReturn = UInt8(ascii: "\r")
@@ -74,8 +74,7 @@ private func splitProperty(_ line: [UInt8], source: String) -> ConfiguredValue {
     return ConfiguredValue(key: unescaped(line[..<end]), value: unescaped(value), origin: .file, source: source)
 }
 
-/// Replaces the escapes of tabs, line feeds, carriage returns, form feeds and `\uXXXX` by their characters. A backslash
-/// before any other byte is removed.
+/// Decodes the `\t`, `\n`, `\r`, `\f` and `\uXXXX` escapes. A backslash before any other byte is dropped.
 private func unescaped(_ bytes: ArraySlice<UInt8>) -> String {
     var text: [UInt8] = []
     var rest = bytes
@@ -99,17 +98,18 @@ private func unescaped(_ bytes: ArraySlice<UInt8>) -> String {
 
 /// Parses the digits after `\u`. A character above U+FFFF needs two escapes, as in UTF-16.
 private func escapedCharacter(_ rest: inout ArraySlice<UInt8>) -> Character {
-    func unit(_ digits: ArraySlice<UInt8>) -> UInt32? {
+    func codeUnit(_ digits: ArraySlice<UInt8>) -> UInt32? {
         UInt32(String(decoding: digits.prefix(4), as: UTF8.self), radix: 16)
     }
-    guard let first = unit(rest) else {
+    guard let first = codeUnit(rest) else {
         rest = rest.dropFirst(4)
         return "\u{fffd}"
     }
     rest = rest.dropFirst(4)
     guard (0xd800..<0xdc00).contains(first) else { return Unicode.Scalar(first).map(Character.init) ?? "\u{fffd}" }
-    let mark: [UInt8] = [backslash, UInt8(ascii: "u")]
-    guard rest.starts(with: mark), let second = unit(rest.dropFirst(2)), (0xdc00..<0xe000).contains(second) else {
+    let escapePrefix: [UInt8] = [backslash, UInt8(ascii: "u")]
+    guard rest.starts(with: escapePrefix), let second = codeUnit(rest.dropFirst(2)), (0xdc00..<0xe000).contains(second)
+    else {
         return "\u{fffd}"
     }
     rest = rest.dropFirst(6)

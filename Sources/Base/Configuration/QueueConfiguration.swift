@@ -29,7 +29,7 @@ package struct QueueConfiguration: Hashable, Sendable {
     package let isQueue: Bool
     /// Whether an AMQP client declared the topic as a queue or stream.
     package let isDeclared: Bool
-    private let namedGroups: [String]
+    private let configuredGroups: [String]
     package let processedRetention: Duration
     /// Per-partition backlog limits; nil means unlimited.
     package let maxRecords: Int?
@@ -44,7 +44,7 @@ package struct QueueConfiguration: Hashable, Sendable {
         func limit(_ key: String) -> Int? { values[key].flatMap(parseInteger).flatMap { $0 < 0 ? nil : $0 } }
         isQueue = values[Self.queueKey].map(isTrue) ?? false
         isDeclared = values[Self.declarationKey] != nil
-        namedGroups = values[Self.groupsKey].map { Set(splitList($0)).sorted() } ?? []
+        configuredGroups = values[Self.groupsKey].map { Set(splitList($0)).sorted() } ?? []
         // Retain records for the whole deduplication window, because the IDs are stored in them.
         processedRetention = .milliseconds(
             min(max(limit(Self.keepKey) ?? 60_000, limit(TopicConfiguration.dedupKey) ?? 0), 31_536_000_000))
@@ -55,10 +55,12 @@ package struct QueueConfiguration: Hashable, Sendable {
     }
 
     /// The share groups that must process the records of the topic `name`.
-    package func groups(ofTopic name: String) -> [String] { namedGroups.isEmpty && isQueue ? [name] : namedGroups }
+    package func groups(ofTopic name: String) -> [String] {
+        configuredGroups.isEmpty && isQueue ? [name] : configuredGroups
+    }
 
     package var hasLimit: Bool { maxRecords != nil || maxBytes != nil }
 
     /// Whether the topic uses features that a broker without queue support would violate.
-    package var usesQueueFeatures: Bool { isQueue || isDeclared || !namedGroups.isEmpty || hasLimit || ttl != nil }
+    package var usesQueueFeatures: Bool { isQueue || isDeclared || !configuredGroups.isEmpty || hasLimit || ttl != nil }
 }

@@ -1,6 +1,6 @@
 // The effective configuration of a topic as typed values for the data path.
 
-/// The configuration of a topic after all defaults and overrides.
+/// A topic's configuration with all defaults and overrides resolved.
 package struct TopicConfiguration: Hashable, Sendable {
     package enum Compression: String, Sendable {
         case producer, uncompressed, gzip, snappy, lz4, zstd
@@ -19,7 +19,7 @@ package struct TopicConfiguration: Hashable, Sendable {
     package var usesLogAppendTime = false
     package var maxTimestampBefore: Int64 = .max
     package var maxTimestampAfter: Int64 = 3_600_000
-    package var minimumInSync = 1
+    package var minInSyncReplicas = 1
     package var allowsUncleanElection = false
     package var segmentBytes = 1 << 30
     package var segmentMilliseconds: Int64 = 604_800_000
@@ -31,32 +31,32 @@ package struct TopicConfiguration: Hashable, Sendable {
     package var fileDeleteDelayMilliseconds: Int64 = 60_000
     package var deleteRetentionMilliseconds: Int64 = 86_400_000
     package var cleanableRatio = 0.5
-    package var compactionLagMilliseconds: Int64 = 0
-    package var compactionLagMaxMilliseconds: Int64 = .max
-    /// Limit of unsynced records, above which an append waits for the sync. It is 1 with `durability=fsync`.
+    package var minCompactionLagMilliseconds: Int64 = 0
+    package var maxCompactionLagMilliseconds: Int64 = .max
+    /// The number of unsynced records at which an append waits for a sync. 1 with `durability=fsync`.
     package var flushRecords: Int64 = .max
-    /// Limit of the time that records stay unsynced. The highest value means no limit.
+    /// How long records may remain unsynced. `.max` means no limit.
     package var flushMilliseconds: Int64 = .max
-    /// Throttled replicas on leaders and on followers.
+    /// The replicas subject to the leader-side replication throttle.
     package var throttledLeaders = ThrottledReplicas()
     package var throttledFollowers = ThrottledReplicas()
     package var queue: QueueConfiguration
     /// The deduplication window, within which a record with a repeated ID is dropped. 0 disables deduplication.
-    package var dedupMilliseconds: Int64 = 0
+    package var dedupWindowMilliseconds: Int64 = 0
     /// Nil unless tiered storage is enabled.
     package var tiering: TieringConfiguration?
-    /// Whether `durability` is `fsync` unless the operator has set it.
+    /// Whether `durability` defaults to `fsync`.
     package let syncsByDefault: Bool
 
-    /// Combines, in this order of precedence, the topic's own values, the dynamic values of the broker and of the
-    /// cluster, and the configuration of the node.
+    /// Resolves each setting. Precedence, highest first: topic override, dynamic broker configuration, dynamic cluster
+    /// configuration, static node configuration.
     package init(
         topic: [String: String], brokerDynamic: [String: String], clusterDynamic: [String: String],
         node: NodeConfiguration, syncsByDefault: Bool = false
     ) {
         self.syncsByDefault = syncsByDefault
         queue = QueueConfiguration(topic)
-        dedupMilliseconds = Int64(topic[TopicConfiguration.dedupKey].flatMap(parseInteger) ?? 0)
+        dedupWindowMilliseconds = Int64(topic[TopicConfiguration.dedupKey].flatMap(parseInteger) ?? 0)
         let layers = TopicLayers(
             topic: topic, brokerDynamic: brokerDynamic, clusterDynamic: clusterDynamic, node: node,
             syncsByDefault: syncsByDefault)
@@ -79,7 +79,7 @@ package struct TopicConfiguration: Hashable, Sendable {
         usesLogAppendTime = layers[TopicKeys.messageTimestampType] == "LogAppendTime"
         maxTimestampBefore = Int64(layers[TopicKeys.messageTimestampBeforeMaxMs])
         maxTimestampAfter = Int64(layers[TopicKeys.messageTimestampAfterMaxMs])
-        minimumInSync = layers[TopicKeys.minInsyncReplicas]
+        minInSyncReplicas = layers[TopicKeys.minInsyncReplicas]
         allowsUncleanElection = layers[TopicKeys.uncleanLeaderElectionEnable]
         segmentBytes = layers[TopicKeys.internalSegmentBytes] ?? layers[TopicKeys.segmentBytes]
         segmentMilliseconds = Int64(layers[TopicKeys.segmentMs])
@@ -91,8 +91,8 @@ package struct TopicConfiguration: Hashable, Sendable {
         fileDeleteDelayMilliseconds = Int64(layers[TopicKeys.fileDeleteDelayMs])
         deleteRetentionMilliseconds = Int64(layers[TopicKeys.deleteRetentionMs])
         cleanableRatio = layers[TopicKeys.minCleanableDirtyRatio]
-        compactionLagMilliseconds = Int64(layers[TopicKeys.minCompactionLagMs])
-        compactionLagMaxMilliseconds = Int64(layers[TopicKeys.maxCompactionLagMs])
+        minCompactionLagMilliseconds = Int64(layers[TopicKeys.minCompactionLagMs])
+        maxCompactionLagMilliseconds = Int64(layers[TopicKeys.maxCompactionLagMs])
         flushRecords = layers[TopicKeys.durability] == "fsync" ? 1 : Int64(layers[TopicKeys.flushMessages])
         flushMilliseconds = Int64(layers[TopicKeys.flushMs])
         throttledLeaders = replicas(TopicKeys.leaderReplicationThrottledReplicas.name)
@@ -102,7 +102,7 @@ package struct TopicConfiguration: Hashable, Sendable {
 
 /// Resolves a topic setting through the topic, dynamic broker, dynamic cluster, static and default layers.
 package struct TopicLayers: Sendable {
-    /// The layer of a value, with its number in DescribeConfigs.
+    /// The layer that supplied a value. Raw values are the config source IDs in DescribeConfigs.
     package enum Source: Int8, Sendable {
         case topic = 1
         case dynamicBroker = 2
@@ -144,10 +144,10 @@ package struct TopicLayers: Sendable {
 
     package subscript<Value>(setting: Setting<Value>) -> Value { setting.value(of: self[setting.name]) }
 
-    package subscript(key: String) -> String? { all(key).first?.value }
+    package subscript(key: String) -> String? { allValues(key).first?.value }
 
     /// Returns the values of `key` in all layers, the effective one first, as DescribeConfigs lists them.
-    package func all(_ key: String) -> [LayerValue] {
+    package func allValues(_ key: String) -> [LayerValue] {
         var found: [LayerValue] = []
         if let value = topic[key] { found.append(LayerValue(name: key, value: value, source: .topic)) }
         let synonyms = topicSynonyms[key] ?? []
@@ -173,7 +173,7 @@ package struct TopicLayers: Sendable {
         return found
     }
 
-    /// Converts hours and minutes to milliseconds, for keys that replace one in milliseconds.
+    /// Converts the value of a `.hours` or `.minutes` synonym to milliseconds.
     private func scaled(_ value: String, key: String) -> String {
         let factor: Int64 = key.hasSuffix(".hours") ? 3_600_000 : key.hasSuffix(".minutes") ? 60_000 : 1
         guard factor > 1, let number = parseInteger(value).map(Int64.init) else { return value }

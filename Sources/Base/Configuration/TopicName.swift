@@ -1,18 +1,17 @@
-// Valid names of topics, and names that collide because metrics replace dots by underscores.
+// Topic name validation, reserved names, and detection of names that collide in metrics, where dots become underscores.
 
 package import Basics
 
-/// Rules for names of topics.
 package enum TopicName {
     package static let maxLength = 249
-    /// The name of the metadata log, which no topic can have.
+    /// Reserved for the metadata log.
     package static let metadata = "__cluster_metadata"
     /// The prefix of delay log topics. It is followed by the date on which their records are due.
     package static let delayedPrefix = "__delayed-"
     package static let shareState = "__share_group_state"
-    /// The internal topics that refer to the records of queues: their acknowledgements and their open transactions.
+    /// The internal topics that hold queue state: acknowledgements and open transactions.
     package static let queueState = [shareState, "__transaction_state"]
-    /// `martlet queue create --dead-letters` names its topics this way.
+    /// The prefix of dead-letter topics created by `martlet queue create --dead-letters`.
     package static let queueDeadLettersPrefix = "dlq.queue."
 
     /// Returns Kafka's error message if `name` is invalid, or nil.
@@ -43,7 +42,7 @@ package enum TopicName {
             && left.utf8.elementsEqual(right.utf8) { ($0 == 0x2e ? 0x5f : $0) == ($1 == 0x2e ? 0x5f : $1) }
     }
 
-    /// Whether brokers use the topic themselves.
+    /// Whether `name` is a broker-managed internal topic.
     package static func isInternal(_ name: String) -> Bool {
         guard name.utf8.first == UInt8(ascii: "_") else { return false }
         return name == "__consumer_offsets" || name == "__transaction_state" || name == "__share_group_state"

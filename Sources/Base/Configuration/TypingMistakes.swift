@@ -1,5 +1,5 @@
-// Detects common mistakes in values: quotes, comments after a value, units, variables, wrong case. An invalid value is
-// an error that contains the probable correct value.
+// Detects common mistakes in setting values (quotes, trailing comments, units, unexpanded variables, wrong case) so
+// that error messages can suggest a correction.
 
 import Basics
 
@@ -9,7 +9,7 @@ struct TypingMistake {
     /// The probable intended value, if it can be determined.
     var intended: String?
 
-    /// Returns nil if `text` has no such characters.
+    /// Returns nil if `text` has no trailing comment, surrounding quotes or variable reference.
     init?(in text: String) {
         if let comment = TypingMistake.comment(in: text) {
             cause = "a # begins a comment only at the start of a line"
@@ -47,7 +47,7 @@ struct TypingMistake {
         return String(text.dropFirst().dropLast())
     }
 
-    /// Returns `text` without such characters, and without a comma or semicolon at the end.
+    /// Strips surrounding quotes and trailing comments, commas and semicolons.
     static func corrected(_ text: String) -> String {
         var text = text
         while let intended = TypingMistake(in: text)?.intended, intended != text { text = intended }
@@ -86,14 +86,15 @@ struct TypingMistake {
 }
 
 extension ConfigurationKey {
-    /// Returns why `text` is invalid for this key and what to write instead, or nil if it is valid.
+    /// Returns an error message with a suggested correction, or nil if `text` is valid for this setting.
     func advice(on text: String) -> String? {
         if text.isEmpty, isNullable || defaultValue == nil || validationError(for: "") == nil { return nil }
         if text.isEmpty { return "has no value; set one or remove the key" }
         guard validationError(for: text) != nil else { return nil }
-        let shown = kind == .password ? "the value" : "'\(text.printable)'"
+        let displayValue = kind == .password ? "the value" : "'\(text.printable)'"
         let cause = TypingMistake(in: text).map { " (\($0.cause))" } ?? ""
-        return "\(shown) must be \(expectation)\(cause)" + (correction(of: text).map { "; write \(name)=\($0)" } ?? "")
+        return "\(displayValue) must be \(expectation)\(cause)"
+            + (correction(of: text).map { "; write \(name)=\($0)" } ?? "")
     }
 
     private var expectation: String {
@@ -105,16 +106,18 @@ extension ConfigurationKey {
         case (_, .delays): "a list of delays with their units, such as 500ms,10s,5m,2h"
         case (.list, .oneOf(let choices)): "a list of " + choices.joined(separator: ", ") + ", each once"
         case (_, .oneOf(let choices)): "one of " + choices.joined(separator: ", ")
-        case (.int, _): "a whole number\(unit)" + limits(Double(Int32.max))
-        case (.long, _): "a whole number\(unit)" + limits(nil)
-        case (.double, _): "a number" + limits(nil)
+        case (.int, _): "a whole number\(unit)" + rangeDescription(Double(Int32.max))
+        case (.long, _): "a whole number\(unit)" + rangeDescription(nil)
+        case (.double, _): "a number" + rangeDescription(nil)
         default: "a text"
         }
     }
 
-    private func limits(_ greatest: Double?) -> String {
-        guard case .between(let low, let high) = range else { return greatest.map { " up to \(formatted($0))" } ?? "" }
-        switch (low, high ?? greatest) {
+    private func rangeDescription(_ typeMaximum: Double?) -> String {
+        guard case .between(let low, let high) = range else {
+            return typeMaximum.map { " up to \(formatted($0))" } ?? ""
+        }
+        switch (low, high ?? typeMaximum) {
         case (let low?, let high?): return " from \(formatted(low)) to \(formatted(high))"
         case (let low?, nil): return " of at least \(formatted(low))"
         case (nil, let high?): return " up to \(formatted(high))"
@@ -124,19 +127,20 @@ extension ConfigurationKey {
 
     /// Returns the valid value that `text` probably means, or nil.
     func correction(of text: String) -> String? {
-        let word = TypingMistake.corrected(text)
-        var candidates = [word, word.lowercased(), word.uppercased()]
+        let stripped = TypingMistake.corrected(text)
+        var candidates = [stripped, stripped.lowercased(), stripped.uppercased()]
         switch kind {
         case .bool:
             let known = ["yes": "true", "on": "true", "1": "true", "no": "false", "off": "false", "0": "false"]
-            if let value = known[word.lowercased()] { candidates.append(value) }
+            if let value = known[stripped.lowercased()] { candidates.append(value) }
         case .int, .long:
-            candidates += HumanReadableNumber(word).flatMap { $0.integerText(in: Unit(of: name)) }.map { [$0] } ?? []
-        case .double: candidates.append(word.replacing(",", with: "."))
+            candidates +=
+                HumanReadableNumber(stripped).flatMap { $0.integerText(in: Unit(of: name)) }.map { [$0] } ?? []
+        case .double: candidates.append(stripped.replacing(",", with: "."))
         case .string, .list:
-            // The choice may have another case, such as CREATETIME.
+            // Match choices case-insensitively, to catch values such as CREATETIME.
             if case .oneOf(let choices) = range {
-                let items = kind == .list ? splitList(word) : [word]
+                let items = kind == .list ? splitList(stripped) : [stripped]
                 let found = items.map { item in choices.first { $0.lowercased() == item.lowercased() } ?? item }
                 candidates.append(found.joined(separator: ","))
             }

@@ -19,11 +19,11 @@ extension Bucket {
 package enum BucketRequest: Sendable {
     case put(String, ByteSlice, Condition? = nil)
     case upload(String, Upload)
-    /// A whole object of at most `BucketResponse.maxBody` bytes.
+    /// Reads a whole object of at most `BucketResponse.maxBodyBytes` bytes.
     case get(String)
     /// Writes a range of an object to the start of a file.
     case download(String, Range<Int>, to: any File)
-    /// Lists up to 1,000 names following `after`. With `byFolders`, each name is cut at the first slash after the
+    /// Lists up to 1,000 names following `after`. With `byDirectories`, each name is cut at the first slash after the
     /// prefix.
     case list(prefix: String, after: String = "", byDirectories: Bool = false)
     /// Succeeds even if the object does not exist.
@@ -31,11 +31,11 @@ package enum BucketRequest: Sendable {
 
     package enum Condition: Hashable, Sendable {
         case absent
-        /// The object's ETag still equals `tag`.
+        /// The object's ETag still equals `etag`.
         case unchanged(tag: String)
     }
 
-    /// A range of a file.
+    /// A byte range of a local file to upload.
     package struct Upload: Sendable {
         package var file: any File
         package var range: Range<Int>
@@ -68,11 +68,11 @@ package enum BucketRequest: Sendable {
 }
 
 package struct BucketResponse: Sendable {
-    package static let maxBody = 64 << 20
+    package static let maxBodyBytes = 64 << 20
 
     package var body = ByteSlice.empty
     /// The object's ETag.
-    package var tag = ""
+    package var etag = ""
     package var listed: [(name: String, size: Int)] = []
     /// Whether the listing was truncated.
     package var hasMore = false

@@ -17,7 +17,7 @@ package final class EarliestTimer {
     /// When the timer fires; nil if it is not set.
     package var deadline: Instant? { token == nil ? nil : instant }
 
-    /// Sets the timer to `instant`, unless it fires earlier.
+    /// Schedules the timer for `instant`, unless it is already due to fire earlier.
     package func set(_ instant: Instant) {
         guard instant < self.instant else { return }
         cancel()

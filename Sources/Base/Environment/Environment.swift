@@ -7,7 +7,7 @@
 
 package import Basics
 
-/// The interfaces of one process to the system.
+/// The system services available to one process.
 package struct Environment: Sendable {
     package let clock: any Clock
     package let random: any RandomSource
@@ -42,7 +42,7 @@ package struct Environment: Sendable {
         self.returnFreedMemory = returnFreedMemory
     }
 
-    /// A copy with another network, for a client.
+    /// Returns a copy that uses a different network, for use by a client.
     package func replacing(network: any Network) -> Environment {
         Environment(
             clock: clock, random: random, loops: loops, fileSystem: fileSystem, network: network, pool: pool,
@@ -50,7 +50,7 @@ package struct Environment: Sendable {
     }
 }
 
-/// The two clocks. Any thread may call.
+/// Provides monotonic and wall-clock time. Thread-safe.
 package protocol Clock: Sendable {
     /// Monotonic time, for deadlines, timers and latencies.
     var now: Instant { get }
@@ -58,12 +58,12 @@ package protocol Clock: Sendable {
     var wallClock: Timestamp { get }
 }
 
-/// The only source of random numbers. Any thread may call.
+/// The only permitted source of random numbers. Thread-safe.
 package protocol RandomSource: Sendable {
     func next() -> UInt64
 }
 
-/// A `RandomSource` as a generator of the standard library.
+/// Adapts a `RandomSource` to the standard library's `RandomNumberGenerator`.
 package struct RandomSourceGenerator: RandomNumberGenerator {
     private let source: any RandomSource
 
@@ -72,9 +72,9 @@ package struct RandomSourceGenerator: RandomNumberGenerator {
     package mutating func next() -> UInt64 { source.next() }
 }
 
-/// Threads for work that may block: syncs, deletions, compaction, cold reads, name resolution.
+/// A thread pool for blocking work: syncs, deletions, compaction, cold reads and name resolution.
 package protocol Pool: Sendable {
-    /// Runs `work` on any thread of the pool, in no particular order. `work` posts its result to an event loop.
+    /// Runs `work` on a pool thread, in no particular order. `work` must post any result back to an event loop.
     func run(_ work: @escaping @Sendable () -> Void)
     /// Runs `body` for each index in `0..<count` on the calling thread and the pool, and blocks until all calls finish.
     /// Must not be called from an event loop or a pool thread.
@@ -82,7 +82,7 @@ package protocol Pool: Sendable {
 }
 
 extension Pool {
-    /// Runs `body` on the calling thread, for one number after the other.
+    /// The default implementation runs sequentially on the calling thread.
     package func forEach(_ count: Int, body: @escaping @Sendable (Int) -> Void) {
         for index in 0..<count { body(index) }
     }

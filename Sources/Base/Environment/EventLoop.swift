@@ -12,13 +12,13 @@ package protocol EventLoop: Confinement {
     var index: Int { get }
     /// Monotonic time at the start of the current iteration. Cheaper than reading the clock.
     var now: Instant { get }
-    /// Blocks for received data and responses.
+    /// The buffer pool for received data and responses.
     var buffers: BufferPool { get }
 
-    /// Runs `action` inside the loop at `instant` or shortly after, unless it is cancelled.
+    /// Runs `action` on the loop at or shortly after `instant`, unless canceled.
     func schedule(at instant: Instant, action: @escaping () -> Void) -> TimerToken
 
-    /// Cancels a timer. Does nothing if it ran already.
+    /// Cancels a timer. Does nothing if it has already fired.
     func cancel(_ token: TimerToken)
 
     /// Runs `action` after the current batch of events has been handled.
@@ -39,7 +39,7 @@ extension EventLoop {
     package func observeIterations(_ observer: @escaping (_ start: Instant, _ end: Instant) -> Void) {}
 }
 
-/// Identifies a timer of one loop.
+/// Identifies a timer within the loop that scheduled it.
 @frozen
 package struct TimerToken: Hashable, Sendable {
     package let rawValue: UInt64

@@ -5,12 +5,12 @@
 
 package import Bytes
 
-/// A file system. Any thread may call, and any call may block for as long as a disk takes.
+/// Thread-safe. Any call may block on disk I/O.
 package protocol FileSystem: Sendable {
     func open(_ path: String, mode: OpenMode) throws(FileError) -> any File
-    /// Creates the directory and the missing ones above it.
+    /// Creates the directory and any missing parents.
     func createDirectory(_ path: String) throws(FileError)
-    /// The entries of a directory, sorted by the bytes of their names.
+    /// Lists a directory, sorted bytewise by name.
     func entries(_ path: String) throws(FileError) -> [DirectoryEntry]
     /// Nil if the path does not exist.
     func attributes(_ path: String) throws(FileError) -> FileAttributes?
@@ -19,21 +19,21 @@ package protocol FileSystem: Sendable {
     /// Removes a file or an empty directory.
     func remove(_ path: String) throws(FileError)
     func syncDirectory(_ path: String) throws(FileError)
-    /// Locks the file at `path`, which it creates if necessary. Throws `.locked` if another process has the lock. The
-    /// lock is released with the returned object.
+    /// Locks the file at `path`, creating it if necessary. Throws `.locked` if another process holds the lock. The lock
+    /// is held until the returned object is deallocated.
     func lock(_ path: String) throws(FileError) -> any FileLock
-    /// The disk of the directory `path`; nil if the kernel does not report every failed sync of it.
+    /// Returns the disk containing the directory `path`, or nil if the kernel's syncfs does not report errors reliably.
     func disk(_ path: String) throws(FileError) -> (any Disk)?
-    /// The size of the file system of `path` in bytes, and how much is free for this process.
+    /// Returns the total and available bytes of the file system containing `path`.
     func space(_ path: String) throws(FileError) -> (total: Int, free: Int)
     /// The machine's boot ID, or nil if unknown. Writes made under the same boot ID are still visible, even if they
     /// were never synced.
-    var uptimeId: String? { get }
-    /// The number of open files of this process, and its limit; nil if they are not known.
+    var bootId: String? { get }
+    /// This process's file descriptor usage, or nil if unknown.
     var openFiles: OpenFiles? { get }
 }
 
-/// The number of open files of a process, and its limit. Sockets count as files.
+/// A process's open file descriptor count and limit, including sockets.
 package struct OpenFiles: Hashable, Sendable {
     package var count: Int
     package var limit: Int
@@ -45,7 +45,7 @@ package struct OpenFiles: Hashable, Sendable {
 }
 
 extension FileSystem {
-    package var uptimeId: String? { nil }
+    package var bootId: String? { nil }
     package var openFiles: OpenFiles? { nil }
 
     /// Whether `path` definitely does not exist. Returns false on an I/O error.
@@ -58,7 +58,7 @@ extension FileSystem {
     }
 }
 
-/// A whole disk. Any thread may call.
+/// A mounted file system that can be synced in one call. Thread-safe.
 package protocol Disk: AnyObject, Sendable {
     /// Syncs all files and directories on the disk (syncfs). Throws if any writeback has failed since the last call.
     func sync() throws(FileError)
@@ -70,7 +70,7 @@ package enum OpenMode: Sendable {
     case update
     /// For reading and writing. The file is created if it does not exist.
     case create
-    /// For reading and writing. The file is created, or emptied if it exists.
+    /// For reading and writing. The file is created, or truncated if it exists.
     case replace
 }
 
@@ -87,9 +87,9 @@ package struct DirectoryEntry: Hashable, Sendable {
 package struct FileAttributes: Hashable, Sendable {
     package var size: Int
     package var isDirectory: Bool
-    /// The time of the last change in wall-clock milliseconds.
+    /// The modification time in milliseconds since the Unix epoch.
     package var modified: Int64
-    /// Nil if the file system has no ids.
+    /// Nil if the file system has no inode numbers.
     package var identity: FileIdentity?
 
     package init(size: Int, isDirectory: Bool, modified: Int64, identity: FileIdentity? = nil) {
@@ -100,7 +100,7 @@ package struct FileAttributes: Hashable, Sendable {
     }
 }
 
-/// The id of a file or directory. All paths to it, by symbolic links or mounts, have the same.
+/// Identifies a file or directory regardless of the symbolic links or mounts used to reach it.
 package struct FileIdentity: Hashable, Sendable {
     package var device: UInt64
     package var inode: UInt64
@@ -111,19 +111,18 @@ package struct FileIdentity: Hashable, Sendable {
     }
 }
 
-/// A lock against other processes, until the object is released.
+/// An inter-process lock, held until the object is deallocated.
 package protocol FileLock: AnyObject, Sendable {}
 
-/// An open file, which is closed with the last reference. Any thread may call.
+/// An open file, closed when the last reference is released. Thread-safe.
 package protocol File: FileSource {
     var path: String { get }
     func size() throws(FileError) -> Int
-    /// Reads `count` bytes from `position` on; fewer only at the end of the file.
+    /// Reads `count` bytes at `position`. Returns fewer only at end of file.
     func read(at position: Int, count: Int) throws(FileError) -> ByteSlice
-    /// Writes all slices one after the other, beginning at `position`. After an error any part of them may be in the
-    /// file.
+    /// Writes the slices contiguously at `position`. After an error, the data may be partially written.
     func write(_ slices: [ByteSlice], at position: Int) throws(FileError)
-    /// The same for one slice, without an array.
+    /// Writes a single slice without allocating an array.
     func write(_ slice: ByteSlice, at position: Int) throws(FileError)
     /// Syncs the file (fdatasync). After `.notSynced`, the on-disk state is unknown, even if a later sync succeeds.
     func sync() throws(FileError)
@@ -131,13 +130,13 @@ package protocol File: FileSource {
     /// Preallocates disk space for `range` without changing the file size. Returns false if no space was preallocated.
     /// `truncate` frees space past the end of the file.
     func allocate(_ range: Range<Int>) -> Bool
-    /// A read-only window for the first `count` bytes. It may be larger than the file, so that one window is enough for
-    /// a growing file. Reads after the end throw, or return zeros up to the end of a page.
-    func window(count: Int) throws(FileError) -> any ReadWindow
-    /// Tells the system to read the range ahead. Does not wait for it.
+    /// Maps the first `count` bytes read-only. The mapping may be larger than the file, so a growing file need not be
+    /// remapped. Reads past end of file return zeros within the last page and throw beyond it.
+    func mapping(count: Int) throws(FileError) -> any FileMapping
+    /// Starts asynchronous readahead of `range`.
     func willNeed(_ range: Range<Int>)
-    /// Whether all of the range is in the page cache, or is being read into it; nil if the system does not tell. Costs
-    /// less than `isResident` of a window.
+    /// Whether the whole range is in the page cache or being read into it; nil if the kernel cannot report this.
+    /// Cheaper than `FileMapping.isResident`.
     func isCached(_ range: Range<Int>) -> Bool?
     /// The underlying file to use for zero-copy sends.
     var source: any FileSource { get }
@@ -152,16 +151,15 @@ extension File {
 
 /// A read-only memory mapping of the start of a file. `copy` and `load` throw on disk failure or if the file has been
 /// truncated.
-package protocol ReadWindow: AnyObject, Sendable {
+package protocol FileMapping: AnyObject, Sendable {
     var count: Int { get }
-    /// Copies `count` bytes from `position` on to the start of `memory`. The range must lie inside the window.
+    /// Copies `count` bytes at `position` to the start of `memory`. The range must lie within the mapping.
     func copy(at position: Int, count: Int, into memory: Memory) throws(FileError)
     /// Reads the big-endian integer at `position`.
     func load<Value: FixedWidthInteger & BitwiseCopyable>(
         _ type: Value.Type, at position: Int
     ) throws(FileError) -> Value
-    /// Whether all of the range is in memory, so that a read does not wait for the disk. The system may remove it from
-    /// memory at any time.
+    /// Whether the whole range is in memory, so that a read would not block. The kernel may evict it at any time.
     func isResident(_ range: Range<Int>) -> Bool
 }
 
@@ -176,7 +174,7 @@ package struct FileError: Error, Hashable, Sendable, CustomStringConvertible {
         case notSynced
         /// The log directory is offline after a failed sync.
         case offline
-        /// The path does not belong to the log any more.
+        /// The path no longer belongs to the log.
         case closed
         case notPermitted
         /// The file system is read-only.
@@ -184,7 +182,7 @@ package struct FileError: Error, Hashable, Sendable, CustomStringConvertible {
         case tooManyOpenFiles
         case locked
         case notEmpty
-        /// The bytes are not in memory, and the caller does not wait for the disk.
+        /// A non-blocking read found that the data is not in memory.
         case wouldBlock
         case other
     }
@@ -193,7 +191,7 @@ package struct FileError: Error, Hashable, Sendable, CustomStringConvertible {
     /// The call that failed, such as `pwritev`.
     package var operation: String
     package var path: String
-    /// The error number of the system; 0 if there is none.
+    /// The errno value, or 0 if there is none.
     package var errno: Int32
 
     package init(_ kind: Kind, operation: String, path: String, errno: Int32 = 0) {
@@ -203,7 +201,7 @@ package struct FileError: Error, Hashable, Sendable, CustomStringConvertible {
         self.errno = errno
     }
 
-    /// The error of a read that does not wait for the disk.
+    /// The error thrown when a non-blocking read would need disk I/O.
     package static let wouldBlock = FileError(.wouldBlock, operation: "read without waiting", path: "")
 
     package var description: String { "cannot \(action) \(path): \(cause)" }
@@ -229,7 +227,7 @@ package struct FileError: Error, Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// The action of the failed call, for the message.
+    /// The verb that describes the failed call in error messages.
     private var action: String {
         switch operation {
         case "pread", "read", "read mapping", "mmap", "read without waiting": "read"

@@ -3,13 +3,13 @@
 
 package import Bytes
 
-/// A protocol that this broker does not speak.
+/// A non-Kafka protocol detected on a Kafka listener.
 package enum ForeignProtocol: CaseIterable {
     case tls
     case http
     case proxy
 
-    /// `length`: the first four bytes of the connection, read as the length of a request.
+    /// `length` is the first four bytes received, interpreted as a request length.
     package init?(length: Int32) {
         let first = (0..<4).map { UInt8(truncatingIfNeeded: length >> (24 - 8 * $0)) }
         // A TLS handshake record of any version.
@@ -29,7 +29,7 @@ package enum ForeignProtocol: CaseIterable {
         Array($0.utf8)
     }
 
-    /// Message for the log.
+    /// The message to log.
     package var explanation: String {
         switch self {
         case .tls:
@@ -42,7 +42,7 @@ package enum ForeignProtocol: CaseIterable {
         }
     }
 
-    /// Response that the client gets before the connection closes; nil if it could not read one.
+    /// The response to send before closing, or nil if the client could not interpret one.
     package var response: [Outgoing]? {
         guard self == .http else { return nil }
         let text = "This port speaks the Kafka protocol, not HTTP. Use a Kafka client, such as: martlet topic list\n"

@@ -14,7 +14,7 @@
 
 package import Bytes
 
-/// Turns received bytes into frames. Not copyable, since a class that owns one would copy it for each call.
+/// Reassembles frames from received bytes. Noncopyable, because an owning class would otherwise copy it on each call.
 package struct FrameAssembler: ~Copyable {
     package enum Failure: Error, Equatable, Sendable, CustomStringConvertible {
         case negativeLength(Int32)
@@ -28,20 +28,20 @@ package struct FrameAssembler: ~Copyable {
         }
     }
 
-    /// A frame up to this length gets a block for all its bytes at once.
+    /// Frames up to this length get a full-size buffer immediately.
     package static let trustedLength = 1 << 20
-    /// The greatest factor by which a block grows in one step.
+    /// The maximum factor by which a buffer grows in one step.
     private static let growthFactor = 16
     /// Frame sizes, including the prefix, that trigger buffer preallocation for the following frames.
-    private static let expectedSizes = 64 << 10...trustedLength
-    /// The size of such a block, unless one frame is larger.
-    private static let expectedBytes = 256 << 10
+    private static let preallocationFrameSizes = 64 << 10...trustedLength
+    /// The size of a preallocated buffer, unless a single frame is larger.
+    private static let preallocationBytes = 256 << 10
 
     private let maxLength: Int
     private let buffers: BufferPool
     /// The size of the last complete frame, length field included.
     private var lastFrameBytes = 0
-    /// The block of the incomplete frame, the position of the frame in it, and the number of its received bytes.
+    /// The buffer holding the partial frame, which starts at `partialStart` and has `partialBytes` received so far.
     private var partial: Memory?
     private var partialStart = 0
     private var partialBytes = 0
@@ -54,35 +54,33 @@ package struct FrameAssembler: ~Copyable {
     /// yet.
     package var pendingFrameBytes: Int { partial == nil ? 0 : frameBytes - 4 }
 
-    /// An assembler for frames of at most `maxLength` bytes.
     package init(maxLength: Int, buffers: BufferPool) {
         self.maxLength = maxLength
         self.buffers = buffers
     }
 
-    /// The memory of the incomplete frame.
+    /// The memory held for the partial frame.
     package var bufferedBytes: Int { partial?.capacity ?? lengthPrefix.count }
 
-    /// Where the connection should receive the next bytes: after those of the incomplete frame, or in a block for large
-    /// frames; nil for any place.
+    /// Returns the destination for the next read: the rest of the partial frame's buffer, or a preallocated buffer if
+    /// large frames are expected. Nil means any buffer will do.
     package func receiveTarget() -> ReceiveTarget? {
         if frameBytes > 0, let partial {
             let offset = partialStart + partialBytes
             let limit = Swift.min(partial.capacity, partialStart + frameBytes)
             return ReceiveTarget(partial, offset: offset, capacity: limit - offset)
         }
-        guard lengthPrefix.isEmpty, FrameAssembler.expectedSizes.contains(lastFrameBytes) else { return nil }
-        let count = Swift.max(1, FrameAssembler.expectedBytes / lastFrameBytes) * lastFrameBytes
+        guard lengthPrefix.isEmpty, FrameAssembler.preallocationFrameSizes.contains(lastFrameBytes) else { return nil }
+        let count = Swift.max(1, FrameAssembler.preallocationBytes / lastFrameBytes) * lastFrameBytes
         return ReceiveTarget(buffers.allocate(capacity: count), offset: 0, capacity: count)
     }
 
-    /// Adds the next bytes of the stream, and calls `deliver` with each complete frame, without the length field.
-    /// `isInTarget` says that the bytes are where the last `receiveTarget` said. After an error the assembler cannot be
-    /// used any more.
+    /// Consumes received bytes and calls `deliver` with each complete frame, excluding its length prefix. `isInTarget`
+    /// means the bytes were read into the last `receiveTarget`. The assembler is unusable after an error.
     package mutating func receive(
         _ bytes: ByteSlice, isInTarget: Bool, deliver: (ByteSlice) -> Void
     ) throws(Failure) {
-        let isOwnBlock = isInTarget && partial == nil
+        let ownsBuffer = isInTarget && partial == nil
         var rest = bytes
         while !rest.isEmpty {
             if partial != nil {
@@ -90,21 +88,21 @@ package struct FrameAssembler: ~Copyable {
             } else if !lengthPrefix.isEmpty {
                 rest = try continueLengthPrefix(rest, deliver: deliver)
             } else {
-                rest = try readFrame(rest, isOwnBlock: isOwnBlock, deliver: deliver)
+                rest = try readFrame(rest, ownsBuffer: ownsBuffer, deliver: deliver)
             }
         }
     }
 
     private mutating func readFrame(
-        _ bytes: ByteSlice, isOwnBlock: Bool, deliver: (ByteSlice) -> Void
+        _ bytes: ByteSlice, ownsBuffer: Bool, deliver: (ByteSlice) -> Void
     ) throws(Failure) -> ByteSlice {
         guard bytes.count >= 4 else {
             lengthPrefix = bytes.array
             return .empty
         }
-        let length = try check(bytes.load(Int32.self, at: 0))
+        let length = try validateLength(bytes.load(Int32.self, at: 0))
         guard bytes.count >= 4 + length else {
-            begin(length: length, with: bytes, isOwnBlock: isOwnBlock)
+            beginPartial(length: length, with: bytes, ownsBuffer: ownsBuffer)
             return .empty
         }
         lastFrameBytes = 4 + length
@@ -112,7 +110,7 @@ package struct FrameAssembler: ~Copyable {
         return bytes.dropFirst(4 + length)
     }
 
-    private func check(_ length: Int32) throws(Failure) -> Int {
+    private func validateLength(_ length: Int32) throws(Failure) -> Int {
         guard length >= 0 else { throw .negativeLength(length) }
         guard Int(length) <= maxLength else { throw .tooLong(length) }
         return Int(length)
@@ -124,19 +122,19 @@ package struct FrameAssembler: ~Copyable {
         let missing = Swift.min(4 - lengthPrefix.count, bytes.count)
         lengthPrefix.append(contentsOf: bytes.prefix(missing).array)
         guard lengthPrefix.count == 4 else { return .empty }
-        let whole = ByteSlice(lengthPrefix)
-        let length = try check(whole.load(Int32.self, at: 0))
+        let prefixBytes = ByteSlice(lengthPrefix)
+        let length = try validateLength(prefixBytes.load(Int32.self, at: 0))
         lengthPrefix = []
-        if length == 0 { deliver(.empty) } else { begin(length: length, with: whole, isOwnBlock: false) }
+        if length == 0 { deliver(.empty) } else { beginPartial(length: length, with: prefixBytes, ownsBuffer: false) }
         return bytes.dropFirst(missing)
     }
 
-    /// `isOwnBlock` says that nothing else is received into the block of `bytes`, so that the memory after them is
-    /// free.
-    private mutating func begin(length: Int, with bytes: ByteSlice, isOwnBlock: Bool) {
+    /// Starts a partial frame. `ownsBuffer` means nothing else reads into the buffer of `bytes`, so the frame can be
+    /// completed in place.
+    private mutating func beginPartial(length: Int, with bytes: ByteSlice, ownsBuffer: Bool) {
         frameBytes = 4 + length
         partialBytes = bytes.count
-        if isOwnBlock, frameBytes <= bytes.memory.capacity - bytes.offset {
+        if ownsBuffer, frameBytes <= bytes.memory.capacity - bytes.offset {
             partial = bytes.memory
             partialStart = bytes.offset
             return

@@ -1,4 +1,4 @@
-// Values that threads of a node share or pass to each other, without a message to an event loop.
+// Primitives for sharing or transferring values between threads without posting to an event loop.
 
 import Synchronization
 

@@ -1,4 +1,4 @@
-// Log lines on stderr, one for each event, with level, component and key=value pairs:
+// Structured logging to stderr. Each event is one line with a level, a component and key=value fields:
 //
 //     2026-11-21T09:15:38.123Z INFO broker started listeners=PLAINTEXT://127.0.0.1:9092 node=1
 
@@ -8,7 +8,7 @@ import Synchronization
 /// A thread-safe logger with per-component levels that can change at runtime (KIP-412). Repeated messages are
 /// rate-limited, and the number suppressed is reported.
 package final class Logger: Sendable {
-    /// The level of a line, or the lowest level that a component writes. Lines have the levels INFO to ERROR.
+    /// A message's severity or a component's threshold. Messages use only INFO through ERROR.
     package enum Level: String, CaseIterable, Sendable {
         case trace = "TRACE"
         case debug = "DEBUG"
@@ -22,27 +22,26 @@ package final class Logger: Sendable {
         func isBelow(_ other: Level) -> Bool { rank < other.rank }
     }
 
-    /// Components without a level of their own have that of `root`.
+    /// Components with no explicit level inherit the root level.
     package static let root = "root"
     /// The components, except `root`.
     package static let components = [
         "broker", "bucket", "configuration", "connection", "controller", "coordinator", "fetch", "log", "metadata",
-        "quorum", "quota",
-        "replica", "share",
+        "quorum", "quota", "replica", "share",
     ]
 
-    private struct Rate {
+    private struct RateLimitState {
         var second: Int64 = 0
         var count = 0
         var dropped = 0
     }
 
-    /// The greatest number of lines per second with the same component and text.
+    /// The maximum lines per second with the same component and message.
     private static let maxBurst = 10
 
     private let clock: any Clock
     private let sink: @Sendable (String) -> Void
-    private let rates = Mutex([String: Rate]())
+    private let rates = Mutex([String: RateLimitState]())
     private let levels = Mutex([root: Level.info])
 
     package init(clock: any Clock, sink: @escaping @Sendable (String) -> Void) {
@@ -52,17 +51,17 @@ package final class Logger: Sendable {
 
     // MARK: Levels
 
-    /// The lowest level that `component` writes.
+    /// The minimum level logged for `component`.
     package func level(of component: String) -> Level {
         levels.withLock { levels in levels[component] ?? levels[Logger.root] ?? .info }
     }
 
-    /// Sets the level of `component`; nil gives it that of `root`.
+    /// Sets the level of `component`. Nil reverts to the root level.
     package func setLevel(_ level: Level?, of component: String) {
         levels.withLock { $0[component] = level }
     }
 
-    // MARK: Lines
+    // MARK: Logging
 
     /// Logs at INFO. `atMostEvery` allows one line per interval; use it for events that clients can trigger at will.
     package func info(
@@ -110,14 +109,14 @@ package final class Logger: Sendable {
     private func admit(_ kind: String, second: Int64, interval: Duration?) -> Int? {
         rates.withLock { rates in
             if rates.count > 1000 { rates = [:] }
-            var rate = rates[kind] ?? Rate()
+            var rate = rates[kind] ?? RateLimitState()
             defer { rates[kind] = rate }
             let maxBurst = interval == nil ? Logger.maxBurst : 1
             let seconds = interval.map { max(1, $0.wholeMilliseconds / 1000) } ?? 1
             // A new period has begun, or the wall clock was set back.
             guard (rate.second..<rate.second + seconds).contains(second), rate.count > 0 else {
                 let dropped = rate.dropped
-                rate = Rate(second: second, count: 1, dropped: 0)
+                rate = RateLimitState(second: second, count: 1, dropped: 0)
                 return dropped
             }
             rate.count += 1

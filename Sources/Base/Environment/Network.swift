@@ -1,4 +1,4 @@
-// TCP connections, with callbacks inside an event loop.
+// The TCP networking abstraction. Each connection's callbacks run on its event loop.
 
 package import Basics
 package import Bytes
@@ -8,8 +8,8 @@ package struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
     /// A name or a numeric address; empty for all interfaces.
     package var host: String
     package var port: UInt16
-    /// A listener at `::` accepts IPv6 only, so that another one may have the same port for IPv4.
-    package var isOnlyIPv6 = false
+    /// If true, a listener on `::` accepts only IPv6, so an IPv4 listener can use the same port.
+    package var isIPv6Only = false
 
     package init(host: String, port: UInt16) {
         self.host = host
@@ -20,19 +20,19 @@ package struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
 }
 
 package protocol Network: Sendable {
-    /// Listens at `address` and distributes the connections over the event loops. `accept` runs inside the loop of the
-    /// new connection, which receives nothing before `start`.
+    /// Listens on `address` and distributes connections across the event loops. `accept` runs on the new connection's
+    /// loop. Nothing is read from the connection until `start` is called.
     func listen(
         _ address: SocketAddress, accept: @escaping @Sendable (any Transport) -> Void
     ) throws(NetworkError) -> any ListeningSocket
 
-    /// Throws if `listen` at `address` would fail now. Accepts no connection.
+    /// Throws if listening on `address` would currently fail. Accepts no connections.
     func checkAvailable(_ address: SocketAddress) throws(NetworkError)
 
-    /// Returns the numeric addresses of a host name. Blocks for a name server.
+    /// Resolves a host name to numeric addresses. May block on DNS.
     func addresses(of name: String) throws(NetworkError) -> [String]
 
-    /// Connects. `loop` is the calling one; `completion` runs inside it, after this function has returned.
+    /// Opens a connection. Must be called on `loop`; `completion` runs there asynchronously.
     func connect(
         _ address: SocketAddress, on loop: any EventLoop,
         completion: @escaping (Result<any Transport, NetworkError>) -> Void
@@ -44,19 +44,19 @@ extension Network {
         try listen(address) { $0.close() }.close()
     }
 
-    /// For networks whose hosts have no other names than their addresses.
+    /// The default implementation, for networks without name resolution.
     package func addresses(of name: String) throws(NetworkError) -> [String] { [name] }
 }
 
-/// A listening socket. Any thread may call.
+/// Thread-safe.
 package protocol ListeningSocket: AnyObject, Sendable {
-    /// The address, with the port that the system chose if 0 was given.
+    /// The bound address, including the ephemeral port if port 0 was requested.
     var address: SocketAddress { get }
     /// Stops accepting connections.
     func close()
 }
 
-/// One connection. All functions are called inside its event loop.
+/// A byte-stream connection. All methods must be called on its event loop.
 package protocol Transport: AnyObject {
     var loop: any EventLoop { get }
     var localAddress: SocketAddress { get }
@@ -65,12 +65,12 @@ package protocol Transport: AnyObject {
     var principal: Principal { get }
     /// Whether the peer authenticated with a delegation token, which restricts its permissions.
     var hasDelegationToken: Bool { get }
-    /// Bytes of `send` that the kernel has not accepted yet.
-    var unsentCount: Int { get }
+    /// Bytes passed to `send` that the kernel has not accepted yet.
+    var unsentBytes: Int { get }
     /// The underlying socket, if the bytes passed to `send` are written to it unmodified.
     var descriptor: Int32? { get }
 
-    /// Begins to receive. Holds the handler until `closed` was called.
+    /// Starts reading. Retains the handler until its `closed` callback has run.
     func start(_ handler: any TransportHandler)
     /// Queues the chunks and sends as much as the kernel accepts. The rest is sent in later loop iterations.
     func send(_ chunks: [Outgoing])
@@ -78,7 +78,7 @@ package protocol Transport: AnyObject {
     func setReading(_ isReading: Bool)
     /// When true, reads may be delayed briefly and batched with those of other connections.
     func setDeferred(_ isDeferred: Bool)
-    /// Stops receiving, and closes the connection after all queued data was sent.
+    /// Stops reading and closes the connection once all queued data has been sent.
     func closeAfterSending()
     /// Closes the connection now, and drops unsent data.
     func close()
@@ -90,19 +90,19 @@ extension Transport {
     package var descriptor: Int32? { nil }
 }
 
-/// The callbacks of a connection, inside its event loop.
+/// Receives a connection's events on its event loop.
 package protocol TransportHandler: AnyObject {
-    /// Returns memory for the next bytes; nil for a block of the loop. Called before each receive.
+    /// Returns the buffer for the next read, or nil to use the loop's shared buffer. Called before each read.
     func receiveTarget() -> ReceiveTarget?
-    /// Bytes were received, into the last `receiveTarget` or elsewhere.
+    /// Delivers received bytes. `isInTarget` is true if they were read into the last `receiveTarget`.
     func received(_ bytes: ByteSlice, isInTarget: Bool)
-    /// The kernel has accepted data. `unsentCount` has the rest.
+    /// Called after the kernel accepts data. `unsentBytes` reports how much is still queued.
     func sent()
     /// The connection is closed. There are no further callbacks.
     func closed(_ reason: CloseReason)
 }
 
-/// Memory for received bytes.
+/// The buffer region that a socket read fills.
 package struct ReceiveTarget {
     package let memory: Memory
     package let offset: Int
@@ -135,8 +135,7 @@ package struct NetworkError: Error, Hashable, Sendable, CustomStringConvertible 
         case unknownHost
         case tooManyOpenFiles
         case shortFile
-        /// The peers cannot agree on encryption, or one refuses the certificate of the other. `operation` has the
-        /// reason.
+        /// TLS negotiation or certificate verification failed. `operation` contains the reason.
         case insecure
         /// Authentication failed. `operation` contains the reason.
         case notAuthenticated
@@ -155,7 +154,7 @@ package struct NetworkError: Error, Hashable, Sendable, CustomStringConvertible 
 
     package var description: String {
         switch kind {
-        // The error numbers of name resolution are not those of system calls.
+        // getaddrinfo error codes are not errno values.
         case .unknownHost: "the host name cannot be resolved"
         case .shortFile: "a file is shorter than the range to send"
         case .insecure: "TLS failed: \(operation)"

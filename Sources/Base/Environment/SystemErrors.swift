@@ -1,12 +1,12 @@
 // Descriptions and symbolic names of errno values.
 
-/// Returns the text of an error number, such as `the disk is full (ENOSPC)`.
+/// Describes an errno value, for example `the disk is full (ENOSPC)`.
 package func systemErrorText(_ number: Int32) -> String {
     guard let known = systemErrors[number] else { return "system error \(number)" }
     return "\(known.text) (\(known.name))"
 }
 
-/// The numbers are those of Linux on all supported machines (asm-generic/errno.h).
+/// Linux errno values, which are the same on all supported architectures (asm-generic/errno.h).
 private let systemErrors: [Int32: (name: String, text: String)] = [
     1: ("EPERM", "that is not permitted"),
     2: ("ENOENT", "there is no such file or directory"),

@@ -3,7 +3,7 @@
 
 package import Basics
 
-/// Only for use inside the event loop.
+/// Confined to its event loop.
 package final class TimedCompletion<Value> {
     private let loop: any EventLoop
     private var timer: TimerToken?

@@ -126,8 +126,8 @@ package struct WebTransfer {
     private static let readCallback:
         @convention(c) (UnsafeMutableRawPointer?, Int64, UnsafeMutableRawPointer?, Int) -> Int = {
             argument, position, target, capacity in
-            // Safety: the argument is the pointer passed by `perform`, and libcurl provides `capacity` writable bytes at
-            // `target`.
+            // Safety: the argument is the pointer passed by `perform`, and libcurl provides `capacity` writable bytes
+            // at `target`.
             guard let argument = unsafe argument,
                 let source = unsafe Unmanaged<ActiveTransfer>.fromOpaque(argument).takeUnretainedValue().transfer.source
             else { return 0 }

@@ -9,22 +9,21 @@ package enum HttpClient {
         package var text: String
     }
 
-    /// The greatest size of a response.
     private static let maxBodyBytes = 64 << 10
 
-    /// Sends a GET request. Returns nil if nobody listens at `address`, or if there is no response within `seconds`.
-    package static func get(_ path: String, at address: SocketAddress, seconds: Int) -> Response? {
+    /// Sends a GET request. Returns nil if the connection fails or times out.
+    package static func get(_ path: String, at address: SocketAddress, timeoutSeconds: Int) -> Response? {
         guard let base = unsafe event_base_new() else { return nil }
-        // Safety: all objects live until the end of this function, and callbacks run in `event_base_dispatch` alone.
+        // Safety: all objects live until this function returns, and callbacks run only within `event_base_dispatch`.
         defer { unsafe event_base_free(base) }
         guard let connection = unsafe evhttp_connection_base_new(base, nil, address.host, address.port) else {
             return nil
         }
         defer { unsafe evhttp_connection_free(connection) }
-        unsafe evhttp_connection_set_timeout(connection, Int32(clamping: seconds))
+        unsafe evhttp_connection_set_timeout(connection, Int32(clamping: timeoutSeconds))
         unsafe evhttp_connection_set_max_body_size(connection, maxBodyBytes)
         let box = Box()
-        let received: @convention(c) (OpaquePointer?, UnsafeMutableRawPointer?) -> Void = { request, box in
+        let onResponse: @convention(c) (OpaquePointer?, UnsafeMutableRawPointer?) -> Void = { request, box in
             guard let request = unsafe request, let box = unsafe box,
                 unsafe evhttp_request_get_response_code(request) > 0
             else {
@@ -32,7 +31,7 @@ package enum HttpClient {
             }
             unsafe Unmanaged<Box>.fromOpaque(box).takeUnretainedValue().response = Response(request)
         }
-        guard let request = unsafe evhttp_request_new(received, Unmanaged.passUnretained(box).toOpaque()) else {
+        guard let request = unsafe evhttp_request_new(onResponse, Unmanaged.passUnretained(box).toOpaque()) else {
             return nil
         }
         let headers = unsafe evhttp_request_get_output_headers(request)
@@ -54,7 +53,7 @@ extension HttpClient.Response {
         status = Int(unsafe evhttp_request_get_response_code(request))
         let buffer = unsafe evhttp_request_get_input_buffer(request)
         let count = unsafe evbuffer_get_length(buffer)
-        // Safety: the bytes belong to the request, which lives during this call.
+        // Safety: the request owns the bytes and outlives this call.
         let bytes = unsafe UnsafeBufferPointer(start: evbuffer_pullup(buffer, -1), count: count)
         text = unsafe String(decoding: bytes, as: UTF8.self)
     }

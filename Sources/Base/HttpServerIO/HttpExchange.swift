@@ -1,18 +1,19 @@
-// One request with its response. Owner: the server's thread.
+// An HTTP request and its pending response. Owner: the server's thread.
 
 import Basics
 import Bytes
 import CEvent
 import Reactor
 
-/// A request that needs one response. Other threads keep it in `Confined`, and post to `server`.
+/// A request awaiting its response. Other threads hold it through `Confined` and post to `server`.
 @safe
 package final class HttpExchange {
     package let request: HttpRequest
     package let server: HttpServer
-    // Safety: evhttp keeps the request until `evhttp_send_reply`, also if the client has gone. Nil after that call.
+    // Safety: evhttp keeps the request alive until `evhttp_send_reply`, even if the client disconnects. Nil after that
+    // call.
     private var handle: OpaquePointer?
-    /// Called with the first response.
+    /// Called once, when the response is sent.
     private let onResponse: (HttpExchange) -> Void
     /// The fallback response that `respondIfDue` sends at its deadline.
     private var timeoutResponse: (at: Instant, response: () -> HttpResponse)?
@@ -32,12 +33,14 @@ package final class HttpExchange {
         onResponse(self)
         let headers = unsafe evhttp_request_get_output_headers(handle)
         // Allow one request per connection, so that connection limits also bound requests.
-        var all = response.headers + [("Connection", "close")]
+        var responseHeaders = response.headers + [("Connection", "close")]
         // For 304, Content-Length would have to be that of the client's cached page (RFC 9110, 8.6).
-        if response.status != 304, response.status != 204 { all.append(("Content-Length", "\(response.body.count)")) }
-        for (name, value) in all { unsafe evhttp_add_header(headers, name, value) }
+        if response.status != 304, response.status != 204 {
+            responseHeaders.append(("Content-Length", "\(response.body.count)"))
+        }
+        for (name, value) in responseHeaders { unsafe evhttp_add_header(headers, name, value) }
         if request.method != .head {
-            // Safety: the bytes live during the call, which copies them.
+            // Safety: the bytes outlive the call, which copies them.
             unsafe response.body.withUnsafeBytes { bytes in
                 _ = unsafe evbuffer_add(evhttp_request_get_output_buffer(handle), bytes.baseAddress, bytes.count)
             }
@@ -57,17 +60,17 @@ package final class HttpExchange {
 }
 
 extension HttpRequest {
-    /// Copies a request of evhttp.
+    /// Copies an evhttp request.
     fileprivate init(_ handle: OpaquePointer) {
         let command = unsafe evhttp_request_get_command(handle)
         let methods = [
             EVHTTP_REQ_GET: Method.get, EVHTTP_REQ_HEAD: .head, EVHTTP_REQ_POST: .post, EVHTTP_REQ_PUT: .put,
             EVHTTP_REQ_DELETE: .delete,
         ]
-        // Safety: the texts and bytes belong to the request or its connection, which live during this call.
-        let address = unsafe evhttp_request_get_evhttp_uri(handle)
-        let path = unsafe evhttp_uri_get_path(address).map { unsafe String(cString: $0) }
-        let query = unsafe evhttp_uri_get_query(address).map { unsafe String(cString: $0) }
+        // Safety: the request or its connection owns these strings and bytes, and both outlive this call.
+        let uri = unsafe evhttp_request_get_evhttp_uri(handle)
+        let path = unsafe evhttp_uri_get_path(uri).map { unsafe String(cString: $0) }
+        let query = unsafe evhttp_uri_get_query(uri).map { unsafe String(cString: $0) }
         var headers: [String: String] = [:]
         var next = unsafe evhttp_request_get_input_headers(handle)?.pointee.tqh_first
         while let entry = unsafe next {

@@ -12,14 +12,14 @@ import Environment
 import Glibc
 import Reactor
 
-/// Created by one thread and then used by the server's alone.
+/// Created on the caller's thread, then confined to the server's thread.
 @safe
 final class HttpLoop {
     /// An accepted connection.
     @safe
     fileprivate struct Connection {
-        // Safety: holds one reference to the bufferevent, which `sweep` or `end` gives back.
-        let events: OpaquePointer
+        // Safety: holds one reference to the bufferevent, released when the connection is removed or `run` returns.
+        let bufferEvent: OpaquePointer
         var deadline: Instant
         /// When the server started waiting for the client to send its request or read the response. Nil while the
         /// response is being prepared.
@@ -42,13 +42,14 @@ final class HttpLoop {
     private var connections: [Connection] = []
     private var exchanges: [ObjectIdentifier: HttpExchange] = [:]
     private var isAccepting = true
-    // Safety: all valid from `init` to `end`. Their callbacks run in `run` alone, while `self` lives.
+    // Safety: these pointers are valid from `init` until `run` returns. Their callbacks run only within `run`, while
+    // `self` is alive.
     private let base: OpaquePointer
     private let http: OpaquePointer
     private let listener: OpaquePointer
     private var timer: OpaquePointer?
 
-    /// Takes ownership of `descriptor`, a listening socket. Fails if the system has no descriptor for the loop.
+    /// Takes ownership of the listening socket `descriptor`. Throws if no file descriptor is available for the loop.
     init(
         _ descriptor: Int32, limits: HttpLimits, mailbox: Mailbox, handler: @escaping HttpServer.Handler
     ) throws(NetworkError) {
@@ -56,7 +57,7 @@ final class HttpLoop {
         self.limits = limits
         self.mailbox = mailbox
         self.handler = handler
-        // libevent would print errors of single connections to standard error.
+        // Stop libevent from printing per-connection errors to stderr.
         unsafe event_set_log_callback { _, _ in }
         guard let base = unsafe event_base_new() else { throw NetworkError(errno: errno, operation: "event_base_new") }
         guard let http = unsafe evhttp_new(base), let bound = unsafe evhttp_accept_socket_with_handle(http, descriptor),
@@ -76,31 +77,33 @@ final class HttpLoop {
     /// Serves until the mailbox is closed.
     func run(for server: HttpServer) {
         self.server = server
-        // Safety: `self` lives until the end of this call, and so longer than all callbacks.
-        let this = unsafe Unmanaged.passUnretained(self).toOpaque()
-        unsafe evhttp_set_gencb(http, { request, this in unsafe HttpLoop.of(this).received(request) }, this)
-        unsafe evhttp_set_bevcb(http, { _, this in unsafe HttpLoop.of(this).accepted() }, this)
+        // Safety: `self` lives until this call returns, so it outlives all callbacks.
+        let context = unsafe Unmanaged.passUnretained(self).toOpaque()
+        unsafe evhttp_set_gencb(
+            http, { request, context in unsafe HttpLoop.fromContext(context).received(request) }, context)
+        unsafe evhttp_set_bevcb(http, { _, context in unsafe HttpLoop.fromContext(context).accepted() }, context)
         unsafe evconnlistener_set_error_cb(listener) { listener, _ in unsafe HttpLoop.pauseAccepting(listener) }
         let wake = unsafe event_new(
             base, mailbox.wakeDescriptor.raw, Int16(clamping: EV_READ | EV_PERSIST),
-            { _, _, this in unsafe HttpLoop.of(this).runMessages() },
-            this)
-        unsafe timer = event_new(base, -1, 0, { _, _, this in unsafe HttpLoop.of(this).sweep() }, this)
+            { _, _, context in unsafe HttpLoop.fromContext(context).runMessages() },
+            context)
+        unsafe timer = event_new(
+            base, -1, 0, { _, _, context in unsafe HttpLoop.fromContext(context).sweep() }, context)
         unsafe event_add(wake, nil)
         if mailbox.runMessages() { unsafe event_base_dispatch(base) }
         let stopped = HttpResponse(status: 503, text: "the node has stopped")
         for exchange in Array(exchanges.values) { exchange.respond(stopped) }
         unsafe evhttp_free(http)
-        for connection in connections { unsafe bufferevent_decref(connection.events) }
+        for connection in connections { unsafe bufferevent_decref(connection.bufferEvent) }
         unsafe event_free(wake)
         unsafe event_free(timer)
         unsafe event_base_free(base)
         self.server = nil
     }
 
-    private static func of(_ this: UnsafeMutableRawPointer?) -> HttpLoop {
-        guard let this = unsafe this else { preconditionFailure("callbacks get the loop") }
-        return unsafe Unmanaged<HttpLoop>.fromOpaque(this).takeUnretainedValue()
+    private static func fromContext(_ context: UnsafeMutableRawPointer?) -> HttpLoop {
+        guard let context = unsafe context else { preconditionFailure("callbacks get the loop") }
+        return unsafe Unmanaged<HttpLoop>.fromOpaque(context).takeUnretainedValue()
     }
 
     private func runMessages() {
@@ -109,26 +112,27 @@ final class HttpLoop {
 
     // MARK: Connections
 
-    /// Makes the bufferevent of a connection that was just accepted, and returns it to evhttp.
+    /// Creates the bufferevent for a newly accepted connection and returns it to evhttp.
     private func accepted() -> OpaquePointer? {
         // The descriptor stays open until both references are released, so `sweep` never sees a reused descriptor
         // number.
         let options = Int32(clamping: BEV_OPT_CLOSE_ON_FREE.rawValue)
-        guard let events = unsafe bufferevent_socket_new(base, -1, options) else { return nil }
-        unsafe bufferevent_incref(events)
+        guard let bufferEvent = unsafe bufferevent_socket_new(base, -1, options) else { return nil }
+        unsafe bufferevent_incref(bufferEvent)
         // Bound the input buffer. While sending a response, evhttp keeps reading to detect disconnects but consumes
         // nothing. At other times it needs the buffer to hold a whole body.
         unsafe bufferevent_setwatermark(
-            events, Int16(clamping: EV_READ), 0, limits.maxHeaderBytes + limits.maxBodyBytes)
+            bufferEvent, Int16(clamping: EV_READ), 0, limits.maxHeaderBytes + limits.maxBodyBytes)
         let now = clock.now
-        unsafe connections.append(Connection(events: events, deadline: now + limits.requestTimeout, waitingSince: now))
+        unsafe connections.append(
+            Connection(bufferEvent: bufferEvent, deadline: now + limits.requestTimeout, waitingSince: now))
         if connections.count >= limits.maxConnections, !evictIfNeeded(at: now) {
             isAccepting = false
             unsafe evconnlistener_disable(listener)
             scheduleSweep()
         }
         if connections.count == 1 { scheduleSweep() }
-        return unsafe events
+        return unsafe bufferEvent
     }
 
     /// Evicts the longest-stalled connection if needed, preferring those that have sent no request. Returns whether a
@@ -141,11 +145,11 @@ final class HttpLoop {
             let grace = connection.hasRequest ? HttpLoop.responseGrace : HttpLoop.requestGrace
             return connection.waitingSince.map { now - $0 >= grace } ?? false
         }
-        let first = waiting.min { connections[$0].evictionRank(at: now) < connections[$1].evictionRank(at: now) }
-        guard let first else { return false }
-        let connection = connections.remove(at: first)
+        let victim = waiting.min { connections[$0].evictionRank(at: now) < connections[$1].evictionRank(at: now) }
+        guard let victim else { return false }
+        let connection = connections.remove(at: victim)
         connection.shutDown()
-        unsafe bufferevent_decref(connection.events)
+        unsafe bufferevent_decref(connection.bufferEvent)
         return true
     }
 
@@ -171,10 +175,10 @@ final class HttpLoop {
     }
 
     private func removeClosedConnections() {
-        let ended = connections.filter { $0.isClosed }
-        guard !ended.isEmpty else { return }
+        let closed = connections.filter { $0.isClosed }
+        guard !closed.isEmpty else { return }
         connections.removeAll { $0.isClosed }
-        for connection in ended { unsafe bufferevent_decref(connection.events) }
+        for connection in closed { unsafe bufferevent_decref(connection.bufferEvent) }
     }
 
     /// Briefly stops accepting because the system is out of descriptors or memory.
@@ -182,38 +186,40 @@ final class HttpLoop {
         unsafe evconnlistener_disable(listener)
         var interval = sweepInterval
         // Safety: the listener lives as long as the loop that runs this callback.
-        let this = unsafe UnsafeMutableRawPointer(listener)
+        let context = unsafe UnsafeMutableRawPointer(listener)
         unsafe event_base_once(
             evconnlistener_get_base(listener), -1, Int16(clamping: EV_TIMEOUT),
-            { _, _, listener in unsafe evconnlistener_enable(OpaquePointer(listener)) }, this, &interval)
+            { _, _, listener in unsafe evconnlistener_enable(OpaquePointer(listener)) }, context, &interval)
     }
 
     // MARK: Requests
 
     private func received(_ handle: OpaquePointer?) {
         guard let handle = unsafe handle, let server else { return }
-        let events = unsafe evhttp_connection_get_bufferevent(evhttp_request_get_connection(handle))
-        if let index = unsafe index(of: events) {
+        let bufferEvent = unsafe evhttp_connection_get_bufferevent(evhttp_request_get_connection(handle))
+        if let index = unsafe index(fromContext: bufferEvent) {
             connections[index].hasRequest = true
             connections[index].waitingSince = nil
             connections[index].deadline = clock.now + limits.responseTimeout
         }
         let exchange = unsafe HttpExchange(handle, server: server) { [unowned self] in
             exchanges[ObjectIdentifier($0)] = nil
-            if let index = unsafe index(of: events) { connections[index].waitingSince = clock.now }
+            if let index = unsafe index(fromContext: bufferEvent) { connections[index].waitingSince = clock.now }
         }
         exchanges[ObjectIdentifier(exchange)] = exchange
         handler(exchange)
     }
 
-    private func index(of events: OpaquePointer?) -> Int? { connections.firstIndex { unsafe $0.events == events } }
+    private func index(fromContext bufferEvent: OpaquePointer?) -> Int? {
+        connections.firstIndex { unsafe $0.bufferEvent == bufferEvent }
+    }
 }
 
 extension HttpLoop.Connection {
     /// Whether evhttp has closed the connection, which clears its callbacks and their argument.
     fileprivate var isClosed: Bool {
         var argument: UnsafeMutableRawPointer?
-        unsafe bufferevent_getcb(events, nil, nil, nil, &argument)
+        unsafe bufferevent_getcb(bufferEvent, nil, nil, nil, &argument)
         return unsafe argument == nil
     }
 
@@ -222,7 +228,7 @@ extension HttpLoop.Connection {
 
     /// Makes evhttp close the connection. A client that has not sent its request gets a 408.
     fileprivate func shutDown() {
-        let socket = unsafe bufferevent_getfd(events)
+        let socket = unsafe bufferevent_getfd(bufferEvent)
         if !hasRequest {
             let text = "HTTP/1.1 408 Request Timeout\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
             _ = unsafe send(socket, text, text.utf8.count, Int32(clamping: MSG_NOSIGNAL | MSG_DONTWAIT))

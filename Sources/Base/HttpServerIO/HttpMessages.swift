@@ -1,8 +1,8 @@
-// Requests and responses as plain values, and the limits of a server.
+// HTTP request and response value types, and server limits.
 
 package import Bytes
 
-/// The limits of a server.
+/// Size, time and connection limits for an `HttpServer`.
 package struct HttpLimits: Sendable {
     /// A request with a longer header gets status 400.
     package var maxHeaderBytes = 16 << 10
@@ -25,7 +25,7 @@ package struct HttpRequest: Sendable {
     }
 
     package var method: Method
-    /// The path without the query, as the client wrote it.
+    /// The undecoded path, without the query string.
     package var path: String
     /// Headers keyed by lowercase name. The first of any duplicates wins.
     package var headers: [String: String]

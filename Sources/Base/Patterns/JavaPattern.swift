@@ -3,7 +3,7 @@
 
 import CPcre2
 
-/// Any thread may use it.
+/// A compiled regular expression. Thread-safe.
 @safe
 package final class JavaPattern: Sendable {
     /// Matching fails after this many steps.
@@ -14,21 +14,22 @@ package final class JavaPattern: Sendable {
     package let groupCount: Int
 
     /// If `rejectsSetOperations` is false, the expression has plain PCRE2 semantics, as in RabbitMQ.
-    package init(_ text: String, rejectsSetOperations: Bool = true) throws(NamePatternProblem) {
+    package init(_ text: String, rejectsSetOperations: Bool = true) throws(PatternError) {
         if rejectsSetOperations { try JavaPattern.rejectSetOperations(text) }
         let pattern = Array(text.utf8)
         var code: OpaquePointer?
-        var problem: Int32 = 0
+        var errorCode: Int32 = 0
         var position = 0
         unsafe pattern.withUnsafeBufferPointer { pattern in
             // Safety: the library reads the pattern during the call only.
             unsafe code = pcre2_compile_8(
-                pattern.baseAddress, pattern.count, PCRE2_UTF | PCRE2_NEVER_BACKSLASH_C, &problem, &position, nil)
+                pattern.baseAddress, pattern.count, PCRE2_UTF | PCRE2_NEVER_BACKSLASH_C, &errorCode, &position, nil)
         }
         guard let code = unsafe code else {
-            throw NamePatternProblem(
+            throw PatternError(
                 reason:
-                    "'\(text)' is no regular expression: \(JavaPattern.message(problem)) at character \(position + 1)")
+                    "'\(text)' is no regular expression: \(JavaPattern.message(errorCode)) at character \(position + 1)"
+            )
         }
         var count: UInt32 = 0
         _ = unsafe pcre2_pattern_info_8(code, UInt32(clamping: PCRE2_INFO_CAPTURECOUNT), &count)
@@ -39,37 +40,37 @@ package final class JavaPattern: Sendable {
     deinit { unsafe pcre2_code_free_8(code) }
 
     /// Rejects nested character classes and `&&`, which are set operations in Java but literals in PCRE2.
-    private static func rejectSetOperations(_ text: String) throws(NamePatternProblem) {
+    private static func rejectSetOperations(_ text: String) throws(PatternError) {
         var isInClass = false
-        var before: Unicode.Scalar?
+        var previous: Unicode.Scalar?
         var rest = text.unicodeScalars[...]
         while let next = rest.popFirst() {
             if next == "\\" {
                 rest = rest.dropFirst()
-                before = nil
+                previous = nil
                 continue
             }
-            if isInClass, next == "[" || next == "&" && before == "&" {
-                throw NamePatternProblem(
+            if isInClass, next == "[" || next == "&" && previous == "&" {
+                throw PatternError(
                     reason: "'\(text)' combines classes of characters, which is not supported; write one class")
             }
             if next == "[" { isInClass = true }
             if next == "]" { isInClass = false }
-            before = next
+            previous = next
         }
     }
 
     /// Returns the byte ranges of the first match at or after `start` and of each capture group. With `isAnchored`, the
     /// match must span from `start` to the end.
-    package func match(_ text: [UInt8], from start: Int = 0, isAnchored: Bool = false) throws(NamePatternProblem)
+    package func match(_ text: [UInt8], from start: Int = 0, isAnchored: Bool = false) throws(PatternError)
         -> [Range<Int>?]?
     {
         guard let context = unsafe pcre2_match_context_create_8(nil) else {
-            throw NamePatternProblem(reason: "there is no memory")
+            throw PatternError(reason: "there is no memory")
         }
         defer { unsafe pcre2_match_context_free_8(context) }
         guard let data = unsafe pcre2_match_data_create_from_pattern_8(code, nil) else {
-            throw NamePatternProblem(reason: "there is no memory")
+            throw PatternError(reason: "there is no memory")
         }
         defer { unsafe pcre2_match_data_free_8(data) }
         _ = unsafe pcre2_set_match_limit_8(context, JavaPattern.stepLimit)
@@ -79,22 +80,22 @@ package final class JavaPattern: Sendable {
             unsafe pcre2_match_8(code, $0.baseAddress, $0.count, start, options, data, context)
         }
         if result == PCRE2_ERROR_NOMATCH { return nil }
-        guard result > 0, let ends = unsafe pcre2_get_ovector_pointer_8(data) else {
-            throw NamePatternProblem(reason: "the expression cannot be matched: \(JavaPattern.message(result))")
+        guard result > 0, let offsets = unsafe pcre2_get_ovector_pointer_8(data) else {
+            throw PatternError(reason: "the expression cannot be matched: \(JavaPattern.message(result))")
         }
         return (0...groupCount).map { group in
-            let (low, high) = unsafe (ends[2 * group], ends[2 * group + 1])
+            let (low, high) = unsafe (offsets[2 * group], offsets[2 * group + 1])
             // Unmatched groups have offset -1.
             return 0 <= low && low <= high && high <= text.count ? low..<high : nil
         }
     }
 
-    private static func message(_ problem: Int32) -> String {
+    private static func message(_ errorCode: Int32) -> String {
         var text = [UInt8](repeating: 0, count: 256)
-        // Safety: the library writes at most as many bytes as it is told.
+        // Safety: PCRE2 writes no more than the given buffer size.
         let count = unsafe text.withUnsafeMutableBufferPointer {
-            unsafe pcre2_get_error_message_8(problem, $0.baseAddress, $0.count)
+            unsafe pcre2_get_error_message_8(errorCode, $0.baseAddress, $0.count)
         }
-        return count > 0 ? String(decoding: text.prefix(Int(count)), as: UTF8.self) : "error \(problem)"
+        return count > 0 ? String(decoding: text.prefix(Int(count)), as: UTF8.self) : "error \(errorCode)"
     }
 }

@@ -7,15 +7,15 @@
 
 import CRe2
 
-/// Why an expression is rejected.
-package struct NamePatternProblem: Error, Hashable, Sendable {
+/// An error from compiling or matching a regular expression.
+package struct PatternError: Error, Hashable, Sendable {
     package var reason: String
 }
 
-/// A regular expression that must match whole names. Any thread may use it.
+/// A regular expression that must match the entire name. Thread-safe.
 @safe
 package final class NamePattern: Sendable {
-    /// The longest expression in bytes: it must fit into the key of a record.
+    /// The maximum expression length in bytes. An expression must fit in a record key.
     package static let lengthLimit = Int(Int16.max)
     /// RE2's memory budget. Enough for a 20,000-step program, such as a list of 500 long names.
     private static let memoryLimit = 2 << 20
@@ -27,25 +27,25 @@ package final class NamePattern: Sendable {
     /// The maximum number of steps per input byte.
     private let programSize: Int
 
-    package init(_ text: String) throws(NamePatternProblem) {
+    package init(_ text: String) throws(PatternError) {
         guard text.utf8.count <= NamePattern.lengthLimit else {
-            throw NamePatternProblem(reason: "expression too long")
+            throw PatternError(reason: "expression too long")
         }
         let cost = PatternCost(text).total
         guard cost <= PatternCost.max else {
-            throw NamePatternProblem(reason: "expression has too many repetitions, alternatives or Unicode classes")
+            throw PatternError(reason: "expression has too many repetitions, alternatives or Unicode classes")
         }
         compilationSteps = 1000 * cost + 50 * text.utf8.count
         let bytes = try NamePattern.translated(text).utf8.map { CChar(bitPattern: $0) }
         // Safety: the library reads the text during the call only.
-        let made = unsafe bytes.withUnsafeBufferPointer {
+        let compiled = unsafe bytes.withUnsafeBufferPointer {
             unsafe martlet_re2_new($0.baseAddress, $0.count, NamePattern.memoryLimit)
         }
-        guard let expression = unsafe made else { throw NamePatternProblem(reason: "no memory") }
+        guard let expression = unsafe compiled else { throw PatternError(reason: "no memory") }
         if let problem = unsafe martlet_re2_problem(expression) {
             let reason = unsafe String(cString: problem)
             unsafe martlet_re2_free(expression)
-            throw NamePatternProblem(reason: reason)
+            throw PatternError(reason: reason)
         }
         unsafe self.expression = expression
         programSize = unsafe max(Int(martlet_re2_size(expression)), 1)
@@ -68,23 +68,23 @@ package final class NamePattern: Sendable {
     package func steps(for name: String) -> Int { programSize * (name.utf8.count + 1) }
 
     /// Rewrites `(?<name>` as `(?P<name>` for Debian's RE2. Rejects `\C` (any byte), which Kafka does not support.
-    private static func translated(_ text: String) throws(NamePatternProblem) -> String {
-        var written = String.UnicodeScalarView()
+    private static func translated(_ text: String) throws(PatternError) -> String {
+        var output = String.UnicodeScalarView()
         var rest = text.unicodeScalars[...]
         while let scalar = rest.popFirst() {
-            written.append(scalar)
+            output.append(scalar)
             if scalar == "\\", let escaped = rest.popFirst() {
-                if escaped == "C" { throw NamePatternProblem(reason: "invalid escape sequence") }
-                written.append(escaped)
+                if escaped == "C" { throw PatternError(reason: "invalid escape sequence") }
+                output.append(escaped)
             } else if scalar == "(", rest.starts(with: "?<".unicodeScalars) {
                 let name = rest.dropFirst(2).prefix {
                     $0 == "_" || $0.properties.isAlphabetic || $0.properties.numericType != nil
                 }
                 guard !name.isEmpty, rest[name.endIndex...].first == ">" else { continue }
-                written.append(contentsOf: "?P".unicodeScalars)
+                output.append(contentsOf: "?P".unicodeScalars)
                 rest.removeFirst()
             }
         }
-        return String(written)
+        return String(output)
     }
 }

@@ -10,7 +10,7 @@ struct PatternCost {
     /// The cost accumulated so far.
     private(set) var total = 0
     /// The cost of the operand that a following repetition would apply to.
-    private var last = 0
+    private var operandCost = 0
     /// The value of `total` at the start of each open group.
     private var groups: [Int] = []
     private var rest: String.UnicodeScalarView.SubSequence
@@ -22,17 +22,17 @@ struct PatternCost {
             case "\\": readEscape()
             case "[": readClass()
             case "(": openGroup()
-            case ")": last = total - (groups.popLast() ?? 0)
+            case ")": operandCost = total - (groups.popLast() ?? 0)
             case "?", "*", "+", "|": add(1)
-            case "{": readCounts()
-            default: last = 0
+            case "{": readRepetition()
+            default: operandCost = 0
             }
         }
     }
 
     private mutating func add(_ cost: Int) {
         total += cost
-        last += cost
+        operandCost += cost
     }
 
     /// A flags-only construct such as `(?i)` is not a group; a repetition after it applies to the preceding operand.
@@ -53,7 +53,7 @@ struct PatternCost {
 
     /// Metacharacters are literal inside a character class, as is a leading `]`.
     private mutating func readClass() {
-        last = 0
+        operandCost = 0
         if rest.first == "^" { rest.removeFirst() }
         if rest.first == "]" { rest.removeFirst() }
         while let scalar = rest.popFirst(), scalar != "]" {
@@ -64,10 +64,12 @@ struct PatternCost {
         }
     }
 
-    /// `{3}`, `{3,}` or `{3,5}`. The library refuses counts above 1000.
-    private mutating func readCounts() {
+    /// Parses `{3}`, `{3,}` or `{3,5}`. RE2 rejects counts above 1000.
+    private mutating func readRepetition() {
         let counts = rest.prefix(9).prefix { $0 != "}" }.split(separator: ",").compactMap { Int(String($0)) }
-        guard let least = counts.first, let most = counts.last, 0 <= least, least <= most, most <= 1000 else { return }
-        add(last * Swift.max(0, most - 1) + (most - least) + 1 + most / 10)
+        guard let minCount = counts.first, let maxCount = counts.last, 0 <= minCount, minCount <= maxCount,
+            maxCount <= 1000
+        else { return }
+        add(operandCost * Swift.max(0, maxCount - 1) + (maxCount - minCount) + 1 + maxCount / 10)
     }
 }

@@ -20,6 +20,6 @@ package final class BackgroundPool: Pool {
         pool.run(work)
     }
 
-    /// Runs the queued work, and ends the thread.
+    /// Finishes the queued work and stops the thread.
     package func stop() { if hasStarted.withLock(\.self) { pool.stop() } }
 }

@@ -9,7 +9,7 @@ import Synchronization
 package final class BlockingQueue<Value: Sendable, Failure: Error>: Sendable {
     private struct State {
         var values: [Value] = []
-        /// What follows the last value: nil, or an error.
+        /// The terminal result returned after the last value: end of stream or an error. Nil while the stream is open.
         var end: Result<Value?, Failure>?
         var waiter: (@Sendable () -> Void)?
     }
@@ -24,27 +24,29 @@ package final class BlockingQueue<Value: Sendable, Failure: Error>: Sendable {
         wake()
     }
 
-    /// Inserts a value before the first one for which `canWait` returns true.
-    package func put(_ value: Value, before canWait: (Value) -> Bool) {
-        state.withLock { $0.values.insert(value, at: $0.values.firstIndex(where: canWait) ?? $0.values.endIndex) }
-        wake()
-    }
-
-    /// Ends the stream. `takeFirst` returns the remaining values, and then `error` if there is one. Later calls change
-    /// nothing but the values.
-    package func end(_ error: Failure? = nil, dropsRest: Bool = false) {
-        state.withLock { state in
-            if state.end == nil { state.end = error.map { .failure($0) } ?? .success(nil) }
-            if dropsRest { state.values = [] }
+    /// Inserts a value before the first one for which `hasLowerPriority` returns true.
+    package func put(_ value: Value, before hasLowerPriority: (Value) -> Bool) {
+        state.withLock {
+            $0.values.insert(value, at: $0.values.firstIndex(where: hasLowerPriority) ?? $0.values.endIndex)
         }
         wake()
     }
 
-    /// Removes the values for which `isUnwanted` returns true, and returns them.
-    package func remove(where isUnwanted: (Value) -> Bool) -> [Value] {
+    /// Finishes the stream. `takeFirst` returns the remaining values, then `error` if given. Later calls can still
+    /// discard values but cannot change the terminal result.
+    package func finish(_ error: Failure? = nil, discardingPending: Bool = false) {
         state.withLock { state in
-            let removed = state.values.filter(isUnwanted)
-            state.values.removeAll(where: isUnwanted)
+            if state.end == nil { state.end = error.map { .failure($0) } ?? .success(nil) }
+            if discardingPending { state.values = [] }
+        }
+        wake()
+    }
+
+    /// Removes the values for which `shouldRemove` returns true, and returns them.
+    package func remove(where shouldRemove: (Value) -> Bool) -> [Value] {
+        state.withLock { state in
+            let removed = state.values.filter(shouldRemove)
+            state.values.removeAll(where: shouldRemove)
             return removed
         }
     }
@@ -53,10 +55,10 @@ package final class BlockingQueue<Value: Sendable, Failure: Error>: Sendable {
         state.withLock { $0.values.contains(where: predicate) }
     }
 
-    /// Makes the reader check the queue again.
+    /// Wakes the consumer so that it checks the queue again.
     package func wake() {
         state.withLock { $0.waiter.take() }?()
-        condition.locked { condition.wakeAll() }
+        condition.withLock { condition.wakeAll() }
     }
 
     /// Calls `waiter` once: now if `takeFirst` has a result, or else at the next `wake`.
@@ -74,9 +76,9 @@ package final class BlockingQueue<Value: Sendable, Failure: Error>: Sendable {
         state.withLock { $0.values.isEmpty ? $0.end : .success($0.values.removeFirst()) }
     }
 
-    /// Blocks the thread until there are values, and removes them in order. For a stream without an end.
+    /// Blocks until the queue is nonempty, then removes and returns all values. Only for streams that never finish.
     package func takeAll() -> [Value] where Failure == Never {
-        condition.locked {
+        condition.withLock {
             while true {
                 let taken = state.withLock { exchange(&$0.values, with: []) }
                 if !taken.isEmpty { return taken }

@@ -5,45 +5,45 @@ import CLinux
 package import Environment
 import Glibc
 
-/// A running program. Any thread may call, but only one may wait.
+/// A running subprocess. Thread-safe, but `wait` may be called only once.
 package struct ChildProcess: Sendable {
-    /// How a program has ended.
     package enum TerminationStatus: Hashable, Sendable {
         case exited(Int32)
         case killed(signal: Int32)
     }
 
-    package let identifier: Int32
+    package let pid: Int32
 
     /// Runs a shell command with `input` as stdin. `variables` contains NAME=VALUE strings. Environment variables
-    /// starting with `prefix` are not inherited.
-    package init(shell command: String, variables: [[UInt8]], prefix: String, input: ByteSlice) throws(FileError) {
+    /// starting with `excludedPrefix` are not inherited.
+    package init(shell command: String, variables: [[UInt8]], excludedPrefix: String, input: ByteSlice)
+        throws(FileError)
+    {
         let block = variables.reduce(into: [UInt8]()) { $0 += $1 + [0] }
         var child: Int32 = 0
         let result = unsafe block.withUnsafeBytes { block in
             unsafe input.withUnsafeBytes { input in
-                // Safety: all buffers live during the call, and the C function copies what the child needs.
+                // Safety: all buffers outlive the call, and the C function copies the data that the child needs.
                 unsafe martlet_spawn(
-                    command, block.baseAddress?.assumingMemoryBound(to: CChar.self), block.count, prefix,
-                    input.baseAddress, input.count,
-                    &child)
+                    command, block.baseAddress?.assumingMemoryBound(to: CChar.self), block.count, excludedPrefix,
+                    input.baseAddress, input.count, &child)
             }
         }
         guard result == 0 else { throw FileError(errno: -result, operation: "start", path: "/bin/sh") }
-        identifier = child
+        pid = child
     }
 
-    /// Waits for the end of the program.
+    /// Blocks until the child exits.
     package func wait() -> TerminationStatus {
         var result: Int32 = 0
-        let error = unsafe martlet_await_child(identifier, &result)
+        let error = unsafe martlet_await_child(pid, &result)
         precondition(error == 0, "a child is awaited once")
         return result < 0 ? .killed(signal: -result) : .exited(result)
     }
 
     /// Sends SIGTERM to the child and its descendants.
-    package func terminate() { _ = martlet_signal_child(identifier, SIGTERM) }
+    package func terminate() { _ = martlet_signal_child(pid, SIGTERM) }
 
     /// Sends SIGKILL to the child and its descendants.
-    package func kill() { _ = martlet_signal_child(identifier, SIGKILL) }
+    package func kill() { _ = martlet_signal_child(pid, SIGKILL) }
 }

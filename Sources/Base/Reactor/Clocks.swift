@@ -1,4 +1,4 @@
-// The system's clocks, and random numbers of the kernel.
+// The production clock and random number source.
 
 package import Basics
 import Environment
@@ -15,11 +15,11 @@ package struct SystemClock: Clock {
     }
 
     /// Total CPU time used by the process.
-    static var processorTime: Duration { .nanoseconds(read(CLOCK_PROCESS_CPUTIME_ID, unitsPerSecond: 1_000_000_000)) }
+    static var cpuTime: Duration { .nanoseconds(read(CLOCK_PROCESS_CPUTIME_ID, unitsPerSecond: 1_000_000_000)) }
 
     private static func read(_ clock: clockid_t, unitsPerSecond units: Int64) -> Int64 {
         var time = timespec()
-        // Safety: the structure is filled by the call and not kept.
+        // Safety: the call fills the struct and does not retain the pointer.
         let result = unsafe clock_gettime(clock, &time)
         precondition(result == 0, "the system has this clock")
         return Int64(time.tv_sec) * units + Int64(time.tv_nsec) / (1_000_000_000 / units)

@@ -9,17 +9,17 @@ import CLinux
 import Environment
 
 final class DeferredPoller: EventSource {
-    /// The longest delay of an event.
+    /// The maximum delay added to an event.
     static let pollInterval: Duration = .milliseconds(50)
 
     var poller: Poller
     /// Whether the loop must poll in the current iteration.
     private(set) var isDue = false
-    /// The loop's own poller reports when this one has events.
+    /// Whether the main poller is watching this poller for events.
     private(set) var isArmed = true
     private var token: Poller.Token = 0
 
-    /// Makes `main` report when this poller has events.
+    /// Registers this poller with `main`.
     init(in main: inout Poller) throws(NetworkError) {
         poller = try Poller()
         token = try main.watch(poller.descriptor, for: .reading, source: self)
@@ -28,16 +28,16 @@ final class DeferredPoller: EventSource {
     func ready(_ readiness: Readiness) { isDue = true }
     func loopDidStop() {}
 
-    /// Records the number of events of a read. Returns true if the loop must read again after the pause; until then its
-    /// own poller does not report.
+    /// Records how many events a poll returned. Returns true if the loop must poll again after `pollInterval`; until
+    /// then, the main poller ignores this one.
     func eventsPolled(_ count: Int, main: borrowing Poller) -> Bool {
         // There may be more events than one call returns.
         isDue = count == Int(MARTLET_READY_MAX)
-        let isQuiet = count == 0
-        if isArmed != isQuiet {
-            isArmed = isQuiet
-            main.change(poller.descriptor, to: isQuiet ? .reading : [], token: token)
+        let isIdle = count == 0
+        if isArmed != isIdle {
+            isArmed = isIdle
+            main.change(poller.descriptor, to: isIdle ? .reading : [], token: token)
         }
-        return !isQuiet && !isDue
+        return !isIdle && !isDue
     }
 }

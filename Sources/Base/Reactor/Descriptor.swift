@@ -1,11 +1,11 @@
-// File descriptors as objects, which are closed with the last reference at the latest.
+// An owning file descriptor wrapper that closes the descriptor on deallocation.
 
 import CLinux
 import Synchronization
 
-/// An open descriptor. Any thread may use it.
+/// An open file descriptor. Thread-safe.
 ///
-/// Invariant: the number belongs to this object until `close`, `release` or the end of the object.
+/// Invariant: this object owns the descriptor until `close`, `release` or deallocation.
 package final class Descriptor: Sendable {
     private let number: Atomic<Int32>
 
@@ -13,10 +13,10 @@ package final class Descriptor: Sendable {
 
     deinit { close() }
 
-    /// The number for system calls; -1 after `close`.
+    /// The raw descriptor for system calls; -1 after `close`.
     package var raw: Int32 { number.load(ordering: .relaxed) }
 
-    /// Returns the number. The caller must close it.
+    /// Transfers ownership of the raw descriptor to the caller, who must close it.
     package func release() -> Int32 { number.exchange(-1, ordering: .acquiringAndReleasing) }
 
     package func close() {

@@ -1,4 +1,4 @@
-// A file that a command reads from start to end: a regular file, a pipe, or a device.
+// Sequential input for CLI commands, from a regular file, pipe or device.
 
 package import Bytes
 import CLinux
@@ -16,21 +16,20 @@ package struct InputFile: Sendable {
         self.path = path
     }
 
-    /// Reads the available bytes, at least one, to `memory` from `offset` on. Returns 0 at the end.
+    /// Reads at least one byte into `memory` at `offset`. Returns the byte count, or 0 at end of file.
     package func read(into memory: Memory, at offset: Int) throws(FileError) -> Int {
         try StandardStream.read(descriptor.raw, into: memory, at: offset, path: path)
     }
 
-    /// Reads the whole file at `path`: a regular file, a pipe, or a file of the kernel. Returns nil if it has more than
-    /// `limit` bytes, or does not end.
+    /// Reads an entire regular file, pipe or kernel pseudo-file. Returns nil if it exceeds `limit` bytes.
     package static func contents(of path: String, limit: Int) throws(FileError) -> ByteSlice? {
         let file = try InputFile(path)
         var memory = Memory(capacity: 64 << 10)
         var count = 0
         while true {
-            let added = try file.read(into: memory, at: count)
-            guard added > 0 else { return ByteSlice(memory, offset: 0, count: count) }
-            count += added
+            let bytesRead = try file.read(into: memory, at: count)
+            guard bytesRead > 0 else { return ByteSlice(memory, offset: 0, count: count) }
+            count += bytesRead
             guard count <= limit else { return nil }
             if count == memory.capacity { memory = memory.doubled() }
         }

@@ -17,16 +17,16 @@ package final class Mailbox: Sendable {
 
     private struct State {
         var messages: [Message] = []
-        /// The time when the loop wakes by itself; nil while it is known to be awake.
-        var waitsUntil: Instant?
+        /// When the loop's current wait times out; nil while it is known to be awake.
+        var waitDeadline: Instant?
         var isClosed = false
     }
 
     private let state = Mutex(State())
     /// Readable when there are messages. The loop watches it.
     package let wakeDescriptor: Descriptor
-    /// The number of wakes so far, for tests.
-    let wakes = Atomic<Int>(0)
+    /// The number of wakeups so far, for tests.
+    let wakeupCount = Atomic<Int>(0)
 
     package init() throws(NetworkError) {
         let descriptor = martlet_wake_create()
@@ -39,18 +39,17 @@ package final class Mailbox: Sendable {
         post(by: Instant(nanoseconds: .min), message: message)
     }
 
-    /// Adds a message, which the loop runs at `deadline` or earlier. Any thread may call. Drops the message after
-    /// `close`.
+    /// Enqueues a message to run no later than `deadline`. After `close`, the message is dropped.
     func post(by deadline: Instant, message: @escaping @Sendable () -> Void) {
         let mustWake = state.withLock { state in
             guard !state.isClosed else { return false }
             state.messages.append(Message(run: message))
-            guard let waitsUntil = state.waitsUntil, waitsUntil > deadline else { return false }
-            state.waitsUntil = nil
+            guard let waitDeadline = state.waitDeadline, waitDeadline > deadline else { return false }
+            state.waitDeadline = nil
             return true
         }
         guard mustWake else { return }
-        wakes.add(1, ordering: .relaxed)
+        wakeupCount.add(1, ordering: .relaxed)
         let result = martlet_wake(wakeDescriptor.raw)
         precondition(result == 0, "the wake descriptor of a loop can be written")
     }
@@ -58,36 +57,36 @@ package final class Mailbox: Sendable {
     /// Records that the loop is about to wait. Returns false if there are messages already.
     func prepareToWait(until instant: Instant) -> Bool {
         state.withLock { state in
-            state.waitsUntil = state.messages.isEmpty ? instant : nil
-            return state.waitsUntil != nil
+            state.waitDeadline = state.messages.isEmpty ? instant : nil
+            return state.waitDeadline != nil
         }
     }
 
     /// Records that the loop is awake, so that posts need not wake it.
-    func markAwake() { state.withLock { $0.waitsUntil = nil } }
+    func markAwake() { state.withLock { $0.waitDeadline = nil } }
 
-    /// Exchanges the messages with `emptied`, an empty array whose memory is used again.
-    func drain(into emptied: inout [Message]) {
+    /// Swaps the queued messages into `batch`, an empty array whose storage is reused.
+    func drain(into batch: inout [Message]) {
         state.withLock { state in
-            swap(&state.messages, &emptied)
+            swap(&state.messages, &batch)
         }
     }
 
     func clearWake() { martlet_wake_clear(wakeDescriptor.raw) }
 
-    /// Runs the messages for a loop that cannot say when it waits, so the next post wakes it. The loop calls this
-    /// before its first wait, and after each wake. Returns false after `close`.
+    /// Runs the queued messages and makes the next post wake the loop. For loops that cannot call `prepareToWait`; they
+    /// call this before the first wait and after each wakeup. Returns false after `close`.
     package func runMessages() -> Bool {
         clearWake()
         let messages = state.withLock { state in
-            state.waitsUntil = .distantFuture
+            state.waitDeadline = .distantFuture
             return state.isClosed ? nil : exchange(&state.messages, with: [])
         }
         for message in messages ?? [] { message.run() }
         return messages != nil
     }
 
-    /// Drops all messages, and wakes the loop. Any thread may call.
+    /// Drops all messages and wakes the loop.
     package func close() {
         let dropped = state.withLock { state in
             state.isClosed = true
@@ -95,7 +94,7 @@ package final class Mailbox: Sendable {
             return state.messages
         }
         _ = martlet_wake(wakeDescriptor.raw)
-        // Released without the lock, since the release of a message may post another one.
+        // Release the messages outside the lock, because a deinitializer may post another message.
         _ = dropped.count
     }
 }

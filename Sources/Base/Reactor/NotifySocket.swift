@@ -1,22 +1,21 @@
-// The socket where the service manager that has started the process, such as systemd, expects its messages
-// (sd_notify(3)).
+// Sends status notifications to a service manager such as systemd. See sd_notify(3).
 
 import CLinux
 import Glibc
 
-/// The socket that NOTIFY_SOCKET names. Any thread may call.
+/// The socket named by NOTIFY_SOCKET. Thread-safe.
 package struct NotifySocket: Sendable {
     private let path: String
     /// The maximum interval between keepalives, or nil if the watchdog is disabled.
     package let watchdogInterval: Duration?
 
-    /// Returns nil if `variables` name no socket.
+    /// Returns nil if NOTIFY_SOCKET is unset or empty.
     package init?(_ variables: [(name: String, value: String)]) {
         func value(_ name: String) -> String? { variables.last { $0.name == name }?.value }
         guard let path = value("NOTIFY_SOCKET"), !path.isEmpty else { return nil }
         self.path = path
-        // A parent that does not clear its environment passes its own watchdog on.
-        let isWatched = value("WATCHDOG_PID").map { $0 == "\(Process.identifier)" } ?? true
+        // Ignore watchdog variables that were inherited from a parent process.
+        let isWatched = value("WATCHDOG_PID").map { $0 == "\(Process.pid)" } ?? true
         watchdogInterval = value("WATCHDOG_USEC").flatMap { Int64($0) }.flatMap {
             isWatched && $0 > 0 ? .microseconds($0) : nil
         }

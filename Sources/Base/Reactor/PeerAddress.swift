@@ -1,4 +1,4 @@
-// Addresses in the form of the kernel: 24 bytes without an allocation, converted to text when needed.
+// Binary socket addresses: 24 bytes, stored inline and converted to text on demand.
 
 import Bytes
 import CLinux
@@ -7,29 +7,29 @@ import Glibc
 
 /// A numeric address and port.
 package struct PeerAddress: Sendable {
-    var system = martlet_address()
+    var raw = martlet_address()
 
     package init() {}
 
-    /// Reads the local or remote address of `socket`; all bytes are zero if there is none.
+    /// Reads the local address of `socket`. All bytes are zero if it has none.
     init(localEndOf socket: Int32) {
-        // Safety: the structure is filled by the call and not kept.
-        _ = unsafe martlet_local_address(socket, &system)
+        // Safety: the call fills the struct and does not retain the pointer.
+        _ = unsafe martlet_local_address(socket, &raw)
     }
 
     /// The address as text, with its port. The host is empty if there is no address.
     package var address: SocketAddress {
-        var copy = system
+        var copy = raw
         let host = unsafe withUnsafeTemporaryAllocation(of: CChar.self, capacity: Int(MARTLET_ADDRESS_TEXT_MAX)) {
             // Safety: the buffer is large enough for the call and is null-terminated on success.
             text in
             guard let start = text.baseAddress, unsafe martlet_address_text(&copy, start) == 0 else { return "" }
             return unsafe String(cString: start)
         }
-        return SocketAddress(host: host, port: system.port)
+        return SocketAddress(host: host, port: raw.port)
     }
 
-    /// Resolves `target` to addresses. Blocks for a name server unless the host is numeric.
+    /// Resolves `target`. May block on DNS unless the host is numeric.
     static func resolve(
         _ target: SocketAddress, listening: Bool, numericOnly: Bool = false
     ) throws(NetworkError) -> [PeerAddress] {
@@ -48,7 +48,7 @@ package struct PeerAddress: Sendable {
             }
             for index in 0..<max(0, Int(count)) {
                 var address = PeerAddress()
-                address.system = unsafe addresses[index]
+                address.raw = unsafe addresses[index]
                 found.append(address)
             }
             return count
@@ -59,11 +59,11 @@ package struct PeerAddress: Sendable {
         return found
     }
 
-    var isIPv6: Bool { system.family == 6 }
+    var isIPv6: Bool { raw.family == 6 }
 }
 
 extension NetworkError {
-    /// The error for an error number of the system.
+    /// Creates an error from an errno value.
     package init(errno number: Int32, operation: String) {
         let kind: Kind =
             switch number {

@@ -1,14 +1,13 @@
-// The watched descriptors of an event loop: epoll, level-triggered. Used only on the loop's thread.
+// An event loop's level-triggered epoll instance. Used only on the loop's thread.
 //
-// Each source has a slot. The token in the kernel is generation << 32 | slot. If a source was removed, a later event in
-// the same batch has an old generation and is ignored. The poller holds a strong reference to each source until it is
-// removed.
+// Each source has a slot, and its epoll token is generation << 32 | slot. If a source is removed, later events in the
+// same batch carry a stale generation and are ignored. The poller retains each source until it is removed.
 
 import CLinux
 import Environment
 import Glibc
 
-/// The events of a descriptor.
+/// The I/O events that a descriptor is ready for.
 package struct Readiness: OptionSet, Sendable {
     package let rawValue: UInt32
 
@@ -21,10 +20,10 @@ package struct Readiness: OptionSet, Sendable {
     static let hangUp = Readiness(rawValue: MARTLET_HUNG_UP)
 }
 
-/// The receiver of the events of a descriptor.
+/// Handles readiness events for a descriptor.
 protocol EventSource: AnyObject {
     func ready(_ readiness: Readiness)
-    /// The loop has ended: the source must close its descriptor.
+    /// Called when the loop stops. The source must close its descriptor.
     func loopDidStop()
 }
 
@@ -68,7 +67,7 @@ struct Poller: ~Copyable {
         precondition(result == 0, "a watched descriptor is open (error \(-result))")
     }
 
-    /// Removes a source, before its descriptor is closed. Returns the reference, which the caller drops.
+    /// Removes a source and returns it for the caller to release. Must be called before closing its descriptor.
     mutating func unwatch(_ descriptor: Int32, token: Token) -> (any EventSource)? {
         let result = martlet_epoll_remove(epoll.raw, descriptor)
         precondition(result == 0, "a watched descriptor is open (error \(-result))")
@@ -80,12 +79,12 @@ struct Poller: ~Copyable {
         return source
     }
 
-    /// Removes and returns all sources, at the end of the loop.
+    /// Removes and returns all sources when the loop stops.
     mutating func unwatchAll() -> [any EventSource] {
-        let left = sources
+        let remaining = sources
         slots = []
         freeSlots = []
-        return left
+        return remaining
     }
 
     /// Readable while a watched descriptor is ready.
@@ -98,7 +97,7 @@ struct Poller: ~Copyable {
 
     var sources: [any EventSource] { slots.compactMap(\.source) }
 
-    /// Waits up to `nanoseconds` (below 0: forever). Returns the number of entries that were written to `ready`.
+    /// Waits up to `nanoseconds`, or indefinitely if negative. Returns the number of entries written to `ready`.
     func wait(_ nanoseconds: Int64, ready: UnsafeMutablePointer<martlet_ready>) -> Int {
         // Safety: the caller allocated `ready` with the capacity that this call requires.
         let count = unsafe martlet_epoll_wait(epoll.raw, ready, nanoseconds)

@@ -5,8 +5,7 @@ package import Environment
 import Glibc
 
 package enum PrivateFile {
-    /// Writes the file at the absolute `path` as a whole, with the mode 0600. Missing folders are created, with the
-    /// mode 0700.
+    /// Atomically writes a file with mode 0600 at the absolute `path`. Creates missing directories with mode 0700.
     package static func write(_ text: String, to path: String) throws(FileError) {
         var directory = ""
         for part in path.split(separator: "/").dropLast() {
@@ -22,7 +21,7 @@ package enum PrivateFile {
         let file = Descriptor(number)
         let bytes = Array(text.utf8)
         let count = unsafe bytes.withUnsafeBufferPointer {
-            // Safety: the array lives during the call.
+            // Safety: the array outlives the call.
             unsafe Glibc.write(file.raw, $0.baseAddress, $0.count)
         }
         guard count == bytes.count, fsync(file.raw) == 0, unsafe Glibc.rename(temporary, path) == 0 else {

@@ -1,11 +1,12 @@
-// Properties of the process: arguments, environment variables, standard streams, processors, and its exit.
+// Process-wide facilities: arguments, environment variables, standard streams, limits, signals and exit.
 
 import CLinux
 import Glibc
 
-/// The process. Any thread may call.
+/// The current process. Thread-safe.
 package enum Process {
-    /// The arguments without the program's name; nil if one is not valid UTF-8, which `CommandLine` would change.
+    /// The arguments, excluding the program name. Nil if any is invalid UTF-8, which `CommandLine` would silently
+    /// repair.
     package static var arguments: [String]? {
         var found: [String] = []
         for index in 1..<max(1, Int(CommandLine.argc)) {
@@ -18,8 +19,8 @@ package enum Process {
         return found
     }
 
-    /// The environment variables in their order.
-    package static var variables: [(name: String, value: String)] {
+    /// The environment variables, in `environ` order.
+    package static var environmentVariables: [(name: String, value: String)] {
         var found: [(name: String, value: String)] = []
         // Safety: `environ` is a null-terminated array of C strings, and nothing here changes it.
         var next = unsafe environ
@@ -40,25 +41,25 @@ package enum Process {
     }
 
     /// The path of the running program.
-    package static var program: String? {
+    package static var executablePath: String? {
         guard let path = unsafe realpath("/proc/self/exe", nil) else { return nil }
         defer { unsafe free(path) }
         return unsafe String(validatingCString: path)
     }
 
-    /// Raises the limit of open files to the system's hard limit, and returns it. The default limit is lower for
-    /// programs that use select(2).
+    /// Raises the open file limit to the hard limit and returns it. The default soft limit is low only for
+    /// compatibility with select(2).
     package static func raiseOpenFileLimit() -> Int { max(0, Int(martlet_raise_open_files())) }
 
     /// Writes to standard output or standard error. Ignores errors.
-    package static func write(_ text: String, toError: Bool = false) {
+    package static func write(_ text: String, toStandardError: Bool = false) {
         var text = text
         text.withUTF8 { bytes in
             var written = 0
             while written < bytes.count {
-                // Safety: the rest of the buffer, which lives during the call.
+                // Safety: the range is within the buffer, which outlives the call.
                 let count = unsafe Glibc.write(
-                    toError ? STDERR_FILENO : STDOUT_FILENO, bytes.baseAddress.map { unsafe $0 + written },
+                    toStandardError ? STDERR_FILENO : STDOUT_FILENO, bytes.baseAddress.map { unsafe $0 + written },
                     bytes.count - written)
                 if count < 0, errno == EINTR { continue }
                 guard count > 0 else { return }
@@ -69,24 +70,23 @@ package enum Process {
 
     /// Drops executable pages from the resident set after startup, since most are not needed again. The rest fault back
     /// in from the page cache.
-    package static func releaseCode() { martlet_give_back_code() }
+    package static func releaseCodePages() { martlet_give_back_code() }
 
-    /// Gives large blocks of memory back to the system as soon as they are free. Must be called before threads are
-    /// started.
+    /// Configures malloc to return large allocations to the OS as soon as they are freed. Call before starting threads.
     package static func mapLargeBlocks() { martlet_map_large_blocks() }
 
-    /// Makes a failed check, an invalid memory access or an abort write a log line before it ends the process. Must be
-    /// called before threads are started.
+    /// Installs handlers that log a failed precondition, invalid memory access or abort before the process dies. Call
+    /// before starting threads.
     package static func logCrashes(version: String) { unsafe martlet_log_crashes(version) }
 
-    package static var identifier: Int32 { getpid() }
+    package static var pid: Int32 { getpid() }
 
-    /// Makes SIGTERM and SIGINT end the process with code 0, and SIGHUP do nothing, until `RealEnvironment.onSignal`.
+    /// Makes SIGTERM and SIGINT exit with status 0 and ignores SIGHUP, until `RealEnvironment.onSignal` takes over.
     package static func exitCleanlyOnSignals() { martlet_signals_at_start(0) }
 
     /// Makes signals terminate the process when it runs as PID 1 in a container, where the kernel ignores signals that
     /// have no handler.
-    package static func exitOnSignalsInContainer() { if identifier == 1 { martlet_signals_at_start(-1) } }
+    package static func exitOnSignalsInContainer() { if pid == 1 { martlet_signals_at_start(-1) } }
 
     package static func exit(_ code: Int32) -> Never { Glibc.exit(code) }
 }

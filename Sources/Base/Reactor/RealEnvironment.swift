@@ -1,16 +1,16 @@
-// The environment of a real process: event loops and pool as threads, and the kernel's clocks, files and sockets.
+// The production environment: threads for the event loops and pools, and the kernel's clocks, files and sockets.
 //
-// Order: `make`, then `start`. Any thread may call `stop`. `join` waits until the loops have closed all connections and
-// the pool has run all queued work. The broker shuts down before `stop`.
+// Call `make`, then `start`. Shut the broker down before calling `stop`, which is thread-safe. `join` waits until the
+// loops have closed all connections and the pools have run all queued work.
 
 import Basics
 import CLinux
 package import Environment
 import Synchronization
 
-/// The environment of a process, and its threads.
+/// Owns a process's `Environment` and its threads.
 package final class RealEnvironment: Sendable {
-    /// The settings. The defaults are those of a broker.
+    /// Thread and buffer settings. The defaults suit a broker.
     package struct Settings: Sendable {
         package var loopCount: Int
         package var poolThreads: Int
@@ -28,7 +28,7 @@ package final class RealEnvironment: Sendable {
     }
 
     /// The amount of freed memory retained for reuse.
-    private static let freedBytesKept = 8 << 20
+    private static let retainedFreeBytes = 8 << 20
 
     package let environment: Environment
     private let settings: Settings
@@ -49,7 +49,7 @@ package final class RealEnvironment: Sendable {
                 loops: loops, pool: pool, connectTimeout: .milliseconds(settings.connectTimeoutMilliseconds)),
             pool: pool, background: background, memoryBytes: memoryBytes,
             usage: { ProcessUsage.current(startedAt: start) },
-            returnFreedMemory: { martlet_return_freed_memory(RealEnvironment.freedBytesKept) })
+            returnFreedMemory: { martlet_return_freed_memory(RealEnvironment.retainedFreeBytes) })
     }
 
     /// Creates an environment without starting its threads. Also ignores SIGPIPE for the whole process.
@@ -57,8 +57,8 @@ package final class RealEnvironment: Sendable {
         _ settings: Settings, calls: any SystemCalls = LinuxCalls()
     ) throws(NetworkError) -> RealEnvironment {
         precondition(settings.loopCount > 0 && settings.poolThreads > 0, "at least one loop and one pool thread")
-        let pipes = martlet_ignore_broken_pipes()
-        precondition(pipes == 0, "a signal handler can be set")
+        let result = martlet_ignore_broken_pipes()
+        precondition(result == 0, "a signal handler can be set")
         let memoryBytes = MemoryLimit.current
         let maxIdleBytes = min(settings.maxIdleBytes, memoryBytes / 8 / settings.loopCount)
         var loops: [RealLoop] = []
@@ -87,31 +87,31 @@ package final class RealEnvironment: Sendable {
         }
     }
 
-    /// Makes SIGTERM, SIGINT and SIGHUP call `action` inside loop 0. May be called once in a process.
+    /// Calls `action` on loop 0 for SIGTERM, SIGINT and SIGHUP. May be called only once per process.
     package func onSignal(_ action: @escaping @Sendable (ProcessSignal) -> Void) throws(NetworkError) {
         let loop = loops[0]
         let watch = Confined(try SignalWatch(action), to: loop)
         loop.post {
             do throws(NetworkError) {
-                try watch.value.begin(on: loop)
+                try watch.value.start(on: loop)
             } catch {
                 preconditionFailure("the signal pipe can be watched: \(error)")
             }
         }
     }
 
-    /// Ends the loops: closes listeners and connections, and cancels timers. Any thread may call. Returns at once.
+    /// Stops the loops asynchronously, closing listeners and connections and canceling timers. Thread-safe.
     package func stop() {
         for loop in loops { loop.stop() }
     }
 
-    /// Waits for the end of all threads. Must not be called on one of them.
+    /// Waits for all threads to exit. Must not be called from one of them.
     package func join() {
-        let waited = threads.withLock { threads in
+        let loopThreads = threads.withLock { threads in
             defer { threads = [] }
             return threads
         }
-        for thread in waited { thread.join() }
+        for thread in loopThreads { thread.join() }
         pool.stop()
         background.stop()
     }

@@ -8,7 +8,7 @@
 // Socket errors go to the affected connection; an unexpected epoll failure is fatal. After `stop`, the loop closes all
 // event sources and discards timers and later messages.
 //
-// Invariant: only the loop's thread uses the state, except `mailbox`, `connectionCount`, `thread` and the constants.
+// Invariant: only the loop's thread uses the state, except `mailbox`, `connectionCount`, `threadId` and the constants.
 // Timers have the resolution of epoll_pwait2: nanoseconds, or on older kernels milliseconds, rounded up.
 
 package import Basics
@@ -17,10 +17,10 @@ import CLinux
 package import Environment
 import Synchronization
 
-/// The event loop of the real environment.
+/// The production `EventLoop`.
 ///
-/// Proof of `@unchecked Sendable`: only the thread of `run` uses the mutable state, which `assertInside` checks in
-/// every function but `post`. The rest is constant, atomic or guarded by the lock of the mailbox.
+/// Proof of `@unchecked Sendable`: only the thread that calls `run` touches mutable state, which `assertInside` checks
+/// in every method except `post`. Everything else is immutable, atomic or guarded by the mailbox lock.
 @safe
 package final class RealLoop: EventLoop, @unchecked Sendable {
     /// The maximum number of steps run at once. The rest are deferred so that an endless chain cannot starve other
@@ -35,10 +35,10 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
     package let index: Int
     package let buffers: BufferPool
     let calls: any SystemCalls
-    /// The number of open connections, by which the listener chooses a loop. Any thread may read and change it.
+    /// The number of open connections, which listeners use to balance load across loops.
     let connectionCount = Atomic<Int>(0)
     private let mailbox: Mailbox
-    private let thread = Atomic<UInt>(0)
+    private let threadId = Atomic<UInt>(0)
     private let clock = SystemClock()
 
     package private(set) var now: Instant
@@ -47,25 +47,25 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
     private var poller: Poller
     private let deferredPoller: DeferredPoller
     /// Receives and sends for many connections with one system call; nil if the kernel does not support it.
-    private lazy var batch = calls.transferBatch()
-    /// While this is true, connections queue their data, and the loop sends that of many with one system call.
+    private lazy var batch = calls.makeTransferBatch()
+    /// While true, connections only queue their data, and the loop later sends it all in one system call.
     private(set) var isBatchingSends = false
     private var timers = TimerHeap()
     private var steps: [Step] = []
     private var runningMessages: [Mailbox.Message] = []
     /// Connections that resume sending in the next iteration, when this array is swapped with `resuming`.
-    private var resumed: [SocketTransport] = []
+    private var pendingResumes: [SocketTransport] = []
     private var resuming: [SocketTransport] = []
-    /// The connections that `DeferredPoller` has reported.
+    /// Connections that `DeferredPoller` reported as readable.
     private var readable: [SocketTransport] = []
     private var isStopping = false
     private var iterationObserver: ((Instant, Instant) -> Void)?
     /// Whether the current iteration has been reported to the observer.
     private var isIterationObserved = false
     /// The socket and time of the most recent small send, which indicates a latency-sensitive client.
-    var lastShortSend = (socket: Int32(-1), at: Instant(nanoseconds: .min))
-    var receiveBlock: ReceiveBlock
-    let gatherScratch = GatherScratch()
+    var lastSmallSend = (socket: Int32(-1), at: Instant(nanoseconds: .min))
+    var receiveBuffer: SharedReceiveBuffer
+    let ioVectors = IoVectorList()
     // Safety: MARTLET_READY_MAX entries, from init to deinit.
     private let ready: UnsafeMutablePointer<martlet_ready>
 
@@ -78,7 +78,7 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
         buffers = BufferPool(maxIdleBytes: maxIdleBytes)
         poller = try Poller()
         deferredPoller = try DeferredPoller(in: &poller)
-        receiveBlock = ReceiveBlock()
+        receiveBuffer = SharedReceiveBuffer()
         now = clock.now
         unsafe ready = .allocate(capacity: Int(MARTLET_READY_MAX))
         let wakeSource = MailboxWakeSource(mailbox)
@@ -89,10 +89,10 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
 
     package func assertInside() { precondition(isInside, "called outside of the loop") }
 
-    package var isInside: Bool { thread.load(ordering: .relaxed) == Thread.currentIdentity }
+    package var isInside: Bool { threadId.load(ordering: .relaxed) == Thread.currentId }
 
-    /// The number of wakes by messages so far.
-    package var wakeCount: Int { mailbox.wakes.load(ordering: .relaxed) }
+    /// The number of wakeups caused by posted messages.
+    package var wakeCount: Int { mailbox.wakeupCount.load(ordering: .relaxed) }
 
     // MARK: EventLoop
 
@@ -127,13 +127,13 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
 
     /// Runs the loop until `stop`, on the calling thread.
     package func run() {
-        thread.store(Thread.currentIdentity, ordering: .relaxed)
+        threadId.store(Thread.currentId, ordering: .relaxed)
         while !isStopping { runIteration() }
-        end()
-        thread.store(0, ordering: .relaxed)
+        tearDown()
+        threadId.store(0, ordering: .relaxed)
     }
 
-    /// Ends the loop after all messages that were posted before, and closes its connections. Any thread may call.
+    /// Stops the loop and closes its connections after previously posted messages have run. Thread-safe.
     package func stop() { post { self.isStopping = true } }
 
     private func runIteration() {
@@ -152,15 +152,14 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
             source.ready(Readiness(rawValue: event.events))
         }
         if deferredPoller.isDue { pollDeferred() }
-        // After all events, so that the requests of several connections are written together, and their responses sent
-        // together.
+        // Run steps only after all events, so that writes and responses are batched across connections.
         runSteps()
-        runResumed()
+        resumeSends()
         runMessages()
         runTimers()
     }
 
-    /// Reads the events of `DeferredPoller`, and repeats that after a pause as long as there are any.
+    /// Polls `DeferredPoller`, and keeps polling at intervals until it has no events.
     private func pollDeferred() {
         let count = unsafe deferredPoller.poller.wait(0, ready: ready)
         var others: [Int] = []
@@ -184,7 +183,7 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
         guard deferredPoller.eventsPolled(count, main: poller) else { return }
         _ = timers.schedule(at: now + DeferredPoller.pollInterval) {
             self.pollDeferred()
-            self.runResumed()
+            self.resumeSends()
         }
     }
 
@@ -202,10 +201,10 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
         readable.removeAll(keepingCapacity: true)
     }
 
-    /// The nanoseconds until the next timer or queued work; below 0 for none.
+    /// Returns the nanoseconds until the next timer, 0 if work is queued, or -1 to wait indefinitely.
     private func pollTimeout() -> Int64 {
-        guard resumed.isEmpty, steps.isEmpty, !deferredPoller.isDue, !isStopping else { return 0 }
-        let next = timers.nextInstant()
+        guard pendingResumes.isEmpty, steps.isEmpty, !deferredPoller.isDue, !isStopping else { return 0 }
+        let next = timers.nextDeadline()
         if let next, next <= now { return 0 }
         guard mailbox.prepareToWait(until: next ?? .distantFuture) else { return 0 }
         let end = clock.now
@@ -225,10 +224,10 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
         if done == steps.count { steps.removeAll(keepingCapacity: true) } else { steps.removeFirst(done) }
     }
 
-    private func runResumed() {
+    private func resumeSends() {
         runSteps()
-        guard !resumed.isEmpty else { return }
-        swap(&resumed, &resuming)
+        guard !pendingResumes.isEmpty else { return }
+        swap(&pendingResumes, &resuming)
         let batchedCount = sendBatched()
         for (index, transport) in resuming.enumerated() {
             transport.continueSending(after: index < batchedCount ? batch?.sent(index) ?? 0 : 0)
@@ -243,7 +242,7 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
         let count = min(resuming.partition { $0.singleChunk == nil }, TransferBatch.maxSockets)
         guard count > 1, let batch else { return 0 }
         batch.send(for: resuming.prefix(count))
-        // Before the callbacks, which may send more.
+        // Update the send queues before running callbacks, which may send more.
         for index in 0..<count { resuming[index].didSendBatched(batch.sent(index)) }
         return count
     }
@@ -264,44 +263,44 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
         }
     }
 
-    private func end() {
+    private func tearDown() {
         for source in poller.sources + deferredPoller.poller.sources {
             source.loopDidStop()
             runSteps()
         }
         mailbox.close()
         while !steps.isEmpty { runSteps() }
-        // Released after the loop's own fields are set, since the release of these objects may call the loop.
-        let dropped = (resumed, timers, poller.unwatchAll(), deferredPoller.poller.unwatchAll())
-        resumed = []
+        // Release these objects only after the fields are reset, because their deinitializers may call into the loop.
+        let dropped = (pendingResumes, timers, poller.unwatchAll(), deferredPoller.poller.unwatchAll())
+        pendingResumes = []
         timers = TimerHeap()
         iterationObserver = nil
         _ = dropped
     }
 }
 
-/// A descriptor that an event loop watches.
-struct Watch {
+/// A descriptor's registration with an event loop.
+struct PollRegistration {
     fileprivate let descriptor: Int32
-    /// Events may wait, and are read with those of others.
+    /// Whether the descriptor is registered with `DeferredPoller`, which delays and batches events.
     let isDeferred: Bool
     fileprivate let token: Poller.Token
 }
 
-// Functions for the sources of the loop.
+// The registration API for event sources.
 extension RealLoop {
     func watch(
         _ descriptor: Int32, for readiness: Readiness, isDeferred: Bool = false, source: any EventSource
-    ) throws(NetworkError) -> Watch {
+    ) throws(NetworkError) -> PollRegistration {
         assertInside()
         let token =
             isDeferred
             ? try deferredPoller.poller.watch(descriptor, for: readiness, source: source)
             : try poller.watch(descriptor, for: readiness, source: source)
-        return Watch(descriptor: descriptor, isDeferred: isDeferred, token: token)
+        return PollRegistration(descriptor: descriptor, isDeferred: isDeferred, token: token)
     }
 
-    func change(_ watch: Watch, to readiness: Readiness) {
+    func change(_ watch: PollRegistration, to readiness: Readiness) {
         if watch.isDeferred {
             deferredPoller.poller.change(watch.descriptor, to: readiness, token: watch.token)
         } else {
@@ -309,7 +308,7 @@ extension RealLoop {
         }
     }
 
-    func unwatch(_ watch: Watch) {
+    func unwatch(_ watch: PollRegistration) {
         let dropped =
             watch.isDeferred
             ? deferredPoller.poller.unwatch(watch.descriptor, token: watch.token)
@@ -318,7 +317,7 @@ extension RealLoop {
     }
 
     /// Calls `continueSending` in the next iteration, or after the next poll of `DeferredPoller`.
-    func resumeInNextIteration(_ transport: SocketTransport) { resumed.append(transport) }
+    func resumeInNextIteration(_ transport: SocketTransport) { pendingResumes.append(transport) }
 }
 
 /// The event source for the mailbox's eventfd. It only clears the wakeup; messages run later in the iteration.

@@ -8,13 +8,13 @@ import Glibc
 package enum MemoryLimit {
     /// Bytes of memory that this process may use.
     package static var current: Int {
-        let machine =
+        let physicalBytes =
             max(1, Int(sysconf(Int32(clamping: _SC_PHYS_PAGES)))) * max(1, Int(sysconf(Int32(clamping: _SC_PAGESIZE))))
-        return min(machine, cgroupLimit(ControlGroups.read) ?? machine)
+        return min(physicalBytes, cgroupLimit(ControlGroups.read) ?? physicalBytes)
     }
 
-    /// Returns the lowest limit of the control groups of the process, of version 1 or 2; nil if there is none. `read`
-    /// returns the content of a file, nil if there is none.
+    /// Returns the lowest cgroup v1 or v2 memory limit, or nil if unlimited. `read` returns a file's contents, or nil
+    /// if it is missing.
     package static func cgroupLimit(_ read: (String) -> String?) -> Int? {
         ControlGroups.directories(of: "memory", read: read).compactMap { directory, isV1 in
             let text = read(directory + (isV1 ? "/memory.limit_in_bytes" : "/memory.max"))
@@ -30,8 +30,8 @@ package enum ProcessorLimit {
         return min(allowed, cgroupLimit(ControlGroups.read) ?? allowed)
     }
 
-    /// Returns the lowest limit of the control groups of the process, of version 1 or 2, rounded up to whole
-    /// processors; nil if there is none. `read` returns the content of a file, nil if there is none.
+    /// Returns the lowest cgroup v1 or v2 CPU quota, rounded up to whole CPUs, or nil if unlimited. `read` returns a
+    /// file's contents, or nil if it is missing.
     package static func cgroupLimit(_ read: (String) -> String?) -> Int? {
         ControlGroups.directories(of: "cpu", read: read).compactMap { directory, isV1 in
             // The CPU quota and period in microseconds. An unlimited quota is `max` or -1.
@@ -48,21 +48,20 @@ package enum ProcessorLimit {
 
 /// The control groups of this process.
 private enum ControlGroups {
-    /// Returns the content of a file; nil if there is none.
+    /// Returns a file's contents, or nil if it cannot be read.
     static func read(_ path: String) -> String? {
-        // These files have the size 0; their content is short.
+        // These files are short but report a size of 0.
         try? RealFileSystem().open(path, mode: .read).read(at: 0, count: 1 << 16).string
     }
 
-    /// Returns the directories with the limits of `controller`: those of the group of the process and of all groups
-    /// above it, whose limits apply, too. In a container the lower groups may have no directory. `read` returns the
-    /// content of a file, nil if there is none.
+    /// Returns the `controller` directories for this process's cgroup and its ancestors, whose limits also apply. In a
+    /// container, the deeper directories may not exist. `read` returns a file's contents, or nil if it is missing.
     static func directories(
         of controller: String, read: (String) -> String?
     ) -> [(path: String, isFirstVersion: Bool)] {
         var found: [(String, Bool)] = []
         for line in (read("/proc/self/cgroup") ?? "").split(separator: "\n") {
-            // `number:controllers:path`; version 2 has no controllers here.
+            // Each line is `hierarchy:controllers:path`. The controller list is empty for cgroup v2.
             let parts = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
             guard parts.count == 3 else { continue }
             let isV1 = parts[1].split(separator: ",").contains { $0 == controller }

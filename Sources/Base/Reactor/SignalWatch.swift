@@ -1,4 +1,4 @@
-// Signals of the process as events of a loop: the signal handler writes the number to a pipe, which the loop reads.
+// Delivers signals to an event loop through a self-pipe: the handler writes the signal number and the loop reads it.
 
 import CLinux
 import Environment
@@ -19,31 +19,31 @@ package enum ProcessSignal: Hashable, Sendable, CaseIterable {
     }
 }
 
-/// Used only on the loop's thread after `begin`. Earlier signals stay in the pipe until then.
+/// Used only on the loop's thread after `start`. Earlier signals stay in the pipe until then.
 final class SignalWatch: EventSource {
-    private let reading: Descriptor
-    private let writing: Descriptor
+    private let readEnd: Descriptor
+    private let writeEnd: Descriptor
     private let action: @Sendable (ProcessSignal) -> Void
 
-    /// Sets the signal handlers. Only one object in a process may do so.
+    /// Installs the signal handlers. Only one instance may exist per process.
     init(_ action: @escaping @Sendable (ProcessSignal) -> Void) throws(NetworkError) {
         var ends: (Int32, Int32) = (-1, -1)
         let result = unsafe withUnsafeMutableBytes(of: &ends) { bytes in
-            // Safety: the two numbers are adjacent.
+            // Safety: the tuple's two descriptors are contiguous in memory.
             unsafe martlet_signal_pipe(bytes.baseAddress?.assumingMemoryBound(to: Int32.self))
         }
         guard result >= 0 else { throw NetworkError(errno: -result, operation: "pipe2") }
-        reading = Descriptor(ends.0)
-        writing = Descriptor(ends.1)
+        readEnd = Descriptor(ends.0)
+        writeEnd = Descriptor(ends.1)
         self.action = action
-        for signal in ProcessSignal.allCases { _ = martlet_signal_route(signal.number, writing.raw) }
+        for signal in ProcessSignal.allCases { _ = martlet_signal_route(signal.number, writeEnd.raw) }
     }
 
-    func begin(on loop: RealLoop) throws(NetworkError) { _ = try loop.watch(reading.raw, for: .reading, source: self) }
+    func start(on loop: RealLoop) throws(NetworkError) { _ = try loop.watch(readEnd.raw, for: .reading, source: self) }
 
     func ready(_ readiness: Readiness) {
         while true {
-            let number = martlet_signal_next(reading.raw)
+            let number = martlet_signal_next(readEnd.raw)
             guard number != 0 else { return }
             if let signal = ProcessSignal.allCases.first(where: { $0.number == number }) { action(signal) }
         }

@@ -1,5 +1,4 @@
-// The standard streams of a program, as bytes. Calls block, so only command-line programs use them, outside of event
-// loops.
+// Byte-level access to the standard streams. Calls block, so only CLI commands use them, and never on an event loop.
 
 package import Bytes
 package import Environment
@@ -22,7 +21,7 @@ package enum StandardStream: Int32, Sendable {
     /// Whether the stream is a terminal.
     package var isTerminal: Bool { isatty(rawValue) == 1 }
 
-    /// Reads the available bytes, at least one, to `memory` from `offset` on. Returns 0 at the end of the stream.
+    /// Reads at least one byte into `memory` at `offset`. Returns the byte count, or 0 at EOF.
     package func read(into memory: Memory, at offset: Int) throws(FileError) -> Int {
         try Self.read(rawValue, into: memory, at: offset, path: path)
     }
@@ -32,7 +31,7 @@ package enum StandardStream: Int32, Sendable {
     ) throws(FileError) -> Int {
         while true {
             let count = unsafe memory.withMutableBytes(in: offset..<memory.capacity) { bytes in
-                // Safety: the block's own range, which lives during the call.
+                // Safety: the range is within the buffer, which outlives the call.
                 unsafe Glibc.read(descriptor, bytes.baseAddress, bytes.count)
             }
             if count >= 0 { return count }
@@ -46,7 +45,7 @@ package enum StandardStream: Int32, Sendable {
         var rest = slice
         while !rest.isEmpty {
             let count = unsafe rest.withUnsafeBytes { bytes in
-                // Safety: the slice lives during the call.
+                // Safety: the slice outlives the call.
                 unsafe Glibc.write(rawValue, bytes.baseAddress, bytes.count)
             }
             if count >= 0 {
@@ -58,22 +57,22 @@ package enum StandardStream: Int32, Sendable {
         }
     }
 
-    /// The error number of a stream without a reader.
+    /// The errno for a write to a pipe whose reader has closed.
     package static var brokenPipe: Int32 { EPIPE }
 
     /// Prompts for a password with echo disabled. Returns nil at EOF or if stdin is not a terminal.
     package static func readPassword(_ prompt: String) -> String? {
         guard StandardStream.input.isTerminal else { return nil }
-        var before = termios()
-        guard unsafe tcgetattr(STDIN_FILENO, &before) == 0 else { return nil }
-        var hidden = before
-        hidden.c_lflag &= ~tcflag_t(ECHO)
+        var original = termios()
+        guard unsafe tcgetattr(STDIN_FILENO, &original) == 0 else { return nil }
+        var noEcho = original
+        noEcho.c_lflag &= ~tcflag_t(ECHO)
         // Discard input typed before the prompt.
-        guard unsafe tcsetattr(STDIN_FILENO, TCSAFLUSH, &hidden) == 0 else { return nil }
-        Process.write(prompt, toError: true)
+        guard unsafe tcsetattr(STDIN_FILENO, TCSAFLUSH, &noEcho) == 0 else { return nil }
+        Process.write(prompt, toStandardError: true)
         defer {
-            _ = unsafe tcsetattr(STDIN_FILENO, TCSAFLUSH, &before)
-            Process.write("\n", toError: true)
+            _ = unsafe tcsetattr(STDIN_FILENO, TCSAFLUSH, &original)
+            Process.write("\n", toStandardError: true)
         }
         return readLine()
     }

@@ -1,8 +1,8 @@
-// The system calls for sockets and open files. Tests replace them, to simulate a full socket, an interrupted call, a
-// short write or a failing disk.
+// A system call interface that tests replace to simulate a full socket, an interrupted call, a short write or a failing
+// disk.
 //
-// Rule: a result below 0 is a negated errno, and nothing here retries. `LinuxCalls` has no size, so that the protocol
-// costs no allocation. Any thread may call.
+// Rule: a negative result is a negated errno, and nothing here retries. `LinuxCalls` is zero-sized, so the existential
+// needs no allocation. Thread-safe.
 
 package import CLinux
 
@@ -10,10 +10,10 @@ package import CLinux
 package protocol SystemCalls: Sendable {
     /// recv: returns the number of bytes, 0 at the end of the stream.
     func receive(_ socket: Int32, into target: UnsafeMutableRawBufferPointer) -> Int
-    /// sendmsg of `chunks`. `more` says that further data follows at once.
+    /// sendmsg. `more` indicates that more data follows immediately.
     func send(_ socket: Int32, chunks: UnsafeBufferPointer<martlet_piece>, more: Bool) -> Int
-    /// Creates a batch for receives and sends with one system call; nil if the kernel does not support it.
-    func transferBatch() -> TransferBatch?
+    /// Creates an io_uring batch for sends and receives, or returns nil if the kernel does not support it.
+    func makeTransferBatch() -> TransferBatch?
     /// sendfile: returns the number of bytes, 0 at the end of the file.
     func sendFile(_ socket: Int32, from file: Int32, at position: Int, count: Int) -> Int
     /// accept4: returns a nonblocking socket and the address of the peer.
@@ -26,21 +26,21 @@ package protocol SystemCalls: Sendable {
     func sync(_ file: Int32) -> Int32
     /// fsync of an open directory.
     func syncDirectory(_ directory: Int32) -> Int32
-    /// syncfs of the file system of an open directory.
+    /// syncfs on the file system containing an open directory.
     func syncDisk(_ directory: Int32) -> Int32
     /// ftruncate.
     func truncate(_ file: Int32, to size: Int) -> Int32
 }
 
 extension SystemCalls {
-    package func transferBatch() -> TransferBatch? { nil }
+    package func makeTransferBatch() -> TransferBatch? { nil }
 }
 
-/// The system calls of Linux.
+/// The production `SystemCalls`.
 package struct LinuxCalls: SystemCalls {
     package init() {}
 
-    // Safety of all: the buffers' own bounds are passed on, and the kernel keeps no pointer.
+    // Safety: every call passes the buffer's own bounds, and the kernel retains no pointer.
 
     package func receive(_ socket: Int32, into target: UnsafeMutableRawBufferPointer) -> Int {
         unsafe martlet_receive(socket, target.baseAddress, target.count)
@@ -50,14 +50,14 @@ package struct LinuxCalls: SystemCalls {
         unsafe martlet_send(socket, chunks.baseAddress, chunks.count, more ? 1 : 0)
     }
 
-    package func transferBatch() -> TransferBatch? { TransferBatch() }
+    package func makeTransferBatch() -> TransferBatch? { TransferBatch() }
 
     package func sendFile(_ socket: Int32, from file: Int32, at position: Int, count: Int) -> Int {
         martlet_send_file(socket, file, Int64(position), count)
     }
 
     package func accept(_ socket: Int32, peer: inout PeerAddress) -> Int32 {
-        unsafe martlet_accept(socket, &peer.system)
+        unsafe martlet_accept(socket, &peer.raw)
     }
 
     package func read(_ file: Int32, at position: Int, into target: UnsafeMutableRawBufferPointer) -> Int {

@@ -3,7 +3,7 @@
 import CLinux
 import Glibc
 
-/// A running thread. `join` waits for its end.
+/// A joinable thread.
 ///
 /// Proof of `@unchecked Sendable`: the handle is set in `init` and never changed.
 package final class Thread: @unchecked Sendable {
@@ -14,10 +14,10 @@ package final class Thread: @unchecked Sendable {
         init(_ run: @escaping @Sendable () -> Void) { self.run = run }
     }
 
-    /// Starts a thread that runs `body`, with `stackSize` bytes of stack. Linux keeps 15 bytes of `name`.
+    /// Starts a thread that runs `body` with a stack of `stackSize` bytes. Linux truncates `name` to 15 bytes.
     package init(name: String, stackSize: Int, body: @escaping @Sendable () -> Void) {
-        // Safety: the attributes live during this call; the boxed body is released by the new thread, which is
-        // certain to run because creation is checked.
+        // Safety: the attributes outlive these calls. The new thread releases the boxed body, and is certain to run
+        // because creation is checked.
         var attributes = pthread_attr_t()
         unsafe pthread_attr_init(&attributes)
         var result = unsafe pthread_attr_setstacksize(&attributes, stackSize)
@@ -37,28 +37,28 @@ package final class Thread: @unchecked Sendable {
         unsafe martlet_name_thread(handle, name)
     }
 
-    /// Waits for the end of the thread. May be called once, on another thread.
+    /// Waits for the thread to exit. Call at most once, from another thread.
     package func join() { _ = pthread_join(handle, nil) }
 
-    /// Lets the system prefer the other threads of the process to the calling one.
+    /// Lowers the calling thread's scheduling priority.
     package static func lowerPriority() { _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 10) }
 
     /// Briefly yields the CPU so that a runnable thread need not wait for the next scheduler tick. Unlike
     /// `sched_yield`, this does not forfeit the caller's CPU share.
     package static func yieldProcessor() { usleep(1) }
 
-    /// Lets the calling thread run soon after it wakes, where the kernel can do that. Its share of the processor stays
-    /// the same.
+    /// Requests a short time slice so that the calling thread is scheduled soon after waking, if the kernel supports
+    /// it. Its CPU share is unchanged.
     static func reduceWakeupLatency() { martlet_shorten_time_slice(500_000) }
 
-    /// The id of the calling thread. No other running thread has the same.
-    package static var currentIdentity: UInt { UInt(pthread_self()) }
+    /// The calling thread's ID, unique among running threads.
+    package static var currentId: UInt { UInt(pthread_self()) }
 }
 
-/// A lock with a condition.
+/// A mutex paired with a condition variable.
 ///
-/// Proof of `@unchecked Sendable`: the two system objects are made for sharing; they stay at one address from init to
-/// deinit, and nothing else is stored.
+/// Proof of `@unchecked Sendable`: both pthread objects are thread-safe and have stable addresses from init to deinit.
+/// There is no other state.
 @safe
 package final class ConditionLock: @unchecked Sendable {
     // Safety: both valid from init to deinit.
@@ -68,7 +68,7 @@ package final class ConditionLock: @unchecked Sendable {
     package init() {
         unsafe lock = .allocate(capacity: 1)
         unsafe condition = .allocate(capacity: 1)
-        // Safety: both are allocated just above and initialised once; the attributes live during the calls.
+        // Safety: both are allocated above and initialized once. The attributes outlive the calls.
         let mutexResult = unsafe pthread_mutex_init(lock, nil)
         var attributes = pthread_condattr_t()
         unsafe pthread_condattr_init(&attributes)
@@ -79,27 +79,26 @@ package final class ConditionLock: @unchecked Sendable {
     }
 
     deinit {
-        // Safety: the last reference ends here, so nobody waits.
+        // Safety: no references remain, so no thread can be waiting.
         unsafe pthread_cond_destroy(condition)
         unsafe pthread_mutex_destroy(lock)
         unsafe condition.deallocate()
         unsafe lock.deallocate()
     }
 
-    // Safety of the rest: both objects are valid from init to deinit.
+    // Safety: in all methods below, both objects are valid from init to deinit.
 
     /// Runs `body` with the lock held.
-    package func locked<Result>(_ body: () -> Result) -> Result {
+    package func withLock<Result>(_ body: () -> Result) -> Result {
         unsafe pthread_mutex_lock(lock)
         defer { unsafe pthread_mutex_unlock(lock) }
         return body()
     }
 
-    /// Releases the lock until the thread is woken. Only inside `locked`. May return without a wake.
+    /// Waits on the condition variable. Call only within `withLock`. Spurious wakeups are possible.
     package func wait() { unsafe pthread_cond_wait(condition, lock) }
 
-    /// Releases the lock until the thread is woken, or until `nanoseconds` on the monotonic clock. Returns false if
-    /// that time has passed.
+    /// Waits on the condition variable until the monotonic clock reaches `nanoseconds`. Returns false on timeout.
     package func wait(untilNanoseconds nanoseconds: Int64) -> Bool {
         var time = timespec(
             tv_sec: Int(nanoseconds / 1_000_000_000), tv_nsec: Int(nanoseconds % 1_000_000_000))

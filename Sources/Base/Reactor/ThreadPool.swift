@@ -7,7 +7,7 @@ import Environment
 import Glibc
 import Synchronization
 
-/// The pool of the real environment.
+/// The production `Pool`.
 package final class ThreadPool: Pool {
     private struct Queue {
         var work = Deque<@Sendable () -> Void>()
@@ -20,7 +20,7 @@ package final class ThreadPool: Pool {
 
     package init() {}
 
-    /// Starts `count` threads more.
+    /// Starts `count` additional threads.
     package func start(count: Int, stackSize: Int) {
         precondition(count > 0, "a pool has at least one thread")
         let threads = (0..<count).map { index in
@@ -31,7 +31,7 @@ package final class ThreadPool: Pool {
 
     package func run(_ work: @escaping @Sendable () -> Void) {
         queue.withLock { if !$0.isStopped { $0.work.append(work) } }
-        workAvailable.locked { workAvailable.wakeOne() }
+        workAvailable.withLock { workAvailable.wakeOne() }
     }
 
     package func forEach(_ count: Int, body: @escaping @Sendable (Int) -> Void) {
@@ -50,32 +50,32 @@ package final class ThreadPool: Pool {
             } else if isStopped {
                 return
             } else {
-                workAvailable.locked {
+                workAvailable.withLock {
                     while queue.withLock({ $0.work.isEmpty && !$0.isStopped }) { workAvailable.wait() }
                 }
             }
         }
     }
 
-    /// Runs all queued work, ends the threads and waits for them. Must not be called by work of the pool.
+    /// Finishes all queued work and joins the threads. Must not be called from a pool thread.
     package func stop() {
         let threads = queue.withLock { queue in
             queue.isStopped = true
             defer { queue.threads = [] }
             return queue.threads
         }
-        workAvailable.locked { workAvailable.wakeAll() }
+        workAvailable.withLock { workAvailable.wakeAll() }
         for thread in threads { thread.join() }
     }
 }
 
-/// A range of numbers that several threads process. A thread that begins too late finds none.
+/// The shared state of a parallel `forEach`. Threads claim indices until none remain.
 private final class ForEach: Sendable {
     private let count: Int
     private let body: @Sendable (Int) -> Void
     private let next = Atomic(0)
-    private let done = Atomic(0)
-    private let end = ConditionLock()
+    private let completedCount = Atomic(0)
+    private let finished = ConditionLock()
 
     init(count: Int, body: @escaping @Sendable (Int) -> Void) {
         self.count = count
@@ -87,14 +87,14 @@ private final class ForEach: Sendable {
             let index = next.add(1, ordering: .relaxed).oldValue
             guard index < count else { return }
             body(index)
-            guard done.add(1, ordering: .acquiringAndReleasing).newValue == count else { continue }
-            end.locked { end.wakeAll() }
+            guard completedCount.add(1, ordering: .acquiringAndReleasing).newValue == count else { continue }
+            finished.withLock { finished.wakeAll() }
         }
     }
 
     func wait() {
-        end.locked {
-            while done.load(ordering: .acquiring) < count { end.wait() }
+        finished.withLock {
+            while completedCount.load(ordering: .acquiring) < count { finished.wait() }
         }
     }
 }

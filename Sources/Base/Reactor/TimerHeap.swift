@@ -1,11 +1,10 @@
-// The timers of one loop: a binary heap, ordered by instant and then by the order of scheduling. Used only on the
-// loop's thread.
+// An event loop's timers: a binary heap ordered by deadline, then by scheduling order. Used only on the loop's thread.
 //
 //     heap:    (instant, sequence, slot) ... the earliest on top
 //     actions: slot -> action and generation; a token is generation << 32 | slot
 //
-// `cancel` empties the slot at once, so that the captures of the action are released, and leaves the entry in the heap.
-// If more than half of the entries are cancelled, the heap is rebuilt.
+// `cancel` clears the slot immediately to release the action's captures, but leaves the entry in the heap. The heap is
+// rebuilt when more than half of its entries are canceled.
 
 import Basics
 import Environment
@@ -31,10 +30,10 @@ struct TimerHeap {
     private var slots: [Slot] = []
     private var freeSlots: [UInt32] = []
     private var cancelled = 0
-    /// The number of all timers that were scheduled.
+    /// The total number of timers ever scheduled.
     private(set) var sequence: UInt64 = 0
 
-    /// The number of timers that are still to run.
+    /// The number of pending timers.
     var count: Int { heap.count - cancelled }
 
     mutating func schedule(at instant: Instant, action: @escaping () -> Void) -> TimerToken {
@@ -52,8 +51,8 @@ struct TimerHeap {
         return TimerToken(rawValue: UInt64(generation) << 32 | UInt64(slot))
     }
 
-    /// Cancels a timer and returns its action. The caller releases it after the heap was changed, since the release of
-    /// its captures may cancel other timers.
+    /// Cancels a timer and returns its action. The caller must release the action after this mutation, because
+    /// releasing its captures may cancel other timers.
     mutating func cancel(_ token: TimerToken) -> (() -> Void)? {
         let slot = UInt32(truncatingIfNeeded: token.rawValue)
         guard Int(slot) < slots.count, slots[Int(slot)].generation == UInt32(clamping: token.rawValue >> 32) else {
@@ -66,16 +65,16 @@ struct TimerHeap {
         return action
     }
 
-    /// The instant of the next timer.
-    mutating func nextInstant() -> Instant? {
+    /// Returns the earliest deadline.
+    mutating func nextDeadline() -> Instant? {
         skipCancelled()
         return heap.min?.instant
     }
 
-    /// Removes and returns the next timer that is due at `now`, if its number is not above `last`.
-    mutating func takeDue(at now: Instant, scheduledUpTo last: UInt64) -> (() -> Void)? {
+    /// Removes and returns the next timer due at `now`, unless its sequence number exceeds `maxSequence`.
+    mutating func takeDue(at now: Instant, scheduledUpTo maxSequence: UInt64) -> (() -> Void)? {
         skipCancelled()
-        guard let top = heap.min, top.instant <= now, top.sequence <= last else { return nil }
+        guard let top = heap.min, top.instant <= now, top.sequence <= maxSequence else { return nil }
         let action = slots[Int(top.slot)].action
         free(top.slot)
         heap.minPop()

@@ -1,27 +1,26 @@
-// Receives and sends on many sockets with one system call, by io_uring. For a few bytes a system call costs about as
-// much as the work in it. Used only on the loop's thread.
+// Uses io_uring to send or receive on many sockets in one system call. For small transfers, the call overhead is about
+// as large as the work itself. Used only on the loop's thread.
 
 import Bytes
 import CLinux
 
-/// The transfers of one system call, with their results until the next one.
+/// A reusable batch of socket transfers. Results remain valid until the next submission.
 @safe
 package final class TransferBatch {
-    /// The greatest number of sockets in one call.
+    /// The maximum number of sockets per batch.
     static let maxSockets = Int(MARTLET_TRANSFERS_MAX)
-    /// The greatest number of bytes that are received from one socket.
+    /// The maximum bytes received per socket.
     static let maxReceiveBytes = 256
 
-    // Safety: all three are valid from init to deinit; `maxSockets` transfers, and as many times `maxReceiveBytes`
-    // bytes.
+    // Safety: all three are valid from init to deinit, and sized for `maxSockets` transfers of `maxReceiveBytes` each.
     private let ring: OpaquePointer
     private let transfers: UnsafeMutablePointer<martlet_transfer>
     private let receiveBuffer: UnsafeMutableRawPointer
 
     /// Nil if the kernel has no io_uring, or does not allow its use.
     package init?() {
-        guard let made = unsafe martlet_ring_create() else { return nil }
-        unsafe ring = made
+        guard let newRing = unsafe martlet_ring_create() else { return nil }
+        unsafe ring = newRing
         unsafe transfers = .allocate(capacity: TransferBatch.maxSockets)
         unsafe receiveBuffer = .allocate(
             byteCount: TransferBatch.maxSockets * TransferBatch.maxReceiveBytes, alignment: 64)
@@ -33,7 +32,7 @@ package final class TransferBatch {
         unsafe receiveBuffer.deallocate()
     }
 
-    /// Receives for `transports`, at most `maxSockets`.
+    /// Receives on up to `maxSockets` transports.
     func receive(for transports: [SocketTransport]) {
         for (index, transport) in transports.enumerated() {
             unsafe transfers[index] = martlet_transfer(
@@ -49,9 +48,9 @@ package final class TransferBatch {
     func send(for transports: ArraySlice<SocketTransport>) {
         for (index, transport) in transports.enumerated() {
             // Safety: the transport retains the chunk until it is told how much was sent.
-            let piece = unsafe (transport.singleChunk ?? .empty).ioVector
+            let vector = unsafe (transport.singleChunk ?? .empty).ioVector
             unsafe transfers[index] = martlet_transfer(
-                bytes: UnsafeMutableRawPointer(mutating: piece.base), count: UInt32(clamping: piece.count),
+                bytes: UnsafeMutableRawPointer(mutating: vector.base), count: UInt32(clamping: vector.count),
                 socket: transport.socket, result: 0)
         }
         check(unsafe martlet_ring_send(ring, transfers, UInt32(clamping: transports.count)))
@@ -59,10 +58,10 @@ package final class TransferBatch {
 
     private func check(_ result: Int32) { precondition(result == 0, "io_uring_enter (error \(-result))") }
 
-    /// The result of a transfer, in the form of `SystemCalls`.
+    /// A transfer's byte count or negated errno.
     func result(_ index: Int) -> Int { Int(unsafe transfers[index].result) }
 
-    /// The result of a send.
+    /// The number of bytes sent; 0 on error.
     func sent(_ index: Int) -> Int { max(0, result(index)) }
 
     /// The received bytes.

@@ -1,9 +1,9 @@
 // Waits until the members of a paused group have revoked their partitions, so that none of them can overwrite an
 // offset.
 //
-// Rule: a classic group waits in a rebalance for each of its members, and none of them reads meanwhile. So a member
-// that does not revoke its partitions in time is removed from the group, as its coordinator would do after
-// max.poll.interval.ms. If it is alive, it joins again.
+// A classic group's rebalance waits for every member, and no member consumes in the meantime. A member that does not
+// revoke its partitions in time is therefore removed, as the coordinator would do after max.poll.interval.ms. If the
+// member is alive, it rejoins.
 
 package import Basics
 package import ClientCore
@@ -19,20 +19,20 @@ package struct GroupFence {
         case busy
     }
 
-    /// Written into the history of the group.
+    /// Recorded in the group's history.
     package static let removalReason = "it did not revoke its partitions in time for a change of offsets"
-    /// The shorter revocation timeout for members in `hanging`.
-    private static let hangingLimit: Duration = .seconds(5)
+    /// The shorter revocation timeout for members in `stalledMembers`.
+    private static let stalledMemberTimeout: Duration = .seconds(5)
     /// Additional time for the group to become idle after late members are removed.
-    private static let extraTime: Duration = .seconds(10)
+    private static let gracePeriod: Duration = .seconds(10)
 
     /// How long members have to revoke their partitions.
-    package var waitLimit: Duration
+    package var revocationTimeout: Duration
     /// Members that have not committed for a long time despite pending records.
-    package var hanging: Set<String> = []
+    package var stalledMembers: Set<String> = []
     package var isInterrupted: () -> Bool = { false }
 
-    package init(waitLimit: Duration) { self.waitLimit = waitLimit }
+    package init(revocationTimeout: Duration) { self.revocationTimeout = revocationTimeout }
 
     package func awaitIdle(_ client: some BlockingClient, coordinator: Confined<CoordinatorClient>) throws(ClientError)
         -> Outcome
@@ -49,11 +49,12 @@ package struct GroupFence {
             }
             if history.isIdle { return .idle(removed: removed) }
             if isInterrupted() { return .interrupted }
-            let time = client.now - begin
-            guard time < waitLimit + GroupFence.extraTime else { return .busy }
+            let elapsed = client.now - begin
+            guard elapsed < revocationTimeout + GroupFence.gracePeriod else { return .busy }
             let awaited = history.members.filter(\.value.isAwaited).keys.sorted()
             let late =
-                time >= waitLimit ? awaited : time >= GroupFence.hangingLimit ? awaited.filter(hanging.contains) : []
+                elapsed >= revocationTimeout
+                ? awaited : elapsed >= GroupFence.stalledMemberTimeout ? awaited.filter(stalledMembers.contains) : []
             if !late.isEmpty {
                 try client.perform {
                     $0.removeMembers(coordinator.value, members: late, reason: GroupFence.removalReason, completion: $1)
@@ -72,7 +73,7 @@ extension BlockingClient {
 }
 
 extension Admin {
-    /// Removes members from a group. Those that are alive join again. It is no error if a member has left meanwhile.
+    /// Removes members from a group. Live members rejoin. Members that have already left are ignored.
     func removeMembers(
         _ coordinator: CoordinatorClient, members: [String], reason: String, completion: @escaping ResultHandler<Void>
     ) {

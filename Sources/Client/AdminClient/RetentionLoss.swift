@@ -5,15 +5,15 @@ package import Basics
 package import ClientCore
 import KafkaProtocol
 
-/// The oldest records that a change of settings would delete.
+/// The records that a retention change would delete.
 package struct RetentionLoss: Hashable, Sendable {
     /// An upper bound on the deleted records: logs delete only whole segments, and compaction may already have removed
     /// some.
     package var records: Int64 = 0
     /// The total number of records in the affected topics.
-    package var all: Int64 = 0
+    package var totalRecords: Int64 = 0
     /// The cutoff for records deleted by age.
-    package var before: Timestamp?
+    package var cutoff: Timestamp?
     /// The topics that lose records.
     package var topics: Set<String> = []
     /// Partitions whose offsets, or whose size in tiered storage, could not be determined.
@@ -29,16 +29,18 @@ package struct RetentionLoss: Hashable, Sendable {
 
     private var knownText: String {
         let place = topics.count == 1 ? topics.first.map { " in \($0.printable)" } ?? "" : " in \(topics.count) topics"
-        guard records < all else { return (all == 1 ? "the only record" : "all \(all) records") + place }
-        let age = before.map { " (those from before \(TimeExpression.text($0)))" } ?? ""
-        return "up to \(records) of \(all) records\(age)\(place)"
+        guard records < totalRecords else {
+            return (totalRecords == 1 ? "the only record" : "all \(totalRecords) records") + place
+        }
+        let age = cutoff.map { " (those from before \(TimeExpression.text($0)))" } ?? ""
+        return "up to \(records) of \(totalRecords) records\(age)\(place)"
     }
 
     static func += (left: inout RetentionLoss, right: RetentionLoss) {
         left.records += right.records
-        left.all += right.all
+        left.totalRecords += right.totalRecords
         left.unknownCount += right.unknownCount
-        left.before = [left.before, right.before].compactMap(\.self).max()
+        left.cutoff = [left.cutoff, right.cutoff].compactMap(\.self).max()
         left.topics.formUnion(right.topics)
     }
 }
@@ -51,7 +53,7 @@ extension BlockingClient {
     ) throws(ClientError) -> RetentionLoss? {
         do throws(ClientError) {
             var loss = RetentionLoss()
-            for (retention, topics) in try shortened(resource, by: changes) {
+            for (retention, topics) in try topicsWithReducedRetention(resource, by: changes) {
                 loss += try self.loss(of: topics, by: retention, now: now)
             }
             return loss.records > 0 || loss.unknownCount > 0 ? loss : nil
@@ -62,50 +64,53 @@ extension BlockingClient {
     }
 
     /// The topics whose retention time or size would shrink, grouped by their new retention.
-    private func shortened(_ resource: ConfigResource, by changes: [ConfigChange]) throws(ClientError) -> [Retention:
+    private func topicsWithReducedRetention(_ resource: ConfigResource, by changes: [ConfigChange]) throws(ClientError)
+        -> [Retention:
         [String]]
     {
         switch resource {
         case .topic(let topic):
             guard changes.contains(where: { Retention.keys.contains($0.name) }) else { return [:] }
-            let present = try values(of: resource)
-            let next = Retention(present.merging(try newValues(changes, after: present)) { _, new in new })
-            return next.isShorter(than: Retention(present)) ? [next: [topic]] : [:]
+            let current = try values(of: resource)
+            let next = Retention(current.merging(try newValues(changes, after: current)) { _, new in new })
+            return next.isShorter(than: Retention(current)) ? [next: [topic]] : [:]
         case .broker(let node):
             guard changes.contains(where: { change in Retention.keys.contains { change.name == "log.\($0)" } }) else {
                 return [:]
             }
-            return try shortened(by: changes, of: node)
+            return try topicsWithReducedRetention(by: changes, of: node)
         default: return [:]
         }
     }
 
     /// The topics whose retention would shrink because they inherit the changed broker settings.
-    private func shortened(by changes: [ConfigChange], of node: NodeId?) throws(ClientError) -> [Retention: [String]] {
+    private func topicsWithReducedRetention(by changes: [ConfigChange], of node: NodeId?) throws(ClientError)
+        -> [Retention: [String]]
+    {
         guard let described = node == nil ? try firstBroker : node else { return [:] }
         let entries: [ConfigEntry] = try perform { $0.describeConfigs(.broker(described), completion: $1) }
         // Config sources by precedence: per-broker (2), cluster-wide (3), then the static file and the default.
         let source: Int8 = node == nil ? 3 : 2
-        var present: [String: String] = [:]
+        var current: [String: String] = [:]
         var next: [String: String] = [:]
         for entry in entries {
             var layers = entry.valuesBySource.filter { $0.key >= source }
-            present[entry.name] = layers.min { $0.key < $1.key }?.value
+            current[entry.name] = layers.min { $0.key < $1.key }?.value
             for change in changes where change.name == entry.name {
-                layers[source] = change.value(after: present[entry.name])
+                layers[source] = change.value(after: current[entry.name])
             }
             next[entry.name] = layers.min { $0.key < $1.key }?.value
         }
         let topics: [TopicInfo] = try perform { $0.listTopics(completion: $1) }
         var found: [Retention: [String]] = [:]
-        for part in Admin.chunks(of: topics.map { ConfigResource.topic($0.name) }) {
+        for chunk in Admin.chunks(of: topics.map { ConfigResource.topic($0.name) }) {
             let settings: [String: [ConfigEntry]] = try perform {
-                $0.configs(part, keys: Retention.keys.sorted(), completion: $1)
+                $0.configs(chunk, keys: Retention.keys.sorted(), completion: $1)
             }
             for (topic, entries) in settings {
                 let overrides = entries.filter { $0.sourceName == "topic" }.values
                 let retention = Retention(overrides, defaults: next)
-                if retention.isShorter(than: Retention(overrides, defaults: present)) {
+                if retention.isShorter(than: Retention(overrides, defaults: current)) {
                     found[retention, default: []].append(topic)
                 }
             }
@@ -125,12 +130,12 @@ extension BlockingClient {
     }
 
     /// The values after the changes. A deleted setting falls back to the broker's value.
-    private func newValues(_ changes: [ConfigChange], after present: [String: String]) throws(ClientError) -> [String:
+    private func newValues(_ changes: [ConfigChange], after current: [String: String]) throws(ClientError) -> [String:
         String]
     {
         var values: [String: String] = [:]
         for change in changes where Retention.keys.contains(change.name) {
-            values[change.name] = change.value(after: present[change.name])
+            values[change.name] = change.value(after: current[change.name])
         }
         let removed = changes.filter { $0.operation == .delete && Retention.keys.contains($0.name) }.map(\.name)
         guard !removed.isEmpty, let broker = try firstBroker else { return values }
@@ -168,16 +173,16 @@ extension BlockingClient {
                 continue
             }
             guard end > start else { continue }
-            loss.all += end - start
+            loss.totalRecords += end - start
             let firstKept = oldest.map { offset(.time($0)) } ?? start
             // The reported size covers only the local disk, not tiered storage.
             guard let firstKept, offset(.localStart) ?? start <= start else {
                 loss.unknownCount += 1
                 continue
             }
-            // No offset: all records are older.
+            // A negative offset means that all records are older than the cutoff.
             let old = (firstKept < 0 ? end : firstKept) - start
-            if old > 0 { loss.before = oldest }
+            if old > 0 { loss.cutoff = oldest }
             let lost = max(old, retention.excess(of: bytes[partition] ?? 0, count: end - start))
             loss.records += lost
             if lost > 0 { loss.topics.insert(partition.topic) }
@@ -187,15 +192,15 @@ extension BlockingClient {
 }
 
 extension ConfigChange {
-    /// The result of applying this change to `present`, or nil if it deletes the setting.
-    fileprivate func value(after present: String?) -> String? {
-        let old = (present ?? "").split(separator: ",")
-        let named = (value ?? "").split(separator: ",")
+    /// The result of applying this change to `current`, or nil if it deletes the setting.
+    fileprivate func value(after current: String?) -> String? {
+        let old = (current ?? "").split(separator: ",")
+        let operands = (value ?? "").split(separator: ",")
         switch operation {
         case .set: return value
         case .delete: return nil
-        case .append: return (old + named).joined(separator: ",")
-        case .subtract: return old.filter { !named.contains($0) }.joined(separator: ",")
+        case .append: return (old + operands).joined(separator: ",")
+        case .subtract: return old.filter { !operands.contains($0) }.joined(separator: ",")
         }
     }
 }
@@ -204,7 +209,7 @@ extension ConfigChange {
 private struct Retention: Hashable {
     static let keys: Set<String> = ["cleanup.policy", "retention.ms", "retention.bytes"]
 
-    /// The greatest age in milliseconds, and the greatest size of a partition. Nil without a limit.
+    /// The retention time in milliseconds and the retention size per partition. Nil means unlimited.
     let time: Int64?
     let bytes: Int64?
 

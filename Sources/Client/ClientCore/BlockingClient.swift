@@ -14,27 +14,27 @@ package protocol BlockingClient: Sendable {
 }
 
 extension BlockingClient {
-    /// Runs an operation that must end within `timeout`, and returns its result.
+    /// Runs an admin operation with a custom timeout and returns its result.
     package func call<Value: Sendable>(
         within timeout: Duration, body: @escaping @Sendable (Admin, @escaping (Value) -> Void) -> Void
     ) -> Value { call { client, done in body(Admin(client, timeout: timeout), done) } }
 
-    /// Runs an operation with a deadline, and returns its result.
+    /// Runs an admin operation with the default timeout and returns its result.
     package func result<Value: Sendable>(
         _ body: @escaping @Sendable (Admin, @escaping ResultHandler<Value>) -> Void
     ) -> Result<Value, ClientError> { call(within: timeout, body: body) }
 
-    /// Runs an operation with a deadline.
+    /// Runs an admin operation with the default timeout and throws if it fails.
     package func perform<Value: Sendable>(
         _ body: @escaping @Sendable (Admin, @escaping ResultHandler<Value>) -> Void
     ) throws(ClientError) -> Value { try result(body).get() }
 
-    /// Makes a client of the coordinator of a group, or of a transactional id. Its connections stay until it is closed.
+    /// Creates a client for a group or transaction coordinator. Its connections stay open until it is closed.
     package func coordinator(of key: String, kind: CoordinatorClient.Kind = .group) -> Confined<CoordinatorClient> {
         call { client, done in done(Confined(CoordinatorClient(client, key: key, kind: kind), to: client.loop)) }
     }
 
-    /// The record at an offset; nil if there is none, as after a compaction.
+    /// Returns the record at `offset`, or nil if there is none, for example after compaction.
     package func record(at offset: Offset, of partition: TopicPartition) throws -> FoundRecord? {
         guard let found = try firstRecord(of: partition, from: offset), found.record.offset == offset else {
             return nil
@@ -42,7 +42,7 @@ extension BlockingClient {
         return found
     }
 
-    /// The first record at an offset or after it; nil if there is none.
+    /// Returns the first record at or after `offset`, if any.
     package func firstRecord(of partition: TopicPartition, from offset: Offset) throws -> FoundRecord? {
         var next = offset
         while true {
@@ -63,8 +63,8 @@ extension BlockingClient {
         -> FoundRecord?
     {
         guard let start = try offsets([(partition, .start)]).first, start.error == nil else { return nil }
-        let rest = RecordSearch.UnsearchedRange(partition: partition.partition, start: start.offset, end: end)
-        var search = RecordSearch(topic: partition.topic, filter: RecordFilter(), unsearched: [rest])
+        let remaining = RecordSearch.UnsearchedRange(partition: partition.partition, start: start.offset, end: end)
+        var search = RecordSearch(topic: partition.topic, filter: RecordFilter(), unsearched: [remaining])
         return try search.advance(limit: 1, shouldStop: shouldStop) { blocks in
             try perform { $0.fetchRecords(blocks.map { ($0.partition, $0.start) }, maxBytes: 1 << 20, completion: $1) }
         }.first
@@ -72,12 +72,12 @@ extension BlockingClient {
 }
 
 extension Confined<CoordinatorClient> {
-    /// Closes the connections to the coordinator. Any thread may call.
+    /// Closes the coordinator connections. May be called from any thread.
     package func close() { confinement.post { value.close() } }
 }
 
-/// A partition with the offsets to read: from the first one up to, but not including, the second.
-package struct ReadingRange: Hashable, Sendable {
+/// A half-open offset range in a partition.
+package struct PartitionOffsetRange: Hashable, Sendable {
     package var partition: TopicPartition
     package var from: Offset
     package var to: Offset
@@ -89,41 +89,41 @@ package struct ReadingRange: Hashable, Sendable {
     }
 }
 
-/// Reads committed records up to known ends.
+/// Reads the committed records in a set of offset ranges.
 package struct RangeReader {
     private static let maxBytes = 8 << 20
 
     private let client: any BlockingClient
-    private var rest: [ReadingRange]
+    private var remaining: [PartitionOffsetRange]
     private var fetched: [FetchedRecords] = []
 
-    package init(_ client: any BlockingClient, ranges: [ReadingRange]) {
+    package init(_ client: any BlockingClient, ranges: [PartitionOffsetRange]) {
         self.client = client
-        rest = ranges.filter { $0.from < $0.to }
+        remaining = ranges.filter { $0.from < $0.to }
     }
 
     /// Returns the next records of a partition with the offset after them, or nil at the end.
     package mutating func next() throws -> (partition: TopicPartition, records: [Record], next: Offset)? {
         while true {
             while let part = fetched.popLast() {
-                guard let index = rest.firstIndex(where: { $0.partition == part.partition }), part.next > part.from
+                guard let index = remaining.firstIndex(where: { $0.partition == part.partition }), part.next > part.from
                 else {
                     continue
                 }
-                let end = rest[index].to
-                rest[index].from = min(part.next, end)
-                if rest[index].from == end { rest.remove(at: index) }
+                let end = remaining[index].to
+                remaining[index].from = min(part.next, end)
+                if remaining[index].from == end { remaining.remove(at: index) }
                 var iterator = FetchedRecordIterator(part)
                 var records: [Record] = []
                 while let record = try iterator.next(), record.offset < end { records.append(record) }
                 return (part.partition, records, min(part.next, end))
             }
-            guard !rest.isEmpty else { return nil }
-            let positions = rest.map { ($0.partition, $0.from) }
+            guard !remaining.isEmpty else { return nil }
+            let positions = remaining.map { ($0.partition, $0.from) }
             fetched = try client.perform {
                 $0.fetchRecords(positions, readsCommitted: true, maxBytes: RangeReader.maxBytes, completion: $1)
             }
-            // Without any progress, the rest of the offsets has no records.
+            // If no partition advanced, the remaining ranges contain no records.
             guard fetched.contains(where: { $0.next > $0.from }) else { return nil }
         }
     }

@@ -1,4 +1,4 @@
-// Parses addresses of brokers in the forms that `advertised.listeners`, environment files and URLs use.
+// Parses broker addresses in the formats used by `advertised.listeners`, environment files and URLs.
 
 import Basics
 package import Environment
@@ -13,7 +13,7 @@ package struct AddressError: Error, Hashable, Sendable, CustomStringConvertible 
 extension ClientSettings {
     /// Protocols with encryption or authentication. They must be selected with `security.protocol`, not an address
     /// prefix.
-    private static let unsupported: Set = ["SSL", "SASL_SSL", "SASL_PLAINTEXT", "HTTPS", "TLS"]
+    private static let secureProtocols: Set = ["SSL", "SASL_SSL", "SASL_PLAINTEXT", "HTTPS", "TLS"]
 
     /// Parses a list of `HOST[:PORT]`, separated by commas, semicolons, blanks or newlines. An IPv6 address must be in
     /// brackets. The default port is 9092. A protocol or listener name may precede an address, as in
@@ -21,7 +21,7 @@ extension ClientSettings {
     package static func addresses(_ text: String) throws(AddressError) -> [SocketAddress] {
         var found: [SocketAddress] = []
         for part in text.split(whereSeparator: { $0 == "," || $0 == ";" || $0.isNewline }) {
-            for token in joinedColons(part).split(whereSeparator: \.isWhitespace) {
+            for token in trimAroundColons(part).split(whereSeparator: \.isWhitespace) {
                 let token = token.trimming { $0 == "\"" || $0 == "'" }
                 guard !token.isEmpty else { continue }
                 let address = try address(token)
@@ -32,8 +32,8 @@ extension ClientSettings {
         return found
     }
 
-    /// Removes blanks around colons: `host : 9092` is one address.
-    private static func joinedColons(_ text: Substring) -> String {
+    /// Removes whitespace around colons, so that `host : 9092` parses as one address.
+    private static func trimAroundColons(_ text: Substring) -> String {
         let parts = text.split(separator: ":", omittingEmptySubsequences: false)
         return parts.map { $0.trimming(\.isWhitespace) }.joined(separator: ":")
     }
@@ -42,7 +42,7 @@ extension ClientSettings {
         var rest = token
         for start in token.indices where token[start...].hasPrefix("://") {
             let name = token[..<start].uppercased()
-            guard !unsupported.contains(name) else {
+            guard !secureProtocols.contains(name) else {
                 throw AddressError(
                     token, reason: "write HOST:PORT, and set security.protocol for encryption or a login")
             }

@@ -1,13 +1,14 @@
-// The connections of a client, at most one for each address, and the backoff of addresses that failed.
+// A client's connection pool, with at most one connection per address and reconnect backoff after failures.
 //
-// The client connects to the brokers that the metadata names, and then to the bootstrap addresses. So it finds the
-// cluster again after all known brokers were replaced (KIP-899). Owner: the client's event loop.
+// The client tries the brokers from the metadata and also the bootstrap addresses, so it can rediscover the cluster
+// after all known brokers have been replaced (KIP-899).
+//
+// Owner: the client's event loop.
 
 import Basics
 import Environment
 import KafkaConnection
 
-/// The channels of one client.
 final class BrokerChannels {
     /// How a request can reach a broker.
     enum ChannelAvailability {
@@ -48,7 +49,7 @@ final class BrokerChannels {
         self.settings = settings
     }
 
-    /// Whether a broker responds to requests.
+    /// Whether any open connection has received a response.
     var hasResponsiveBroker: Bool { peers.values.contains { $0.channel?.hasResponse ?? false } }
 
     /// The addresses whose connections have no response yet.

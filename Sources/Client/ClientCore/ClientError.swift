@@ -1,10 +1,10 @@
-// The errors of a client's operations.
+// Error types for client operations.
 
 import Environment
 package import KafkaConnection
 package import KafkaProtocol
 
-/// Gets the result of an operation.
+/// The completion handler of a client operation.
 package typealias ResultHandler<Value> = (Result<Value, ClientError>) -> Void
 
 /// Why one attempt of an operation failed.
@@ -31,10 +31,10 @@ package enum AttemptError: Error, Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// Why an operation of the client failed.
+/// Why a client operation failed.
 package enum ClientError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// The deadline has passed. `last` is the error of the last attempt, if there was one. The text names the
-    /// operation; it is empty where `last` says enough.
+    /// The deadline has passed. `last` is the last attempt's error, if any. The string names the operation, or is empty
+    /// if `last` is descriptive enough.
     case timedOut(String, last: AttemptError?)
     /// The connection failed, and a retry cannot help.
     case channel(ChannelError)
@@ -76,12 +76,12 @@ package enum ClientError: Error, Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// The error of a request that had no response until its deadline.
+    /// The error for a request that received no response before its deadline.
     static func timedOut(_ key: ApiKey, last: AttemptError?) -> ClientError {
         .timedOut(last == nil ? "\(key)" : "", last: last)
     }
 
-    /// Makes an error with the broker's message, or with the general text of the code if there is no message.
+    /// Creates an error with the broker's message, falling back to the error code's default message.
     package static func refused(_ code: ErrorCode, subject: String, message: String?) -> ClientError {
         .refused(code, "\(subject): \(message.flatMap { $0.isEmpty ? nil : $0 } ?? code.message)")
     }

@@ -1,9 +1,8 @@
-// The settings of a client.
+// Connection and metadata settings for `ClusterClient`.
 
 package import Environment
 package import KafkaConnection
 
-/// Addresses and timeouts of a client.
 package struct ClientSettings: Sendable {
     /// The first addresses to connect to. The client returns to them when all known brokers are gone (KIP-899).
     package var bootstrap: [SocketAddress]
@@ -14,7 +13,7 @@ package struct ClientSettings: Sendable {
     package var failoverTimeout = Duration.seconds(3)
     /// How long a request that any broker can handle waits for a pending connection before also trying another broker.
     package var connectionTimeout = Duration.milliseconds(500)
-    /// Time that all brokers may need to learn of a new topic.
+    /// How long a new topic's metadata may take to reach all brokers.
     package var metadataPropagationTime = Duration.seconds(1)
     /// The age at which cached metadata is refreshed.
     package var maxMetadataAge = Duration.seconds(300)

@@ -4,14 +4,14 @@ package import Basics
 import Environment
 import KafkaProtocol
 
-/// The metadata request in flight and the callers of the next one.
+/// The state of the in-flight metadata request, and the callers waiting for the next one.
 struct MetadataRefresh {
     var isInFlight = false
     /// The topics of the next request. Nil for all topics.
     var requestedTopics: Set<String>? = []
-    var waiting: [ResultHandler<ClusterMetadata>] = []
+    var waiters: [ResultHandler<ClusterMetadata>] = []
     var deadline = Instant(nanoseconds: .min)
-    /// The instant of the last response that contained the topic.
+    /// When each topic last appeared in a response.
     var updatedAt: [String: Instant] = [:]
     /// When brokers first reported a cached topic as unknown.
     var unknownSince: [String: Instant] = [:]
@@ -24,19 +24,20 @@ extension ClusterClient {
         topics: [String]?, deadline: Instant, completion: @escaping ResultHandler<ClusterMetadata>
     ) {
         if let topics { refresh.requestedTopics?.formUnion(topics) } else { refresh.requestedTopics = nil }
-        refresh.waiting.append(completion)
+        refresh.waiters.append(completion)
         refresh.deadline = max(refresh.deadline, deadline)
         guard !refresh.isInFlight else { return }
         refresh.isInFlight = true
         loop.runNext { self.sendMetadataRequest() }
     }
 
-    /// Returns a topic's metadata, refreshing it if it is missing or stale. Waits until each partition has a leader.
-    /// Fails with `.unknownTopicOrPartition` if the topic does not exist. With several brokers, that error must persist
-    /// for `settings.propagation`, since some brokers learn of a new topic later than others.
+    /// Returns a topic's metadata, refreshing it if it is missing or stale. Retries on LEADER_NOT_AVAILABLE. Fails with
+    /// `.unknownTopicOrPartition` if the topic does not exist. With several brokers, that error must persist for
+    /// `settings.metadataPropagationTime`, since some brokers learn of a new topic later than others.
     package func topic(_ name: String, deadline: Instant, completion: @escaping ResultHandler<TopicInfo>) {
         topic(
-            name, deadline: deadline, knownBy: loop.now + settings.metadataPropagationTime, isBeingCreated: false,
+            name, deadline: deadline, propagationDeadline: loop.now + settings.metadataPropagationTime,
+            isBeingCreated: false,
             completion: completion)
     }
 
@@ -44,11 +45,13 @@ extension ClusterClient {
     func topic(
         _ name: String, deadline: Instant, comesWithin time: Duration, completion: @escaping ResultHandler<TopicInfo>
     ) {
-        topic(name, deadline: deadline, knownBy: loop.now + time, isBeingCreated: true, completion: completion)
+        topic(
+            name, deadline: deadline, propagationDeadline: loop.now + time, isBeingCreated: true, completion: completion
+        )
     }
 
     private func topic(
-        _ name: String, deadline: Instant, knownBy: Instant, isBeingCreated: Bool,
+        _ name: String, deadline: Instant, propagationDeadline: Instant, isBeingCreated: Bool,
         completion: @escaping ResultHandler<TopicInfo>
     ) {
         if let known = metadata[name], !known.error.isError, !isStale(topic: name) {
@@ -64,25 +67,28 @@ extension ClusterClient {
                 }
                 if !topic.error.isError { return completion(.success(topic)) }
                 let mayBeNew = isBeingCreated || metadata.brokers.count > 1
-                let mayAppear = self.settings.allowsAutoCreation || (mayBeNew && self.loop.now < knownBy)
-                let waits = topic.error == .leaderNotAvailable || (topic.error == .unknownTopicOrPartition && mayAppear)
-                guard waits, self.loop.now + .milliseconds(100) < deadline else {
+                let mayAppear = self.settings.allowsAutoCreation || (mayBeNew && self.loop.now < propagationDeadline)
+                let shouldRetry =
+                    topic.error == .leaderNotAvailable || (topic.error == .unknownTopicOrPartition && mayAppear)
+                guard shouldRetry, self.loop.now + .milliseconds(100) < deadline else {
                     return completion(.failure(.refused(topic.error, subject: "topic '\(name)'", message: nil)))
                 }
                 _ = self.loop.schedule(at: self.loop.now + .milliseconds(100)) {
                     self.topic(
-                        name, deadline: deadline, knownBy: knownBy, isBeingCreated: isBeingCreated,
+                        name, deadline: deadline, propagationDeadline: propagationDeadline,
+                        isBeingCreated: isBeingCreated,
                         completion: completion)
                 }
             }
         }
     }
 
-    /// Whether a broker does not know the topic, which may be deleted, or be too new for that broker.
+    /// Whether a broker reported a cached topic as unknown. Either the topic was deleted or that broker's metadata is
+    /// behind.
     func mayBeDeleted(topic: String) -> Bool { refresh.unknownSince[topic] != nil }
 
     /// Removes a deleted topic from the cache. With several brokers, the unknown-topic error must persist for
-    /// `settings.propagation` first.
+    /// `settings.metadataPropagationTime` first.
     private func checkDeletion(of name: String, code: ErrorCode, response: MetadataResponse) {
         guard code == .unknownTopicOrPartition, let known = metadata[name], !known.error.isError else {
             refresh.unknownSince[name] = nil
@@ -94,21 +100,21 @@ extension ClusterClient {
         if isDeleted { metadata.remove(name) }
     }
 
-    /// Whether the metadata of the topic is too old, or missing, or of a topic that may be deleted.
+    /// Whether the topic's metadata is missing or expired, or the topic may have been deleted.
     func isStale(topic: String) -> Bool {
         guard let updated = refresh.updatedAt[topic], !mayBeDeleted(topic: topic) else { return true }
         return loop.now - updated >= settings.maxMetadataAge
     }
 
     private func sendMetadataRequest() {
-        let wanted = refresh.requestedTopics
-        let waiting = refresh.waiting
+        let requested = refresh.requestedTopics
+        let waiters = refresh.waiters
         let deadline = refresh.deadline
         refresh.requestedTopics = []
-        refresh.waiting = []
+        refresh.waiters = []
         refresh.deadline = Instant(nanoseconds: .min)
         let message = MetadataRequest {
-            $0.topics = wanted.map { names in
+            $0.topics = requested.map { names in
                 names.sorted().map { name in MetadataRequest.MetadataRequestTopic { $0.name = name } }
             }
             $0.allowAutoTopicCreation = settings.allowsAutoCreation
@@ -118,17 +124,17 @@ extension ClusterClient {
                 guard !response.errorCode.isError else {
                     return .failure(.refused(response.errorCode, subject: "metadata", message: nil))
                 }
-                handleMetadata(response, wanted: wanted)
+                handleMetadata(response, requested: requested)
                 return .success(metadata)
             }
-            for completion in waiting { completion(outcome) }
-            refresh.isInFlight = !refresh.waiting.isEmpty
+            for completion in waiters { completion(outcome) }
+            refresh.isInFlight = !refresh.waiters.isEmpty
             if refresh.isInFlight { loop.runNext { self.sendMetadataRequest() } }
         }
     }
 
-    private func handleMetadata(_ response: MetadataResponse, wanted: Set<String>?) {
-        if wanted == nil {
+    private func handleMetadata(_ response: MetadataResponse, requested: Set<String>?) {
+        if requested == nil {
             let existing = Set(response.topics.compactMap(\.name))
             for name in metadata.topicNames where !existing.contains(name) { metadata.remove(name) }
         }

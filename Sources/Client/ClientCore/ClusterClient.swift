@@ -23,7 +23,6 @@ package enum Destination: Hashable, Sendable {
     case leader(NodeId, of: [TopicPartition])
 }
 
-/// A client of one cluster.
 package final class ClusterClient {
     package let loop: any EventLoop
     package let environment: Environment
@@ -41,7 +40,7 @@ package final class ClusterClient {
     /// Whether record searches may use broker-side filtering. False once an Apache Kafka broker has rejected it.
     var mayUseBrokerSideSearch = true
 
-    /// Makes a client on `loop`. It connects with the first request.
+    /// Creates a client on `loop`. It connects on the first request.
     package init(_ environment: Environment, on loop: any EventLoop, settings: ClientSettings) {
         self.environment = environment
         self.loop = loop
@@ -60,13 +59,13 @@ package final class ClusterClient {
     /// Whether any broker responds to the client.
     package var isConnected: Bool { channels.hasResponsiveBroker }
 
-    /// The addresses that the client tries to reach.
+    /// The addresses that the client is currently connecting to.
     package var pendingAddresses: [SocketAddress] { channels.pending }
 
     // MARK: Requests
 
-    /// Sends `request` until it has a response or `deadline` passes. The caller must check the error codes in the
-    /// response.
+    /// Sends `request`, retrying until a response arrives or `deadline` passes. The caller must check the error codes
+    /// in the response.
     package func request<Request: RequestMessage>(
         _ request: Request, to destination: Destination, deadline: Instant, isRepeatable: Bool = true,
         completion: @escaping ResultHandler<Request.Response>
@@ -117,7 +116,7 @@ package final class ClusterClient {
 
 /// A thread-safe handle to the client, used by commands, the console and `MartletClient`.
 extension Confined<ClusterClient> {
-    /// Makes a client on the first loop of `environment`. It does not use the loop before the first request.
+    /// Creates a client on the first loop of `environment`. The loop is not used until the first request.
     package init(_ environment: Environment, settings: ClientSettings) {
         self.init(ClusterClient(environment, on: environment.loops[0], settings: settings), to: environment.loops[0])
     }
@@ -152,7 +151,7 @@ final class RequestAttempt<Request: RequestMessage> {
     func start() {
         guard !client.isClosed else { return completion(.failure(.closed)) }
         let now = client.loop.now
-        guard now < deadline else { return failByTimeout() }
+        guard now < deadline else { return failWithTimeout() }
         // Metadata responses omit fenced brokers, so if the leader is missing from the broker list, the cached
         // leadership may be stale.
         if case .leader(let node, let partitions) = destination, lastError != nil || client.metadata.broker(node) == nil
@@ -162,7 +161,7 @@ final class RequestAttempt<Request: RequestMessage> {
         send(now)
     }
 
-    /// Sends the request if new metadata still name `node` as the leader of the partitions.
+    /// Refreshes metadata, and sends the request only if `node` still leads the partitions.
     private func checkLeader(_ node: NodeId, partitions: [TopicPartition]) {
         client.refreshMetadata(topics: Set(partitions.map(\.topic)).sorted(), deadline: deadline) { [self] result in
             switch result {
@@ -204,11 +203,11 @@ final class RequestAttempt<Request: RequestMessage> {
     /// A stalled broker still accepts connections, so a request that any broker can handle gets a short timeout. A
     /// request queued behind others gets the full timeout.
     private func timeout(on channel: Channel, now: Instant) -> Duration {
-        let longest = min(deadline - now, client.settings.requestTimeout)
-        guard destination == .any, isRepeatable, channel.pendingCount == 0 else { return longest }
+        let maxTimeout = min(deadline - now, client.settings.requestTimeout)
+        guard destination == .any, isRepeatable, channel.pendingCount == 0 else { return maxTimeout }
         // The connection attempt continues in the background and is used as soon as it is ready.
         return min(
-            longest, channel.state == .ready ? client.settings.failoverTimeout : client.settings.connectionTimeout)
+            maxTimeout, channel.state == .ready ? client.settings.failoverTimeout : client.settings.connectionTimeout)
     }
 
     private func retryDelay() -> Duration {
@@ -220,7 +219,7 @@ final class RequestAttempt<Request: RequestMessage> {
         _ = client.loop.schedule(at: min(instant, deadline)) { [self] in start() }
     }
 
-    private func failByTimeout() {
+    private func failWithTimeout() {
         completion(.failure(.timedOut(Request.apiKey, last: lastError.map { .channel($0) })))
     }
 }

@@ -16,13 +16,12 @@ package struct BrokerInfo: Hashable, Sendable {
         self.rack = rack
     }
 
-    /// Makes the value from the fields of a response.
     package init(id: NodeId, host: String, port: Int32, rack: String?) {
         self.init(id: id, address: SocketAddress(host: host, port: UInt16(clamping: port)), rack: rack)
     }
 }
 
-/// A partition of a topic.
+/// A partition's leader and replicas.
 package struct PartitionInfo: Hashable, Sendable {
     package var partition: Int32
     /// `NodeId.none` if the partition has no leader.
@@ -45,7 +44,7 @@ package struct PartitionInfo: Hashable, Sendable {
     }
 }
 
-/// The current leader of a partition, from the response of a broker that does not lead it.
+/// A partition's current leader, as reported in another broker's error response (KIP-951).
 struct LeaderHint {
     var leader: NodeId
     var epoch: LeaderEpoch
@@ -67,7 +66,7 @@ package struct TopicInfo: Hashable, Sendable {
     package var id: Uuid
     package var error: ErrorCode
     package var isInternal: Bool
-    /// Sorted by number, from 0 on without gaps.
+    /// Indexed by partition number.
     package var partitions: [PartitionInfo]
 
     package init(
@@ -115,7 +114,7 @@ package struct ClusterMetadata: Hashable, Sendable {
         return leader
     }
 
-    /// Applies a response. A known leader stays if its epoch is newer (KIP-320).
+    /// Applies a metadata response. Keeps a cached leader if its epoch is newer (KIP-320).
     mutating func update(_ response: MetadataResponse) {
         clusterId = response.clusterId ?? clusterId
         controller = NodeId(response.controllerId)
@@ -125,13 +124,13 @@ package struct ClusterMetadata: Hashable, Sendable {
         for topic in response.topics {
             guard let name = topic.name ?? namesById[topic.topicId] else { continue }
             var info = TopicInfo(topic, name: name)
-            if let known = topicsByName[name], known.id == info.id { info.keepNewerEpochs(of: known) }
+            if let cached = topicsByName[name], cached.id == info.id { info.keepNewerEpochs(of: cached) }
             // Some brokers learn of a topic later than others, so their error does not replace the known partitions.
-            if info.error.isRetriable, info.partitions.isEmpty, let known = topicsByName[name], !known.error.isError {
+            if info.error.isRetriable, info.partitions.isEmpty, let cached = topicsByName[name], !cached.error.isError {
                 continue
             }
-            // A topic that was deleted and created again has another id.
-            if let known = topicsByName[name], known.id != info.id { namesById[known.id] = nil }
+            // A re-created topic has a new ID.
+            if let cached = topicsByName[name], cached.id != info.id { namesById[cached.id] = nil }
             topicsByName[name] = info
             if info.id != .zero { namesById[info.id] = name }
         }
@@ -140,8 +139,8 @@ package struct ClusterMetadata: Hashable, Sendable {
     /// Applies the leader from an error response (KIP-951). Returns true if it is newer and its address is known.
     mutating func applyLeaderHint(_ hint: LeaderHint, of partition: TopicPartition) -> Bool {
         guard hint.leader >= NodeId(0), var topic = topicsByName[partition.topic],
-            let known = topic[partition.partition],
-            hint.epoch > known.leaderEpoch
+            let cached = topic[partition.partition],
+            hint.epoch > cached.leaderEpoch
         else { return false }
         if let leader = hint.broker, broker(leader.id) != leader {
             brokers.removeAll { $0.id == leader.id }
@@ -155,10 +154,9 @@ package struct ClusterMetadata: Hashable, Sendable {
         return true
     }
 
-    /// Removes a topic.
     mutating func remove(_ topic: String) {
-        guard let known = topicsByName.removeValue(forKey: topic) else { return }
-        namesById[known.id] = nil
+        guard let cached = topicsByName.removeValue(forKey: topic) else { return }
+        namesById[cached.id] = nil
     }
 }
 
@@ -176,9 +174,9 @@ extension TopicInfo {
         }.sorted { $0.partition < $1.partition }
     }
 
-    fileprivate mutating func keepNewerEpochs(of known: TopicInfo) {
+    fileprivate mutating func keepNewerEpochs(of cached: TopicInfo) {
         for index in partitions.indices {
-            guard let before = known[partitions[index].partition], partitions[index].leaderEpoch != .none,
+            guard let before = cached[partitions[index].partition], partitions[index].leaderEpoch != .none,
                 before.leaderEpoch > partitions[index].leaderEpoch
             else { continue }
             partitions[index].leader = before.leader

@@ -3,20 +3,20 @@
 package import Reactor
 
 extension BlockingQueue {
-    /// Returns the next value, or nil at the end of the stream and in a cancelled task.
+    /// Returns the next value, or nil if the stream has ended or the task is canceled.
     package func next() async throws(Failure) -> Value? {
         while true {
             await withTaskCancellationHandler {
                 await withCheckedContinuation { (continuation: CheckedContinuation<Void, Never>) in
                     whenReady { continuation.resume() }
-                    // `onCancel` finds no waiter if the task was cancelled before.
+                    // If the task was already canceled, `onCancel` ran before the waiter was registered.
                     if Task.isCancelled { wake() }
                 }
             } onCancel: {
                 wake()
             }
             if Task.isCancelled { return nil }
-            // There is no result if the loop has removed the value before this task ran.
+            // The event loop may have removed the value before this task resumed.
             if let result = takeFirst() { return try result.get() }
         }
     }

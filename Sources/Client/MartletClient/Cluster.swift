@@ -1,7 +1,7 @@
-// The client as a library for Swift programs: `import MartletClient`. It works with Martlet and with Apache Kafka.
+// The entry point of the `MartletClient` Swift library, which works with both Martlet and Apache Kafka.
 //
-// The client works with callbacks on one event loop, which has a thread of its own. This module offers them as `async`
-// calls, which any task may make. Producing is in `ClusterProducer`, consuming in `ClusterRecords` and `GroupMember`.
+// The underlying client uses callbacks on a dedicated event-loop thread. This module wraps them in `async` methods that
+// any task may call. See `ClusterProducer` for producing, and `ClusterRecords` and `GroupMember` for consuming.
 
 import Basics
 import ClientCore
@@ -15,12 +15,13 @@ import Security
 public struct ClusterError: Error, Hashable, Sendable, CustomStringConvertible {
     /// A human-readable message.
     public let description: String
-    /// The protocol's error code if a broker returned one: 3 for an unknown topic, 36 for a topic that exists already.
+    /// The Kafka error code, if a broker returned one. For example, 3 is UNKNOWN_TOPIC_OR_PARTITION and 36 is
+    /// TOPIC_ALREADY_EXISTS.
     public let code: Int?
 
     init(_ error: ClientError) {
         description = "\(error)"
-        if case .refused(let refusal, _) = error { code = Int(refusal.rawValue) } else { code = nil }
+        if case .refused(let errorCode, _) = error { code = Int(errorCode.rawValue) } else { code = nil }
     }
 
     init(_ description: String) {
@@ -29,7 +30,7 @@ public struct ClusterError: Error, Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// A topic as the cluster describes it.
+/// A topic's name, partition count and replication factor.
 public struct TopicDescription: Hashable, Sendable {
     public let name: String
     public let partitionCount: Int
@@ -38,17 +39,16 @@ public struct TopicDescription: Hashable, Sendable {
 
 /// A connection to a cluster. It closes when its last reference is released.
 public final class Cluster: Sendable {
-    private let real: RealEnvironment
+    private let runtime: RealEnvironment
     let loop: any EventLoop
     let client: Confined<ClusterClient>
     private let timeout: Duration
 
-    /// Makes a client of the cluster that `bootstrap` names: a list of `host:port`, separated by commas. The client
-    /// connects with the first request. Throws if the list is invalid, or if the system has no threads or file
-    /// descriptors left.
+    /// Creates a client from `bootstrap`, a comma-separated list of `host:port` addresses. The client connects on the
+    /// first request. Throws if the list is invalid, or if the system is out of threads or file descriptors.
     ///
-    /// - Parameter timeout: limit of each administrative operation and metadata request.
-    /// - Parameter security: properties of Kafka's clients or of librdkafka, such as `["security.protocol": "SSL",
+    /// - Parameter timeout: The timeout for each admin operation and metadata request.
+    /// - Parameter security: Kafka client or librdkafka properties, such as `["security.protocol": "SSL",
     ///   "ssl.ca.location": "ca.pem"]`.
     public init(
         bootstrap: String, clientId: String = "martlet", timeout: Duration = .seconds(10),
@@ -57,30 +57,29 @@ public final class Cluster: Sendable {
         do {
             var settings = ClientSettings(bootstrap: try ClientSettings.addresses(bootstrap))
             settings.channel.clientId = clientId
-            real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
+            runtime = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
             client = Confined(
-                try SecurityProperties.secured(real.environment, properties: security), settings: settings)
+                try SecurityProperties.secured(runtime.environment, properties: security), settings: settings)
         } catch {
             throw ClusterError("\(error)")
         }
-        real.start()
-        loop = real.environment.loops[0]
+        runtime.start()
+        loop = runtime.environment.loops[0]
         self.timeout = timeout
     }
 
-    deinit { real.stop() }
+    deinit { runtime.stop() }
 
     /// Closes all connections. Requests in flight fail.
     public func close() { client.close() }
 
-    /// Runs `body` inside the event loop and returns the result that `body` passes to its last argument.
+    /// Runs an admin operation on the event loop and awaits its result.
     func request<Value: Sendable>(
         _ body: @escaping @Sendable (Admin, @escaping ResultHandler<Value>) -> Void
     ) async throws(ClusterError) -> Value {
         try await loop.result { [client, timeout] done in body(Admin(client.value, timeout: timeout), done) }
     }
 
-    /// Makes a producer on this connection.
     func makeProducer(_ settings: ProducerSettings) async -> Confined<Producer> {
         await loop.value { [client] done in
             done(Confined(Producer(client.value, settings: settings), to: client.confinement))
@@ -99,8 +98,8 @@ public final class Cluster: Sendable {
         }
     }
 
-    /// Creates a topic. The broker's defaults replace a count that is nil. If the topic exists already, the call throws
-    /// code 36, or changes nothing if `ifNotExists` is true.
+    /// Creates a topic. A nil partition count or replication factor selects the broker's default. If the topic already
+    /// exists, throws error code 36 (TOPIC_ALREADY_EXISTS) unless `ifNotExists` is true.
     public func createTopic(
         _ name: String, partitions: Int? = nil, replicationFactor: Int? = nil, configuration: [String: String] = [:],
         ifNotExists: Bool = false
@@ -125,12 +124,12 @@ public final class Cluster: Sendable {
 }
 
 extension Confinement {
-    /// Runs `body` inside the event loop, and returns what it passes to its argument, which it must call once.
+    /// Runs `body` on the event loop and awaits its completion handler, which `body` must call exactly once.
     func value<Value: Sendable>(_ body: @escaping @Sendable (@escaping (Value) -> Void) -> Void) async -> Value {
         await withCheckedContinuation { continuation in post { body { continuation.resume(returning: $0) } } }
     }
 
-    /// Runs an operation inside the event loop, and returns its value or throws its error.
+    /// Runs an operation on the event loop, and returns its value or throws its error.
     func result<Value: Sendable>(
         _ body: @escaping @Sendable (@escaping ResultHandler<Value>) -> Void
     ) async throws(ClusterError) -> Value { try await value(body).mapError(ClusterError.init).get() }

@@ -1,5 +1,5 @@
-// Writing records from Swift programs. One producer serves any number of tasks and topics. It collects the records of
-// all tasks into batches, so that each `send` may wait for its own record at little cost.
+// The async producer API. One producer serves any number of tasks and topics. It batches records across tasks, so
+// awaiting each `send` individually is cheap.
 
 import Basics
 import Bytes
@@ -15,7 +15,7 @@ public struct OutgoingRecord: Sendable {
     /// Nil makes the record a tombstone.
     public var value: [UInt8]?
     public var headers: [(name: String, value: [UInt8]?)]
-    /// Milliseconds since 1970. If nil, the producer takes the time of `send`.
+    /// Milliseconds since the Unix epoch. If nil, defaults to the time of the `send` call.
     public var timestamp: Int64?
 
     public init(
@@ -29,7 +29,7 @@ public struct OutgoingRecord: Sendable {
         self.timestamp = timestamp
     }
 
-    /// Makes a record whose key and value are texts.
+    /// Creates a record with a UTF-8 key and value.
     public init(key: String? = nil, text: String) {
         self.init(key: key.map { Array($0.utf8) }, value: Array(text.utf8))
     }
@@ -47,21 +47,21 @@ public struct OutgoingRecord: Sendable {
 public struct RecordPosition: Hashable, Sendable {
     public let topic: String
     public let partition: Int
-    /// -1 if the broker returned no offset: without acknowledgements, or for a batch that it had stored before.
+    /// -1 if the broker returned no offset, which happens without acknowledgements or for a duplicate batch.
     public let offset: Int64
 }
 
-/// How a producer writes.
+/// Producer settings.
 public struct ProducerOptions: Sendable {
     public enum Acknowledgement: Int16, Sendable { case none = 0, leader = 1, all = -1 }
     public enum Compression: Int, Sendable { case none = 0, gzip, snappy, lz4, zstd }
 
-    /// Replicas that must have a record before it counts as written.
+    /// The replicas that must acknowledge a record before `send` succeeds (Kafka's `acks`).
     public var acknowledgement = Acknowledgement.all
     public var compression = Compression.none
-    /// Limit of a batch before compression.
+    /// The maximum batch size before compression.
     public var batchBytes = 256 << 10
-    /// Time that the producer waits for more records before it sends a batch that is not full.
+    /// How long a partial batch waits for more records.
     public var linger = Duration.milliseconds(5)
     /// Time after which `send` fails if the record is not stored.
     public var deliveryTimeout = Duration.seconds(120)
@@ -80,7 +80,7 @@ public struct ProducerOptions: Sendable {
 }
 
 extension Cluster {
-    /// Makes a producer on this connection.
+    /// Creates a producer on this connection.
     public func producer(_ options: ProducerOptions = ProducerOptions()) async -> ClusterProducer {
         ClusterProducer(self, producer: await makeProducer(options.settings))
     }
@@ -96,16 +96,16 @@ public final class ClusterProducer: Sendable {
         self.producer = producer
     }
 
-    /// Writes a record and returns when it is stored as `acknowledgement` requires. While the producer's memory is
-    /// full, the call waits.
+    /// Sends a record and returns once it is acknowledged as `acknowledgement` requires. Suspends while the producer's
+    /// buffer is full.
     @discardableResult
     public func send(_ record: OutgoingRecord, to topic: String) async throws(ClusterError) -> RecordPosition {
         try await send([record], to: topic)[0]
     }
 
-    /// Writes records in order and returns when all are stored. The positions are in the order of storing; within one
-    /// partition that is the order of the records. Throws the first error; some of the records may be stored
-    /// nevertheless.
+    /// Sends records in order and returns once all are stored. The positions are in acknowledgement order, which
+    /// matches the input order within each partition. Throws the first error, in which case some records may still have
+    /// been stored.
     @discardableResult
     public func send(_ records: [OutgoingRecord], to topic: String) async throws(ClusterError) -> [RecordPosition] {
         guard !records.isEmpty else { return [] }
@@ -133,15 +133,15 @@ public final class ClusterProducer: Sendable {
     }
 }
 
-/// Collects the results of the records of one call. Owner: the event loop.
+/// Collects the delivery results of one `send` call. Owner: the event loop.
 private final class DeliveryCollector {
     private var positions: [RecordPosition] = []
-    private var missing: Int
+    private var remaining: Int
     private var error: ClientError?
     private let done: ResultHandler<[RecordPosition]>
 
     init(_ count: Int, done: @escaping ResultHandler<[RecordPosition]>) {
-        missing = count
+        remaining = count
         self.done = done
     }
 
@@ -153,8 +153,8 @@ private final class DeliveryCollector {
                     topic: delivery.topic, partition: Int(delivery.partition), offset: delivery.offset.rawValue))
         case .failure(let failure): if error == nil { error = failure }
         }
-        missing -= 1
-        guard missing == 0 else { return }
+        remaining -= 1
+        guard remaining == 0 else { return }
         done(error.map { .failure($0) } ?? .success(positions))
     }
 }

@@ -1,7 +1,7 @@
-// Reading records from Swift programs, as an asynchronous sequence.
+// The async API for consuming a topic without a group.
 //
-// The event loop fetches ahead of the task that reads, up to the memory limit of the consumer. A slow task stops only
-// the fetching. The task decompresses the batches. `Subscription` connects the loop and the task.
+// The event loop prefetches up to the consumer's buffer limit, so a slow task only pauses fetching. Batches are
+// decompressed on the consuming task. `Subscription` connects the event loop and the task.
 
 import Basics
 import Bytes
@@ -9,7 +9,7 @@ import ClientCore
 import Reactor
 import Records
 
-/// A record that was read.
+/// A consumed record.
 public struct IncomingRecord: Sendable {
     public let topic: String
     public let partition: Int
@@ -23,7 +23,7 @@ public struct IncomingRecord: Sendable {
     /// Records how far the reading task has processed the partition, for the commits of a group member.
     let progress: ReadingProgress?
 
-    /// The value as text, with ill-formed parts replaced. Nil for a tombstone.
+    /// The value decoded as UTF-8, with invalid sequences replaced. Nil for a tombstone.
     public var text: String? { value.map { String(decoding: $0, as: UTF8.self) } }
 }
 
@@ -55,10 +55,10 @@ public enum StartingPoint: Sendable {
 }
 
 extension Cluster {
-    /// Reads a topic: all partitions, or those in `partitions`, in order within each partition.
+    /// Consumes a topic's `partitions`, or all partitions if nil. Records are ordered within each partition.
     ///
-    /// - Parameter stopsAtEnd: ends after the records that exist now, instead of waiting for more.
-    /// - Parameter committedOnly: leaves out records of aborted and of open transactions.
+    /// - Parameter stopsAtEnd: Whether to stop at the current end offsets instead of waiting for new records.
+    /// - Parameter committedOnly: Whether to exclude records of aborted and open transactions.
     public func records(
         of topic: String, partitions: [Int]? = nil, from start: StartingPoint = .beginning, stopsAtEnd: Bool = false,
         committedOnly: Bool = false
@@ -68,7 +68,7 @@ extension Cluster {
             TopicPartition(topic, $0)
         }
         let specs = chosen.with([.end, start.offsetSpec ?? .start])
-        let found: [FoundOffset] = try await request {
+        let found: [OffsetLookupResult] = try await request {
             $0.listOffsets(specs, readsCommitted: committedOnly, completion: $1)
         }
         if let error = found.lazy.compactMap(\.error).first { throw ClusterError(error) }
@@ -87,8 +87,8 @@ extension Cluster {
     }
 }
 
-/// The records of a subscription. One task at a time may read them. A new loop continues after the last record of the
-/// previous loop.
+/// An async sequence of records. Only one task may iterate at a time. A new `for await` loop resumes after the last
+/// record of the previous loop.
 public struct ClusterRecords: AsyncSequence, Sendable {
     public typealias Element = IncomingRecord
     public typealias Failure = ClusterError
@@ -101,27 +101,27 @@ public struct ClusterRecords: AsyncSequence, Sendable {
 
     public struct AsyncIterator: AsyncIteratorProtocol {
         private let subscription: Subscription
-        private let reading: RecordLoopCursor
+        private let cursor: RecordLoopCursor
         private var stop: Offset?
 
         init(_ subscription: Subscription) {
             self.subscription = subscription
-            reading = RecordLoopCursor(
+            cursor = RecordLoopCursor(
                 release: { records, _ in subscription.release(records) },
                 putBack: { records in subscription.inbox.put(records, before: { _ in true }) })
         }
 
-        /// Returns the next record, or nil after the last one and when the task was cancelled. Throws when a partition
-        /// cannot be read any more.
+        /// Returns the next record, or nil if the sequence has ended or the task is canceled. Throws if a partition can
+        /// no longer be read.
         public mutating func next() async throws(ClusterError) -> IncomingRecord? {
             while !Task.isCancelled {
-                if let record = try reading.next(below: stop) {
-                    reading.finish()
+                if let record = try cursor.next(below: stop) {
+                    cursor.finish()
                     return record
                 }
                 guard let fetched = try await subscription.inbox.next() else { return nil }
                 stop = subscription.stop(of: fetched.partition)
-                reading.begin(fetched)
+                cursor.begin(fetched)
             }
             return nil
         }

@@ -1,9 +1,8 @@
-// Reading as a member of a group, from Swift programs: an asynchronous sequence of records and of changes of the
-// assignment.
+// The async consumer group API: a sequence of records and assignment changes.
 //
-// A record counts as processed when the task requests the next element, so when the loop's body has completed. If
-// `break`, an error or cancellation leaves the loop, its last record does not count, and the next loop begins with it.
-// The member commits at an interval, by `commit()`, or both.
+// A record is considered processed when the task requests the next element, that is, when the loop body completes. If
+// the loop exits through `break`, an error or cancellation, its last record remains unprocessed and the next loop
+// starts with it. Offsets are committed periodically, through `commit()`, or both.
 
 import Basics
 import ClientCore
@@ -19,7 +18,7 @@ public struct GroupOptions: Sendable {
     public enum GroupProtocol: Sendable {
         /// The classic protocol, in which one member computes the assignment.
         case classic
-        /// The protocol `consumer` (KIP-848), in which the broker computes the assignment.
+        /// The `consumer` protocol (KIP-848), in which the broker computes the assignment.
         case broker
     }
 
@@ -33,16 +32,17 @@ public struct GroupOptions: Sendable {
 
     public var groupProtocol = GroupProtocol.classic
     public var offsetReset = OffsetReset.latest
-    /// The name of a static member. It may be absent for the session timeout without a rebalance (KIP-345).
+    /// The group instance ID for static membership (KIP-345). A static member may be offline for up to the session
+    /// timeout without triggering a rebalance.
     public var instanceId: String?
-    /// If nil, only `commit()` commits.
+    /// The auto-commit interval. If nil, offsets are committed only by `commit()`.
     public var commitInterval: Duration? = .seconds(5)
     public var sessionTimeout = Duration.seconds(45)
     public var heartbeatInterval = Duration.seconds(3)
-    /// Time that a rebalance waits for this member. The body of a loop may take half of it before the partition goes to
-    /// another member; in classic groups also no more than half of `sessionTimeout`.
+    /// How long a rebalance waits for this member. A loop body may run for half of this time before its partition is
+    /// reassigned. In classic groups, that limit is also capped at half of `sessionTimeout`.
     public var rebalanceTimeout = Duration.seconds(300)
-    /// Leaves out records of aborted and of open transactions.
+    /// Whether to exclude records of aborted and open transactions.
     public var committedOnly = false
 
     /// The old name of `GroupProtocol`.
@@ -84,13 +84,13 @@ public struct PartitionName: Hashable, Sendable {
     var name: TopicPartition { TopicPartition(topic, Int32(clamping: partition)) }
 }
 
-/// An event of a group member. The member must handle its events in the order in which they arrive.
+/// A record or assignment change. Events must be handled in the order they arrive.
 public enum GroupEvent: Sendable {
     case record(IncomingRecord)
-    /// The member begins to read these partitions.
+    /// These partitions were assigned to the member.
     case assigned([PartitionName])
-    /// The member has stopped reading these partitions. If `isLost` is true, other members may have read them for some
-    /// time, and this member cannot commit their offsets.
+    /// These partitions were revoked. If `isLost` is true, other members may already be consuming them, and this member
+    /// cannot commit their offsets.
     case revoked([PartitionName], isLost: Bool)
 }
 
@@ -126,7 +126,7 @@ public final class GroupMember: AsyncSequence, Sendable {
     public typealias Element = GroupEvent
     public typealias Failure = ClusterError
 
-    /// What the event loop passes to the reading task.
+    /// A message from the event loop to the consuming task.
     private enum Item: Sendable {
         case records(FetchedRecords)
         case assigned([PartitionName])
@@ -141,10 +141,10 @@ public final class GroupMember: AsyncSequence, Sendable {
 
     private let cluster: Cluster
     private let consumer: Confined<GroupConsumer>
-    /// Changes of the assignment go before records, so that the task learns of a change before it has read all fetched
+    /// Assignment changes are queued ahead of records, so that the task sees them without first draining the prefetched
     /// records.
     private let inbox = BlockingQueue<Item, ClusterError>()
-    /// The number of changes in the inbox.
+    /// The number of assignment changes in the inbox.
     private let changeCount = Atomic<Int>(0)
 
     private init(_ cluster: Cluster, consumer: Confined<GroupConsumer>) {
@@ -171,12 +171,12 @@ public final class GroupMember: AsyncSequence, Sendable {
     private func handleEvent(_ event: GroupConsumer.Event) {
         switch event {
         case .records(let records): inbox.put(.records(records))
-        case .assigned(let begun): putChange(.assigned(begun.map { PartitionName($0.partition) }))
-        case .revoking: releaseWithdrawn()
+        case .assigned(let started): putChange(.assigned(started.map { PartitionName($0.partition) }))
+        case .revoking: releaseInvalidated()
         case .revoked(let partitions, let isLost):
-            releaseWithdrawn()
+            releaseInvalidated()
             putChange(.revoked(partitions.map { PartitionName($0) }, isLost: isLost))
-        case .failed(let error): inbox.end(ClusterError(error))
+        case .failed(let error): inbox.finish(ClusterError(error))
         case .end, .committed, .commitFailed: break
         }
     }
@@ -186,14 +186,14 @@ public final class GroupMember: AsyncSequence, Sendable {
         changeCount.add(1, ordering: .releasing)
     }
 
-    /// Releases fetched records that were withdrawn before the task began to read them. Must run inside the event loop.
-    private func releaseWithdrawn() {
-        for item in inbox.remove(where: { $0.records?.progress?.isWithdrawn ?? false }) {
+    /// Releases queued records that a seek or revocation invalidated. Must run on the event loop.
+    private func releaseInvalidated() {
+        for item in inbox.remove(where: { $0.records?.progress?.isInvalidated ?? false }) {
             if let records = item.records { consumer.value.release(records, isFinished: false) }
         }
     }
 
-    fileprivate var hasChanged: Bool { changeCount.load(ordering: .acquiring) > 0 }
+    fileprivate var hasPendingAssignmentChange: Bool { changeCount.load(ordering: .acquiring) > 0 }
 
     fileprivate func deliverChange(_ event: GroupEvent) -> GroupEvent {
         changeCount.subtract(1, ordering: .relaxed)
@@ -208,26 +208,28 @@ public final class GroupMember: AsyncSequence, Sendable {
     /// Puts the records that a loop has not read back into the inbox, for the next loop.
     fileprivate func putBack(_ records: FetchedRecords) {
         inbox.put(.records(records), before: { $0.records != nil })
-        // The loop withdraws records and releases them from the inbox. It misses these if it withdrew them just before
-        // `put`.
-        if records.progress?.isWithdrawn ?? false { cluster.loop.post { self.releaseWithdrawn() } }
+        // The event loop removes invalidated records from the inbox, but misses these if it invalidated them just
+        // before `put`.
+        if records.progress?.isInvalidated ?? false { cluster.loop.post { self.releaseInvalidated() } }
     }
 
     // MARK: Control
 
-    /// Commits the offsets of all processed records. Throws code 25 or 22 when the group has removed this member.
+    /// Commits the offsets of all processed records. Throws error code 25 (UNKNOWN_MEMBER_ID) or 22
+    /// (ILLEGAL_GENERATION) if the group has removed this member.
     public func commit() async throws(ClusterError) {
         // Fail the commit while a partition loss is still in the inbox, because the caller believes that it owns those
         // partitions.
         try await commit { _, inbox in !inbox.contains(where: \.isLoss) }
     }
 
-    /// Marks `record` and all earlier records of its partition as processed, and commits. The body of a loop may commit
-    /// its own record so, and then `break`. Throws code 25 or 22 when the partition no longer belongs to this member.
+    /// Marks `record` and all earlier records in its partition as processed, and commits. Use this to commit the
+    /// current record before a `break`. Throws error code 25 (UNKNOWN_MEMBER_ID) or 22 (ILLEGAL_GENERATION) if this
+    /// member no longer owns the partition.
     public func commit(through record: IncomingRecord) async throws(ClusterError) {
         record.progress?.finish(upTo: Offset(record.offset) + 1)
         let partition = PartitionName(record.topic, record.partition).name
-        try await commit { consumer, _ in consumer.hasKept(partition, since: record.progress) }
+        try await commit { consumer, _ in consumer.hasOwned(partition, since: record.progress) }
     }
 
     private func commit(
@@ -239,34 +241,34 @@ public final class GroupMember: AsyncSequence, Sendable {
         }
     }
 
-    /// Commits the processed records as a part of the transaction of `producer`.
+    /// Adds the processed offsets to the producer's transaction.
     func commit(in producer: Confined<Producer>, through record: IncomingRecord?) async throws(ClusterError) {
         if let record { record.progress?.finish(upTo: Offset(record.offset) + 1) }
         try await cluster.loop.result { [consumer, inbox] (done: @escaping ResultHandler<Void>) in
             // If the body takes too long, the member loses its partition, and another member reads the record again.
-            let isKept =
+            let isOwned =
                 record.map { record in
-                    consumer.value.hasKept(PartitionName(record.topic, record.partition).name, since: record.progress)
+                    consumer.value.hasOwned(PartitionName(record.topic, record.partition).name, since: record.progress)
                 } ?? true
-            guard isKept, !inbox.contains(where: \.isLoss) else { return done(.failure(GroupMember.lostPartitions)) }
+            guard isOwned, !inbox.contains(where: \.isLoss) else { return done(.failure(GroupMember.lostPartitions)) }
             consumer.value.commit(in: producer.value, completion: done)
         }
     }
 
-    /// Handles the end of the transaction with offsets of this member. After an abort their records arrive again.
+    /// Handles the end of a transaction that included this member's offsets. After an abort, the records are
+    /// redelivered.
     func endTransaction(isCommitted: Bool) async {
         await cluster.loop.value { [self] done in
             consumer.value.endTransaction(isCommitted: isCommitted)
-            if !isCommitted { releaseWithdrawn() }
+            if !isCommitted { releaseInvalidated() }
             done(())
         }
     }
 
-    /// Stops fetching from a partition, which stays assigned to this member. Records that were fetched before still
-    /// arrive.
+    /// Pauses fetching from a partition, which stays assigned to this member. Prefetched records are still delivered.
     public func pause(_ partition: PartitionName) { setFetching(partition, isPaused: true) }
 
-    /// Continues to fetch from a paused partition.
+    /// Resumes fetching from a paused partition.
     public func resume(_ partition: PartitionName) { setFetching(partition, isPaused: false) }
 
     /// The old form of `pause(_:)` and `resume(_:)`.
@@ -278,11 +280,11 @@ public final class GroupMember: AsyncSequence, Sendable {
         cluster.loop.post { consumer.value.setPaused(partition.name, isPaused: isPaused) }
     }
 
-    /// Continues at another offset of a partition. Records that were fetched before do not arrive any more.
+    /// Seeks to an offset in a partition and discards its prefetched records.
     public func seek(_ partition: PartitionName, to offset: Int64) async {
         await cluster.loop.value { [self] done in
             consumer.value.seek(partition.name, to: Offset(offset))
-            releaseWithdrawn()
+            releaseInvalidated()
             done(())
         }
     }
@@ -292,18 +294,18 @@ public final class GroupMember: AsyncSequence, Sendable {
         let consumer = consumer
         let loop = cluster.loop
         await loop.value { done in consumer.value.close(deadline: loop.now + .seconds(10)) { done(()) } }
-        inbox.end(dropsRest: true)
+        inbox.finish(discardingPending: true)
     }
 
     public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(self) }
 
     public struct AsyncIterator: AsyncIteratorProtocol {
         private let member: GroupMember
-        private let reading: RecordLoopCursor
+        private let cursor: RecordLoopCursor
 
         init(_ member: GroupMember) {
             self.member = member
-            reading = RecordLoopCursor(
+            cursor = RecordLoopCursor(
                 release: { records, isFinished in member.release(records, isFinished: isFinished) },
                 putBack: { records in member.putBack(records) })
         }
@@ -313,12 +315,12 @@ public final class GroupMember: AsyncSequence, Sendable {
         public mutating func next() async throws(ClusterError) -> GroupEvent? {
             // A canceled task may not have finished the loop body, so don't mark its record as processed.
             guard !Task.isCancelled else { return nil }
-            reading.finish()
+            cursor.finish()
             while true {
-                if !member.hasChanged, let record = try reading.next() { return .record(record) }
+                if !member.hasPendingAssignmentChange, let record = try cursor.next() { return .record(record) }
                 switch try await member.inbox.next() {
                 case nil: return nil
-                case .records(let records)?: reading.begin(records)
+                case .records(let records)?: cursor.begin(records)
                 case .assigned(let partitions)?: return member.deliverChange(.assigned(partitions))
                 case .revoked(let partitions, let isLost)?:
                     return member.deliverChange(.revoked(partitions, isLost: isLost))

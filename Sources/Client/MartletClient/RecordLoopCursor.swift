@@ -1,5 +1,5 @@
 // Iterates over fetched records for one `for await` loop. If the loop exits early, the remaining records return to the
-// inbox for the next loop, or are released if a seek or revocation withdrew them.
+// inbox for the next loop, or are released if a seek or revocation invalidated them.
 
 import Basics
 import ClientCore
@@ -8,7 +8,7 @@ import Records
 final class RecordLoopCursor {
     private var fetched: FetchedRecords?
     private var iterator: FetchedRecordIterator?
-    /// The offset after the record that the loop's body handles.
+    /// The offset after the record currently being processed.
     private var nextOffset: Offset?
     private let release: (FetchedRecords, _ isFinished: Bool) -> Void
     /// Puts the rest of the records back into the inbox.
@@ -23,7 +23,7 @@ final class RecordLoopCursor {
 
     deinit {
         guard let fetched else { return }
-        if fetched.progress?.isWithdrawn ?? false { release(fetched, false) } else { putBack(fetched) }
+        if fetched.progress?.isInvalidated ?? false { release(fetched, false) } else { putBack(fetched) }
     }
 
     func begin(_ records: FetchedRecords) {
@@ -42,19 +42,19 @@ final class RecordLoopCursor {
         self.nextOffset = nil
     }
 
-    /// Returns the next record below `end`, or nil after the last one and when the records were withdrawn.
+    /// Returns the next record below `end`, or nil if the records are exhausted or invalidated.
     func next(below end: Offset? = nil) throws(ClusterError) -> IncomingRecord? {
         guard let records = fetched else { return nil }
-        let isWithdrawn = records.progress?.isWithdrawn ?? false
+        let isInvalidated = records.progress?.isInvalidated ?? false
         let found: Record?
         do throws(FetchedRecordsError) {
-            found = isWithdrawn ? nil : try iterator?.next()
+            found = isInvalidated ? nil : try iterator?.next()
         } catch {
             throw ClusterError("\(error)")
         }
         guard let found, end.map({ found.offset < $0 }) ?? true else {
             fetched = nil
-            release(records, !isWithdrawn)
+            release(records, !isInvalidated)
             return nil
         }
         nextOffset = found.offset + 1

@@ -1,7 +1,7 @@
-// Working in a share group, from Swift programs: an asynchronous sequence of records that no other member has.
+// The async share group API: a sequence of records acquired exclusively by this member.
 //
-// A record is accepted when the task requests the next element, so when the loop's body has completed. If `break`, an
-// error or cancellation leaves the loop, its last record is released: this member or another one gets it again.
+// A record is accepted when the task requests the next element, that is, when the loop body completes. If the loop
+// exits through `break`, an error or cancellation, its last record is released for redelivery to any member.
 
 import Basics
 import ClientCore
@@ -9,14 +9,15 @@ import Environment
 import Reactor
 import Synchronization
 
-/// Settings of a member of a share group.
+/// Share group member settings.
 public struct ShareOptions: Sendable {
     /// The maximum number of records that the member holds at once. Other members get the rest.
     public var recordLimit = 500
-    /// The member renews the locks of its records for this time. Then other members get them, in case the task hangs.
+    /// How long the member keeps renewing a record's lock. After that, the record is redelivered, in case the task has
+    /// hung.
     public var holdLimit = Duration.seconds(3600)
-    /// Accepts a record when the loop's body has completed. If false, `acknowledge` must be called for each record, by
-    /// any task: for work on several records at once.
+    /// Whether to accept a record automatically when the loop body completes. Set to false to process records
+    /// concurrently, and call `acknowledge` for each one from any task.
     public var acceptsFinished = true
 
     public init() {}
@@ -30,8 +31,8 @@ public struct SharedRecord: Sendable {
     let delivery: Int
     let lock: RecordLock
 
-    /// Whether the lock of the record has ended, so that other members may have it. Its acknowledgement has no effect
-    /// then.
+    /// Whether the record's lock was lost. If so, another member may have acquired the record, and acknowledging it has
+    /// no effect.
     public var isLost: Bool { lock.isLost }
 }
 
@@ -54,13 +55,13 @@ public enum Acknowledgement: Sendable {
 }
 
 extension Cluster {
-    /// Joins a share group (KIP-932), whose members share the records of `topics` one by one.
+    /// Joins a share group (KIP-932), which distributes the individual records of `topics` among its members.
     public func share(_ group: String, topics: [String], _ options: ShareOptions = ShareOptions()) async -> ShareMember
     {
         var settings = ShareConsumerSettings(group: group, topics: topics)
         settings.maxRecords = max(1, options.recordLimit)
-        settings.isExact = true
-        settings.maxHold = options.holdLimit
+        settings.usesRecordLimitMode = true
+        settings.maxLockDuration = options.holdLimit
         return await loop.value { [self, settings] done in
             let consumer = ShareConsumer(client.value, settings: settings)
             let member = ShareMember(
@@ -81,7 +82,7 @@ public final class ShareMember: AsyncSequence, Sendable {
     private let consumer: Confined<ShareConsumer>
     private let acceptsFinished: Bool
     private let inbox = BlockingQueue<AcquiredRecords, ClusterError>()
-    /// Records of the last delivery that no loop has taken.
+    /// Records from the last delivery that have not been iterated yet.
     private let unread = Mutex<ArraySlice<SharedRecord>>([])
 
     init(_ cluster: Cluster, consumer: Confined<ShareConsumer>, acceptsFinished: Bool) {
@@ -99,15 +100,15 @@ public final class ShareMember: AsyncSequence, Sendable {
     fileprivate func handleEvent(_ event: ShareConsumer.Event) {
         switch event {
         case .records(let records): inbox.put(records)
-        case .failed(let error): inbox.end(ClusterError(error))
+        case .failed(let error): inbox.finish(ClusterError(error))
         case .assigned, .rejected, .lost, .retrying: break
         }
     }
 
     // MARK: Records
 
-    /// Acknowledges a record. The next fetch sends the acknowledgement to the broker, or `commit()`. Only the first
-    /// call for a record counts.
+    /// Acknowledges a record. The acknowledgement is sent with the next fetch or `commit()`. Only the first call for a
+    /// record has any effect.
     public func acknowledge(_ record: SharedRecord, _ acknowledgement: Acknowledgement = .accept) {
         acknowledge(record.delivery, offsets: record.record.offset...record.record.offset, type: acknowledgement.type)
     }
@@ -117,8 +118,8 @@ public final class ShareMember: AsyncSequence, Sendable {
         cluster.loop.post { consumer.value.acknowledge(delivery, offsets: offsets, type: type) }
     }
 
-    /// Sends all acknowledgements, and waits until the brokers have stored them. Throws if one has not: then a member
-    /// gets the record again.
+    /// Flushes all acknowledgements and waits until the brokers have persisted them. Throws if one was not persisted,
+    /// in which case the record is redelivered.
     public func commit() async throws(ClusterError) {
         try await cluster.loop.result { [consumer] done in consumer.value.commit(completion: done) }
     }
@@ -128,11 +129,11 @@ public final class ShareMember: AsyncSequence, Sendable {
         let consumer = consumer
         let loop = cluster.loop
         await loop.value { done in consumer.value.close(deadline: loop.now + .seconds(10)) { _ in done(()) } }
-        inbox.end(dropsRest: true)
+        inbox.finish(discardingPending: true)
         unread.withLock { $0 = [] }
     }
 
-    /// Returns the next record whose lock has not ended.
+    /// Returns the next record whose lock is still held.
     fileprivate func nextRecord() async throws(ClusterError) -> SharedRecord? {
         while true {
             let next = unread.withLock { $0.popFirst() }
@@ -144,7 +145,7 @@ public final class ShareMember: AsyncSequence, Sendable {
             let content = records.read()
             for gap in content.gaps { acknowledge(records.id, offsets: gap, type: .gap) }
             // Reject corrupt records, since no member can read them.
-            for damage in content.damage { acknowledge(records.id, offsets: damage.offsets, type: .reject) }
+            for corrupt in content.corruptRanges { acknowledge(records.id, offsets: corrupt.offsets, type: .reject) }
             let items = content.items.map { item in
                 SharedRecord(
                     record: IncomingRecord(item.record, of: records.partition, progress: nil),
@@ -157,7 +158,7 @@ public final class ShareMember: AsyncSequence, Sendable {
     public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(self) }
 
     public struct AsyncIterator: AsyncIteratorProtocol {
-        /// The record that the body of the loop works on. The end of the loop releases it.
+        /// Holds the record being processed, and releases it if the loop exits early.
         private final class Current {
             let member: ShareMember
             var record: SharedRecord?

@@ -1,12 +1,12 @@
-// Connects a consumer by assignment on the event loop with the task that reads. The consumer closes when the last
-// reference to the subscription is released.
+// Connects a manually assigned `Consumer` on the event loop to the consuming task. The consumer closes when the
+// subscription is deallocated.
 
 import Basics
 import ClientCore
 import Reactor
 import Synchronization
 
-/// A partition with the offset where reading begins, and the offset where it stops, if it does.
+/// A partition with its start offset and optional exclusive stop offset.
 struct Assignment: Sendable {
     var partition: TopicPartition
     var from: Offset
@@ -27,7 +27,7 @@ final class Subscription: Sendable {
         unfinished = Mutex(Set(assignment.map(\.partition)))
         stops = Dictionary(assignment.compactMap { item in item.stop.map { (item.partition, $0) } }) { first, _ in first
         }
-        if assignment.isEmpty { inbox.end() }
+        if assignment.isEmpty { inbox.finish() }
     }
 
     static func begin(
@@ -55,7 +55,7 @@ final class Subscription: Sendable {
             if let stop = stops[records.partition], records.next >= stop { finish(records.partition) }
         case .end(let partition, _): if stops[partition] != nil { finish(partition) }
         case .reset: break
-        case .failed(_, let error): inbox.end(ClusterError(error))
+        case .failed(_, let error): inbox.finish(ClusterError(error))
         }
     }
 
@@ -64,7 +64,7 @@ final class Subscription: Sendable {
             partitions.remove(partition)
             return partitions.isEmpty
         }
-        if isLast { inbox.end() }
+        if isLast { inbox.finish() }
     }
 
     func release(_ records: FetchedRecords) {

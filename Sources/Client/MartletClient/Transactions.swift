@@ -1,5 +1,4 @@
-// Transactions from Swift programs: records of several topics, and offsets of a group, are committed together or not at
-// all.
+// The async transaction API, which atomically commits records to several topics together with consumer group offsets.
 
 import Basics
 import ClientCore
@@ -7,11 +6,10 @@ import Environment
 import Synchronization
 
 extension Cluster {
-    /// Makes a producer whose records belong to transactions. It takes over `transactionalId`: the brokers reject an
-    /// older producer with this id, and abort its open transaction. So each copy of a program needs an id of its own,
-    /// which it keeps over restarts.
+    /// Creates a transactional producer. Any older producer with the same `transactionalId` is fenced, and its open
+    /// transaction is aborted. Each application instance therefore needs its own ID that is stable across restarts.
     ///
-    /// - Parameter timeout: time after which the cluster aborts a transaction by itself.
+    /// - Parameter timeout: How long a transaction may stay open before the coordinator aborts it.
     public func transactionalProducer(
         _ transactionalId: String, _ options: ProducerOptions = ProducerOptions(), timeout: Duration = .seconds(60)
     ) async throws(ClusterError) -> TransactionalProducer {
@@ -19,15 +17,15 @@ extension Cluster {
         settings.acks = -1
         settings.transactionalId = transactionalId
         settings.transactionTimeout = timeout
-        let made = TransactionalProducer(self, producer: await makeProducer(settings))
-        try await made.run { producer, deadline, done in
-            producer.beginTransactions(deadline: deadline, completion: done)
+        let transactional = TransactionalProducer(self, producer: await makeProducer(settings))
+        try await transactional.run { producer, deadline, done in
+            producer.initTransactions(deadline: deadline, completion: done)
         }
-        return made
+        return transactional
     }
 }
 
-/// Writes records in transactions, one after the other.
+/// A producer that runs one transaction at a time.
 public final class TransactionalProducer: Sendable {
     private let cluster: Cluster
     private let producer: Confined<Producer>
@@ -44,9 +42,9 @@ public final class TransactionalProducer: Sendable {
         cluster.loop.post { producer.value.close() }
     }
 
-    /// Runs `body` in a transaction, and commits it when `body` returns. If `body` throws, or the commit fails, the
-    /// transaction is aborted, and the call throws the error. After a timeout of the commit, the transaction may be
-    /// committed nevertheless; its group members continue at the committed offsets. One task at a time may call this.
+    /// Runs `body` in a transaction and commits when it returns. If `body` throws or the commit fails, aborts the
+    /// transaction and rethrows the error. A commit that timed out may still have succeeded; participating group
+    /// members then resume from the committed offsets. Only one task may call this at a time.
     @discardableResult
     public func transaction<Value: Sendable>(
         _ body: (ClusterTransaction) async throws -> Value
@@ -59,7 +57,7 @@ public final class TransactionalProducer: Sendable {
             for member in transaction.members.all { await member.endTransaction(isCommitted: true) }
             return value
         } catch {
-            // An error of the abort is dropped: the caller gets the first one, which has the reason.
+            // Ignore abort errors, so that the caller sees the original cause.
             _ = try? await run { producer, deadline, done in
                 producer.abortTransaction(deadline: deadline, completion: done)
             }
@@ -72,7 +70,7 @@ public final class TransactionalProducer: Sendable {
         async throws(ClusterError)
     {
         try await cluster.loop.result { [producer] done in
-            // The records of a transaction may take as long as their delivery.
+            // Ending a transaction flushes its records, which can take up to the delivery timeout.
             let deadline = producer.value.client.loop.now + producer.value.settings.deliveryTimeout
             body(producer.value, deadline, done)
         }
@@ -113,9 +111,9 @@ public struct ClusterTransaction: Sendable {
         try await self.records.send(records, to: topic)
     }
 
-    /// Makes the offsets of the records that `member` has processed part of the transaction. After a commit the group
-    /// continues behind them. After an abort the member gets the records again. `commitInterval` of the member must be
-    /// nil. A record counts as processed when the loop's body has completed; `through` adds the current one.
+    /// Adds the offsets that `member` has processed to the transaction. After a commit, the group resumes after those
+    /// records; after an abort, they are redelivered. The member's `commitInterval` must be nil. A record is considered
+    /// processed once the loop body completes, so pass the current record as `through` to include it.
     public func commit(_ member: GroupMember, through record: IncomingRecord? = nil) async throws(ClusterError) {
         members.add(member)
         try await member.commit(in: producer, through: record)

@@ -37,8 +37,7 @@ package final class ClientAccess {
 
     package init(
         _ principal: Principal, host: String, policy: AuthorizerSettings, image: ClusterImage,
-        autoCreatesTopics: Bool = false,
-        audit: ((AccessEvent) -> Void)? = nil
+        autoCreatesTopics: Bool = false, audit: ((AccessEvent) -> Void)? = nil
     ) {
         self.principal = principal
         self.host = host

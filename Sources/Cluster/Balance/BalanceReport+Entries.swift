@@ -63,8 +63,7 @@ extension BalanceReport {
         brokers = rows("broker", count: 12).map {
             Broker(
                 id: parseNodeId($0[0]), state: $0[1], capacity: parseAmount($0[2]), current: load($0[3..<7]),
-                planned: load($0[7..<11]),
-                rack: $0[11].isEmpty ? nil : $0[11])
+                planned: load($0[7..<11]), rack: $0[11].isEmpty ? nil : $0[11])
         }
         copies = rows("copy", count: 8).prefix(Planner.maxMoves).compactMap(BalanceMove.init)
         moves = rows("move", count: 8).prefix(Planner.maxMoves).compactMap(BalanceMove.init)

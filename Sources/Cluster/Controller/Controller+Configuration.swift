@@ -295,7 +295,7 @@ extension Controller {
             try checkObjectRemovalSetting(key, value: value, of: name)
         case .broker where key.hasPrefix(TieringConfiguration.writerPrefix):
             try checkTrustedWriterSetting(key, value: value, of: name)
-        case .broker where ListenerKey.isStore(key):
+        case .broker where ListenerKey.isKeystoreSetting(key):
             guard !name.isEmpty else {
                 throw ApiError(
                     .invalidRequest,
@@ -306,7 +306,7 @@ extension Controller {
         case .broker:
             try check(key, value: value, in: .broker, as: "broker")
             let mode = KeyTable.broker[key]?.mode
-            if ListenerKey.isStore("listener.name.x.\(key)") {
+            if ListenerKey.isKeystoreSetting("listener.name.x.\(key)") {
                 throw ApiError(
                     .invalidRequest,
                     message:
@@ -416,7 +416,7 @@ extension Controller {
     func describeTopicConfigs(_ configuration: [String: String]) -> [CreateTopicsResponse.CreatableTopicConfigs] {
         let layers = layers(topic: configuration)
         return KeyTable.topic.keys.filter { !$0.isListedOnlyIfSet || configuration[$0.name] != nil }.map { key in
-            let found = layers.all(key.name).first
+            let found = layers.allValues(key.name).first
             return CreateTopicsResponse.CreatableTopicConfigs {
                 $0.name = key.name
                 $0.value = found?.value

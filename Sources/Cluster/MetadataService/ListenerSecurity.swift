@@ -11,8 +11,8 @@ package protocol ListenerSecurity: AnyObject, Sendable {
     /// The listeners with TLS, sorted by name.
     var tlsListeners: [TlsListenerStatus] { get }
 
-    /// Validates keystore and truststore settings (see `ListenerKey.isStore`). Returns the reason they are unusable, or
-    /// nil. Blocks the calling thread.
+    /// Validates keystore and truststore settings (see `ListenerKey.isKeystoreSetting`). Returns the reason they are
+    /// unusable, or nil. Blocks the calling thread.
     func validationError(of settings: [String: String]) -> String?
     /// Reloads all certificate files; affects new connections only. Blocks the calling thread.
     func reloadCertificates()

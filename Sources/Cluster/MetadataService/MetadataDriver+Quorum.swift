@@ -367,7 +367,7 @@ extension MetadataDriver {
                         token, response: QuorumResponse(error: .other, epoch: response.epoch, leader: response.leader),
                         records: .none)
                 }
-                driver.value.reply(token, response: response, records: .pieces([.file(region)]))
+                driver.value.reply(token, response: response, records: .chunks([.file(region)]))
             }
         }
     }

@@ -84,7 +84,7 @@ package final class NodeVersionDetector {
         let channel = Channel(address, on: driver.loop, network: node.network(of: name), settings: settings)
         activeProbes[id] = channel
         channel.onReady = { [weak self, weak channel] in
-            guard let self, let announced = channel?.announced else { return }
+            guard let self, let announced = channel?.peerVersions else { return }
             let isKafka = announced[.alterClientQuotas] != nil
             self.probeResults[id] = ProbeResult(
                 incarnation: probedIncarnation, software: isKafka ? .kafka : .olderMartlet)

@@ -81,7 +81,7 @@ package struct CoordinatorTopic: Sendable {
     /// controller node, the number of controllers if that is higher. This keeps the first group in a cluster that is
     /// still starting from creating the topic with too few replicas.
     package func makeCreateRequest(_ node: NodeConfiguration, brokers: Int) -> CreateTopicsRequest {
-        let expected = max(brokers, node.isController ? node.namedControllerCount : 0)
+        let expected = max(brokers, node.isController ? node.configuredControllerCount : 0)
         let isDefault = node.origin(of: replicationFactorSetting.name) == .defaultValue
         let replicas = max(
             1, isDefault ? min(node[replicationFactorSetting], expected) : node[replicationFactorSetting])

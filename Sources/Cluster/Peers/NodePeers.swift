@@ -71,7 +71,7 @@ package final class NodePeers {
             return loop.runNext { completion(.failure(.closed(address, .closedHere))) }
         }
         channel(Key(address: address, lane: lane)).send(
-            request, timeout: timeout, requiresAllFields: requiresAllFields, carriedKey: carriedKey,
+            request, timeout: timeout, requiresAllFields: requiresAllFields, embeddedApiKey: carriedKey,
             completion: completion)
     }
 

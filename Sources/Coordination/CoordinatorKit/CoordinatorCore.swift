@@ -10,8 +10,8 @@ public import Basics
 public import Bytes
 public import Records
 
-/// The time of a decision: `now` for deadlines, `wallClock` for timestamps in records, `expiryClock` for what expires
-/// at a wall-clock time.
+/// The clock readings for a decision: `now` for deadlines, `wallClock` for record timestamps, and `expiryClock` for
+/// wall-clock expiration.
 @usableFromInline
 package struct Moment: Hashable, Sendable {
     @usableFromInline
@@ -49,12 +49,12 @@ package enum CoordinatorBatchKind: Hashable, Sendable {
     /// transaction's first batch; nil if the transaction is already open in the log.
     case transaction(producerId: Int64, epoch: Int16, permit: UInt64?)
     /// The marker that ends a transaction. It has no record of the core.
-    case marker(TransactionEnding)
+    case marker(EndTransactionMarker)
 }
 
 /// The contents of a transaction marker.
 @usableFromInline
-package struct TransactionEnding: Hashable, Sendable {
+package struct EndTransactionMarker: Hashable, Sendable {
     @usableFromInline package var producerId: Int64
     @usableFromInline package var epoch: Int16
     @usableFromInline package var isCommitted: Bool
@@ -78,8 +78,8 @@ package struct CoordinatorResult<Record: Sendable>: Sendable {
     /// The records to append, in order. They are already replayed.
     @usableFromInline
     package var records: [Record] = []
-    /// The ends of the parts, as counts of records. The records of one part share a batch, so that all or none of them
-    /// are written; a part can be in the log without the parts after it.
+    /// The end index in `records` of each atomic part. A part's records share a batch, so all or none of them are
+    /// written. A part can reach the log without the parts after it.
     @usableFromInline
     package var partEnds: [Int] = []
     /// Transactional records and markers get a batch of their own.
@@ -94,7 +94,7 @@ package struct CoordinatorResult<Record: Sendable>: Sendable {
     @inlinable
     package init() {}
 
-    /// A decision that has no record, and only this response.
+    /// Returns a result with one response and no records.
     package static func responding<Reply>(_ token: ReplyToken<Reply>, reply: Reply, isImmediate: Bool = false) -> Self {
         var result = Self()
         result.isImmediate = isImmediate
@@ -112,7 +112,7 @@ package struct CoordinatorResult<Record: Sendable>: Sendable {
         replies.last { $0.request == token.request }?.value()
     }
 
-    /// Gives the request `token` another response than that of an earlier step of the decision.
+    /// Replaces the response that an earlier step of this decision added for `token`.
     package mutating func replaceReply<Reply>(to token: ReplyToken<Reply>, by reply: Reply) {
         if let index = replies.lastIndex(where: { $0.request == token.request }) {
             replies[index] = AddressedReply(token, reply: reply)
@@ -137,27 +137,27 @@ package protocol CoordinatorCore: Sendable {
     mutating func replay(_ record: Record, moment: Moment)
     /// Applies a record in the open transaction of `producerId`. It takes effect only on commit.
     mutating func replay(_ record: Record, ofTransaction producerId: Int64, moment: Moment)
-    /// The transaction of `producerId` has ended in this partition.
+    /// Applies a commit or abort marker for `producerId`.
     mutating func endTransaction(of producerId: Int64, isCommitted: Bool, moment: Moment)
-    /// `record` was replayed from the log, where it has this offset.
+    /// Called during loading, after `replay`, with the record's log offset.
     mutating func loaded(_ record: Record, at offset: Offset)
-    /// All records of the log are replayed. Starts the timeouts.
+    /// Called once the whole log has been replayed. Starts the timeouts.
     mutating func loaded(_ moment: Moment) -> CoordinatorResult<Record>
     /// The next time to call `tick`; nil if no timeout is pending.
     var nextDeadline: Instant? { get }
     /// Handles all expired timeouts.
     mutating func tick(_ moment: Moment) -> CoordinatorResult<Record>
-    /// The records of the last decision are in the batch `number`, or in earlier ones.
+    /// Called after a decision, with the number of the last batch that contains its records.
     mutating func recorded(in number: UInt64)
-    /// The batch `number` is committed, and begins at `offset`. Called before `committed(upTo:)`.
+    /// Called when batch `number` commits, with its base offset. Precedes `committed(upTo:)`.
     mutating func committed(_ number: UInt64, at offset: Offset)
-    /// All batches up to `number` are committed.
+    /// Called when all batches up to and including `number` are committed.
     mutating func committed(upTo number: UInt64)
-    /// The client of the request has disconnected, or the node stops: no response is needed.
+    /// Called when a response is no longer needed because the client disconnected or the node is shutting down.
     mutating func cancelReply(_ request: RequestNumber)
     /// Returns the effects queued since the last call. They must depend only on committed records.
     mutating func takeEffects() -> [Effect]
-    /// The core makes no more decisions, and revokes its heartbeat leases.
+    /// Called when the core is unloaded. The core must revoke its heartbeat leases.
     mutating func abandoned()
 }
 
@@ -165,12 +165,12 @@ extension CoordinatorCore {
     package mutating func abandoned() {}
     @inlinable
     package mutating func takeEffects() -> [Effect] { [] }
-    /// Most coordinators need not know when their records are committed, since no response leaves earlier.
+    /// Most coordinators ignore commit notifications, because the runtime already holds responses until the commit.
     package mutating func recorded(in number: UInt64) {}
     package mutating func committed(_ number: UInt64, at offset: Offset) {}
     package mutating func committed(upTo number: UInt64) {}
 
-    /// Most coordinators need not know where their records are.
+    /// Most coordinators do not track record offsets.
     package mutating func loaded(_ record: Record, at offset: Offset) {}
 
     /// Most coordinators write no transactions.

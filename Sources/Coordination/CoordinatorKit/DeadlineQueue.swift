@@ -1,14 +1,12 @@
-// Deadlines by key, at most one for each. To postpone one is cheap, since each heartbeat postpones the deadline of its
-// member.
+// A priority queue with at most one deadline per key. Postponing a deadline is cheap, because every heartbeat does it.
 //
-// Deadlines are returned in the order of their times, then in the order in which they were set, never in the order of a
-// hash. `earliest` is never later than the earliest deadline. It may be earlier: a postponed deadline keeps its old
-// place in the heap until its old time comes.
+// Deadlines expire in time order, with ties broken by insertion order, never by hash order. `earliest` is a lower
+// bound: a postponed deadline keeps its heap position until its original time is reached.
 
 public import Basics
 
-/// A queue of deadlines. Cancelled ones stay in the heap until they reach its top or are too many. Like the other
-/// generic types of this module, it is usable from inline: other modules compile their own specialized copies.
+/// Canceled deadlines stay in the heap until they reach the top or the heap is rebuilt. Like this module's other
+/// generic types, the queue is inlinable so that other modules can specialize it.
 @usableFromInline
 package struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
     @usableFromInline
@@ -36,9 +34,9 @@ package struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
     @usableFromInline
     struct Deadline: Sendable {
         @usableFromInline var instant: Instant
-        /// The number of the call that set the deadline.
+        /// The sequence number of the `set` call, used to break ties.
         @usableFromInline var number: UInt64
-        /// Its entry in the heap, at its time or earlier.
+        /// The deadline's heap entry, which is earlier than `instant` if the deadline was postponed.
         @usableFromInline var entry: (instant: Instant, number: UInt64)
 
         @inlinable
@@ -89,8 +87,8 @@ package struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
         }
     }
 
-    /// Whether a deadline has passed. If none has, the postponed ones get their real places in the heap, so that
-    /// `earliest` is exact.
+    /// Whether a deadline has passed. If only postponed entries appeared due, rebuilds the heap so that `earliest` is
+    /// exact.
     @inlinable
     package mutating func isDue(_ now: Instant) -> Bool {
         guard let earliest, earliest <= now else { return false }

@@ -16,14 +16,14 @@ package enum CoordinatorError: Error, Hashable, Sendable {
     case loading
     /// Another broker is the coordinator, or none is.
     case notCoordinator
-    /// The log accepts no records now: too few replicas are in sync, or they took too long.
+    /// The write could not be committed: too few replicas are in sync, or replication timed out.
     case notAvailable
 }
 
 /// Records to append as one batch.
 @usableFromInline
 package struct CoordinatorBatch: Sendable {
-    /// Numbers rise by one from batch to batch.
+    /// The batch's sequence number. Numbers are consecutive.
     @usableFromInline
     package var number: UInt64
     @usableFromInline
@@ -44,7 +44,7 @@ package struct CoordinatorBatch: Sendable {
 package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
     @usableFromInline
     struct PendingReply: Sendable {
-        /// The batch that must be committed before.
+        /// The batch that must commit before the reply is sent.
         @usableFromInline var number: UInt64
         @usableFromInline var since: Instant
         @usableFromInline var reply: AddressedReply
@@ -60,16 +60,16 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
     /// The state of the coordinator. Only the methods of this type change it.
     @usableFromInline
     package var core: Core
-    /// Whether the log is read. Only `loaded` and `abandon` change this.
+    /// Whether the coordinator is loaded and serving requests. Only `loaded` and `abandon` change this.
     @usableFromInline
     package var isActive = false
     /// The size at which a batch is closed.
     @usableFromInline
     package var maxBatchBytes: Int
     @usableFromInline
-    var ready: [CoordinatorBatch] = []
+    var closedBatches: [CoordinatorBatch] = []
     @usableFromInline
-    var open: [PlainRecord] = []
+    var openRecords: [PlainRecord] = []
     @usableFromInline
     var openBytes = 0
     /// The number of the open batch.
@@ -80,11 +80,11 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
     /// Responses that wait until their batch is committed, in the order of the batches.
     @usableFromInline
     var pendingReplies: [PendingReply] = []
-    /// Requests without a response.
+    /// Requests that have not received a response yet.
     @usableFromInline
-    var waiting: Set<RequestNumber> = []
+    var outstandingRequests: Set<RequestNumber> = []
 
-    /// A coordinator that has yet to read its log.
+    /// Creates a coordinator in the loading state.
     @inlinable
     package init(_ core: Core, maxBatchBytes: Int) {
         self.core = core
@@ -112,14 +112,14 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
         core.endTransaction(of: producerId, isCommitted: isCommitted, moment: moment)
     }
 
-    /// The log is read to its end, and all its records are committed.
+    /// Activates the coordinator. Call once the whole log is replayed and committed.
     @inlinable
     package mutating func loaded(_ moment: Moment) -> [AddressedReply] {
         isActive = true
         return process(core.loaded(moment), moment: moment)
     }
 
-    // MARK: Steps
+    // MARK: Requests and timeouts
 
     /// Lets the core decide a request. Returns the responses to send immediately; they may be for other requests, too.
     @inlinable
@@ -127,7 +127,7 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
         _ request: RequestNumber, moment: Moment, decide: (inout Core) -> CoordinatorResult<Core.Record>
     ) -> [AddressedReply] {
         precondition(isActive, "the log is read before the first request")
-        let isNew = waiting.insert(request).inserted
+        let isNew = outstandingRequests.insert(request).inserted
         precondition(isNew, "each request has its own number")
         return process(decide(&core), moment: moment)
     }
@@ -141,7 +141,7 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
         return process(decide(&core), moment: moment)
     }
 
-    /// What the owner has to do next.
+    /// The appends and timers that the caller must schedule.
     @usableFromInline
     package struct PendingWork: Sendable {
         /// Whether there are records to append.
@@ -152,23 +152,24 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
         package var nextDeadline: Instant?
         /// When the oldest waiting response was decided.
         @usableFromInline
-        package var waitsSince: Instant?
+        package var oldestPendingSince: Instant?
 
         @inlinable
-        init(hasRecords: Bool, nextDeadline: Instant?, waitsSince: Instant?) {
+        init(hasRecords: Bool, nextDeadline: Instant?, oldestPendingSince: Instant?) {
             self.hasRecords = hasRecords
             self.nextDeadline = nextDeadline
-            self.waitsSince = waitsSince
+            self.oldestPendingSince = oldestPendingSince
         }
     }
 
-    /// This method is mutating although it changes nothing: otherwise a class with a coordinator would copy it at each
+    /// Declared `mutating` only for performance: otherwise a class that holds a coordinator would copy it on every
     /// request.
     @inlinable
     package mutating func pendingWork() -> PendingWork {
         PendingWork(
-            hasRecords: !open.isEmpty || !ready.isEmpty, nextDeadline: isActive ? core.nextDeadline : nil,
-            waitsSince: pendingReplies.first?.since)
+            hasRecords: !openRecords.isEmpty || !closedBatches.isEmpty,
+            nextDeadline: isActive ? core.nextDeadline : nil,
+            oldestPendingSince: pendingReplies.first?.since)
     }
 
     /// Handles all expired timeouts.
@@ -178,10 +179,10 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
         return process(core.tick(moment), moment: moment)
     }
 
-    /// The request `request` needs no response any more.
+    /// Drops the pending response to `request`.
     @inlinable
     package mutating func cancelReply(_ request: RequestNumber) {
-        guard waiting.remove(request) != nil else { return }
+        guard outstandingRequests.remove(request) != nil else { return }
         core.cancelReply(request)
         pendingReplies.removeAll { $0.reply.request == request }
     }
@@ -189,13 +190,13 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
     @inlinable
     mutating func process(_ result: CoordinatorResult<Core.Record>, moment: Moment) -> [AddressedReply] {
         add(result)
-        // The last batch with records: a decision depends on no later one.
-        let number = open.isEmpty ? openNumber - 1 : openNumber
+        // The latest nonempty batch. The decision cannot depend on any later one.
+        let number = openRecords.isEmpty ? openNumber - 1 : openNumber
         var sendable: [AddressedReply] = []
-        for reply in result.replies where waiting.contains(reply.request) {
+        for reply in result.replies where outstandingRequests.contains(reply.request) {
             assert(!pendingReplies.contains { $0.reply.request == reply.request }, "a request gets one response")
             if result.isImmediate || number <= committed {
-                waiting.remove(reply.request)
+                outstandingRequests.remove(reply.request)
                 sendable.append(reply)
             } else {
                 pendingReplies.append(PendingReply(number: number, since: moment.now, reply: reply))
@@ -221,8 +222,9 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
     /// Adds the records of a transaction, or a marker, as one batch.
     @inlinable
     mutating func addBatch(of result: CoordinatorResult<Core.Record>) {
-        if !open.isEmpty { closeBatch() }
-        ready.append(CoordinatorBatch(number: openNumber, records: result.records.map { $0.plain }, kind: result.kind))
+        if !openRecords.isEmpty { closeBatch() }
+        closedBatches.append(
+            CoordinatorBatch(number: openNumber, records: result.records.map { $0.plain }, kind: result.kind))
         core.recorded(in: openNumber)
         openNumber += 1
     }
@@ -230,37 +232,37 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
     /// Adds one part. If it does not fit, it begins the next batch, whatever its size.
     @inlinable
     mutating func add(_ part: ArraySlice<Core.Record>) {
-        var start = open.count
+        var start = openRecords.count
         var size = 0
         for record in part {
             let plain = record.plain
             let bytes = 80 + (plain.key?.count ?? 0) + (plain.value?.count ?? 0)
             // Every log has a limit for the size of a batch.
-            if size + bytes > PartitionCoordinator.maxPartBytes, open.count > start {
+            if size + bytes > PartitionCoordinator.maxPartBytes, openRecords.count > start {
                 closeBatch()
                 start = 0
                 size = 0
             }
-            open.append(plain)
+            openRecords.append(plain)
             size += bytes
         }
         if start > 0, openBytes + size > maxBatchBytes {
-            let moved = Array(open[start...])
-            open.removeSubrange(start...)
+            let moved = Array(openRecords[start...])
+            openRecords.removeSubrange(start...)
             closeBatch()
-            open = moved
+            openRecords = moved
         }
         openBytes += size
     }
 
-    /// The size from which on a part is split over several batches.
+    /// Parts larger than this are split across batches.
     @inlinable
     static var maxPartBytes: Int { 64 << 20 }
 
     @inlinable
     mutating func closeBatch() {
-        ready.append(CoordinatorBatch(number: openNumber, records: open))
-        open = []
+        closedBatches.append(CoordinatorBatch(number: openNumber, records: openRecords))
+        openRecords = []
         openBytes = 0
         openNumber += 1
     }
@@ -270,16 +272,17 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
     /// Returns the batches to append now, in this order.
     @inlinable
     package mutating func takeBatches() -> [CoordinatorBatch] {
-        if !open.isEmpty { closeBatch() }
-        let batches = ready
-        ready = []
+        if !openRecords.isEmpty { closeBatch() }
+        let batches = closedBatches
+        closedBatches = []
         return batches
     }
 
     /// All batches up to `number` are committed; the last one begins at `offset`. Returns the responses to send now.
     @inlinable
     package mutating func committed(upTo number: UInt64, at offset: Offset = .zero) -> [AddressedReply] {
-        precondition(number < openNumber - UInt64(clamping: ready.count), "only a batch that was appended is committed")
+        precondition(
+            number < openNumber - UInt64(clamping: closedBatches.count), "only a batch that was appended is committed")
         committed = max(committed, number)
         core.committed(number, at: offset)
         core.committed(upTo: committed)
@@ -288,7 +291,7 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
         let sendable = pendingReplies.prefix(count).map { $0.reply }
         pendingReplies.removeFirst(count)
         for reply in sendable {
-            let isFirst = waiting.remove(reply.request) != nil
+            let isFirst = outstandingRequests.remove(reply.request) != nil
             precondition(isFirst, "a request gets one response")
         }
         return sendable
@@ -302,18 +305,18 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
         guard count > 0 else { return [] }
         let requests = pendingReplies.prefix(count).map(\.reply.request)
         pendingReplies.removeFirst(count)
-        for request in requests { waiting.remove(request) }
+        for request in requests { outstandingRequests.remove(request) }
         return requests
     }
 
-    /// Ends the coordinator. Returns the requests without a response, in their order.
+    /// Unloads the coordinator. Returns the outstanding requests in arrival order.
     @inlinable
     package mutating func abandon() -> [RequestNumber] {
         isActive = false
         core.abandoned()
-        // Each of these requests gets an error now, and nothing later.
+        // The caller fails these requests now, so they must not get a second response.
         pendingReplies = []
-        defer { waiting = [] }
-        return waiting.sorted()
+        defer { outstandingRequests = [] }
+        return outstandingRequests.sorted()
     }
 }

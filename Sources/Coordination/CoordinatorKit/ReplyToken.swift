@@ -1,7 +1,7 @@
 // Matches coordinator replies to requests. A token accepts only one reply type, so the caller always receives the type
 // that it expects.
 
-/// Identifies a request until its reply is sent. Numbers are ordered like the requests.
+/// Identifies a request until its reply is sent. Numbers increase in arrival order.
 @usableFromInline
 package struct RequestNumber: Hashable, Comparable, Sendable {
     @usableFromInline
@@ -14,14 +14,14 @@ package struct RequestNumber: Hashable, Comparable, Sendable {
     package static func < (left: RequestNumber, right: RequestNumber) -> Bool { left.number < right.number }
 }
 
-/// A request that waits for a `Reply`.
+/// A typed handle for responding to a request.
 package struct ReplyToken<Reply: Sendable>: Hashable, Sendable {
     package let request: RequestNumber
 
     package init(_ request: RequestNumber) { self.request = request }
 }
 
-/// The reply to one request. Replies of all types wait together for the log.
+/// A type-erased reply, so that replies of all types can wait for a commit in one queue.
 @usableFromInline
 package struct AddressedReply: Sendable {
     @usableFromInline

@@ -52,7 +52,7 @@ struct CommittedView: Sendable {
     /// Groups with an uncommitted change.
     var changedGroups: [String] { undoLogs.filter { !$0.value.groups.isEmpty }.keys.sorted() }
 
-    /// Offsets with an uncommitted change, the last change first.
+    /// The previous values of offsets with uncommitted changes, newest first.
     func offsets(of groupId: String) -> some Sequence<PreviousOffset> { (undoLogs[groupId]?.offsets ?? []).reversed() }
 
     // MARK: Saving previous state
@@ -74,7 +74,7 @@ struct CommittedView: Sendable {
         changes.append((step, groupId))
     }
 
-    /// The records since the last call are in the batch `number`, or in earlier ones.
+    /// Associates the changes since the last call with batch `number`, the last batch that contains any of them.
     mutating func recorded(in number: UInt64) {
         if let last = batches.last, last.number == number { return mergeStep(last.step) }
         batches.append((number, step))
@@ -86,7 +86,7 @@ struct CommittedView: Sendable {
         var groupIds: [String] = []
         while let last = changes.last, last.step == step {
             changes.removeLast()
-            undoLogs[last.groupId]?.join(step, to: earlier)
+            undoLogs[last.groupId]?.merge(step, to: earlier)
             groupIds.append(last.groupId)
         }
         for groupId in groupIds.reversed() where changes.last.map({ $0 != (earlier, groupId) }) ?? true {
@@ -94,7 +94,7 @@ struct CommittedView: Sendable {
         }
     }
 
-    /// Forgets the state before records that are committed now.
+    /// Discards the undo entries of committed batches.
     mutating func committed(upTo number: UInt64) {
         var last: UInt64?
         while let first = batches.first, first.number <= number {
@@ -114,7 +114,7 @@ struct CommittedView: Sendable {
     }
 }
 
-/// A queue whose first element is removed without moving the others.
+/// A FIFO queue with amortized constant-time removal.
 private struct Queue<Element: Sendable>: Sendable {
     private var elements: [Element] = []
     private var start = 0
@@ -135,27 +135,27 @@ private struct Queue<Element: Sendable>: Sendable {
 }
 
 extension CommittedView.UndoLog {
-    fileprivate mutating func add(_ former: CommittedView.PreviousOffset) {
-        offsets.append(former)
+    fileprivate mutating func add(_ previous: CommittedView.PreviousOffset) {
+        offsets.append(previous)
         guard offsets.count > maxOffsets else { return }
-        // A member may commit often while no record is committed. Of each partition only the oldest offset is needed,
-        // until the last change is committed.
+        // Offset commits can pile up while replication is stalled. Keep only each partition's oldest value, until its
+        // latest change commits.
         var indexes: [TopicPartition: Int] = [:]
-        var joined: [CommittedView.PreviousOffset] = []
-        for former in offsets {
-            if let index = indexes[former.partition] {
-                joined[index].step = former.step
+        var merged: [CommittedView.PreviousOffset] = []
+        for previous in offsets {
+            if let index = indexes[previous.partition] {
+                merged[index].step = previous.step
             } else {
-                indexes[former.partition] = joined.count
-                joined.append(former)
+                indexes[previous.partition] = merged.count
+                merged.append(previous)
             }
         }
-        offsets = joined
-        maxOffsets = max(1000, 2 * joined.count)
+        offsets = merged
+        maxOffsets = max(1000, 2 * merged.count)
     }
 
     /// Merges `step` into `earlier`, keeping the older group snapshot.
-    fileprivate mutating func join(_ step: UInt64, to earlier: UInt64) {
+    fileprivate mutating func merge(_ step: UInt64, to earlier: UInt64) {
         for index in offsets.indices.reversed() {
             guard offsets[index].step == step else { break }
             offsets[index].step = earlier
@@ -175,23 +175,23 @@ extension GroupCoordinator {
 
     /// The committed state of the group.
     func committedGroup(_ groupId: String) -> GroupSnapshot {
-        if let former = committedView.group(groupId) { return former }
+        if let previous = committedView.group(groupId) { return previous }
         return group(groupId)
     }
 
-    /// The state of the group with all uncommitted records.
+    /// The group's live state, including uncommitted records.
     func group(_ groupId: String) -> GroupSnapshot {
-        if let group = classic[groupId] { return .classic(group) }
-        if let group = consumer[groupId] { return .consumer(group) }
-        if let group = streams[groupId] { return .streams(group) }
-        return share[groupId].map { .share($0) } ?? .missing
+        if let group = classicGroups[groupId] { return .classic(group) }
+        if let group = consumerGroups[groupId] { return .consumer(group) }
+        if let group = streamsGroups[groupId] { return .streams(group) }
+        return shareGroups[groupId].map { .share($0) } ?? .missing
     }
 
     /// The committed offsets of the group, without uncommitted records.
     func committedOffsets(of groupId: String) -> OffsetStore.ByTopic {
         var known = offsets[groupId]
-        for former in committedView.offsets(of: groupId) {
-            known[former.partition.topic, default: [:]][former.partition.partition] = former.offset
+        for previous in committedView.offsets(of: groupId) {
+            known[previous.partition.topic, default: [:]][previous.partition.partition] = previous.offset
         }
         return known.filter { !$0.value.isEmpty }
     }
@@ -203,7 +203,7 @@ extension GroupCoordinator {
 
     // MARK: Saving previous state
 
-    /// Keeps the state that `record` is about to change.
+    /// Saves the state that `record` is about to change.
     mutating func savePreviousState(of record: GroupRecord) {
         switch record {
         case .offset(let key, _):
@@ -215,18 +215,18 @@ extension GroupCoordinator {
         }
     }
 
-    /// Runs `change`, and keeps the previous state of the group if it has written records.
+    /// Runs `change`, and saves the group's previous state if `change` wrote records.
     mutating func mutateGroup<Value>(
         _ groupId: String, result: inout GroupResult, change: (inout GroupCoordinator, inout GroupResult) -> Value
     ) -> Value {
-        // State without records is left out: otherwise each change would copy it.
-        let former = group(groupId).withoutTimers
+        // Omit in-memory state from the snapshot, or every change would trigger a copy-on-write of it.
+        let previous = group(groupId).withoutTimers
         let count = result.records.count
         let value = change(&self, &result)
-        if case .consumer(let before) = former, let after = consumer[groupId] {
+        if case .consumer(let before) = previous, let after = consumerGroups[groupId] {
             precondition(after.epoch >= before.epoch, "the epoch of a group does not fall")
         }
-        if result.records.count > count { committedView.savePrevious(groupId, group: former) }
+        if result.records.count > count { committedView.savePrevious(groupId, group: previous) }
         return value
     }
 
@@ -249,7 +249,7 @@ extension GroupSnapshot {
 }
 
 extension ConsumerGroup {
-    /// The group without its timers and other state that has no records.
+    /// The group without its timers and other in-memory state.
     fileprivate var withoutTimers: ConsumerGroup {
         var group = self
         group.timers = MemberTimers()

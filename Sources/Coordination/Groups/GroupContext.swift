@@ -29,7 +29,7 @@ package struct GroupContext: Sendable {
     package var image: ClusterImage { shared.image }
     package var settings: GroupSettings { shared.settings }
 
-    /// This context with the settings of one group.
+    /// Returns this context with the group's configuration overrides applied.
     func forGroup(_ groupId: String) -> GroupContext {
         guard !image.configuration(.group, name: groupId).isEmpty else { return self }
         let settings = settings.forGroup(groupId, in: image)
@@ -40,9 +40,9 @@ package struct GroupContext: Sendable {
 /// The client that sends a request.
 package struct GroupClient: Hashable, Sendable {
     package var id: String
-    /// The address, as Kafka writes it: "/127.0.0.1".
+    /// The client address in Kafka's format: "/127.0.0.1".
     package var host: String
-    /// The version of the request, on which some rules depend.
+    /// The request's API version.
     package var version: Int16
     /// A random ID for a new member.
     package var newMemberId: Uuid
@@ -60,10 +60,9 @@ package struct GroupClient: Hashable, Sendable {
 }
 
 extension Moment {
-    /// Whether the assignment interval has passed since the last target assignment. A `timestamp` of 0 stands for no
-    /// need to wait.
+    /// Whether the assignment interval has passed since the last target assignment. Always true if `timestamp` is 0.
     func mayAssign(after timestamp: Int64, interval: Duration) -> Bool {
-        // After the clock was set back, members must not wait until it reaches the old time again.
+        // If the clock moved backward, do not make members wait for it to catch up.
         let (elapsed, didOverflow) = wallClock.milliseconds.subtractingReportingOverflow(timestamp)
         return timestamp == 0 || didOverflow || elapsed < 0 || elapsed >= interval.wholeMilliseconds
     }

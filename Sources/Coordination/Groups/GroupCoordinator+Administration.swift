@@ -1,4 +1,4 @@
-// ListGroups, DescribeGroups and DeleteGroups. Lists and descriptions have the committed state only.
+// ListGroups, DescribeGroups and DeleteGroups. The list and describe APIs report only committed state.
 
 import Basics
 import Bytes
@@ -6,7 +6,7 @@ package import CoordinatorKit
 package import KafkaProtocol
 
 extension GroupCoordinator {
-    /// Handles a ListGroups request. The case of states and types does not matter.
+    /// Handles a ListGroups request. The state and type filters are case-insensitive.
     package mutating func listGroups(
         _ request: ListGroupsRequest, token: ReplyToken<ListGroupsResponse>, moment: Moment
     ) -> GroupResult {
@@ -25,15 +25,15 @@ extension GroupCoordinator {
     private func listed(_ groupId: String) -> ListGroupsResponse.ListedGroup? {
         switch committedGroup(groupId) {
         case .missing: return nil
-        case .consumer(let group): return group.listed
-        case .share(let group): return group.listed
-        case .streams(let group): return group.listed
+        case .consumer(let group): return group.listing
+        case .share(let group): return group.listing
+        case .streams(let group): return group.listing
         case .classic(let group):
             return .init(groupId, type: "classic", protocolType: group.protocolType ?? "", state: group.state.rawValue)
         }
     }
 
-    /// Handles one group of a DescribeGroups request, which must be classic.
+    /// Describes one group for DescribeGroups, which supports only classic groups.
     package mutating func describeGroup(
         _ groupId: String, client: GroupClient, token: ReplyToken<DescribeGroupsResponse.DescribedGroup>, moment: Moment
     ) -> GroupResult {
@@ -55,12 +55,12 @@ extension GroupCoordinator {
     package mutating func deleteGroup(_ groupId: String, token: ReplyToken<GroupDeletion>, moment: Moment)
         -> GroupResult
     {
-        if let group = share[groupId], group.isEmpty, !group.partitions.isEmpty {
+        if let group = shareGroups[groupId], group.isEmpty, !group.partitions.isEmpty {
             return beginShareDeletion(groupId, topics: nil, token: token, moment: moment)
         }
         var result = GroupResult()
-        let isEmpty = classic[groupId]?.isEmpty ?? consumer[groupId]?.isEmpty
-        if let isEmpty = isEmpty ?? share[groupId]?.isEmpty ?? streams[groupId]?.isEmpty {
+        let isEmpty = classicGroups[groupId]?.isEmpty ?? consumerGroups[groupId]?.isEmpty
+        if let isEmpty = isEmpty ?? shareGroups[groupId]?.isEmpty ?? streamsGroups[groupId]?.isEmpty {
             if isEmpty { remove(groupId, result: &result, moment: moment) }
             result.respond(token, reply: .finished(isEmpty ? .none : .nonEmptyGroup))
         } else {
@@ -77,11 +77,11 @@ extension GroupCoordinator {
 
     /// Writes tombstones for a group without members and offsets.
     mutating func removeRecord(_ groupId: String, result: inout GroupResult, moment: Moment) {
-        if consumer[groupId] != nil {
+        if consumerGroups[groupId] != nil {
             removeEmptyConsumerGroup(groupId, result: &result)
-        } else if share[groupId] != nil {
+        } else if shareGroups[groupId] != nil {
             removeEmptyShareGroup(groupId, result: &result)
-        } else if streams[groupId] != nil {
+        } else if streamsGroups[groupId] != nil {
             removeEmptyStreamsGroup(groupId, result: &result)
         } else {
             emit(.classicGroup(GroupMetadataKey { $0.group = groupId }, nil), result: &result, moment: moment)
@@ -91,7 +91,7 @@ extension GroupCoordinator {
 }
 
 extension ListGroupsResponse.ListedGroup {
-    /// All groups but classic ones have their type as their protocol type.
+    /// `protocolType` defaults to the group type. They differ only for classic groups.
     init(_ groupId: String, type: String, protocolType: String? = nil, state: String) {
         self.init()
         self.groupId = groupId
@@ -135,7 +135,7 @@ extension GroupSnapshot {
 }
 
 extension ClassicGroup {
-    /// Fills the description. The metadata of members is valid only in a stable group.
+    /// Fills in the description. Member metadata is included only if the group is stable.
     fileprivate func describe(_ described: inout DescribeGroupsResponse.DescribedGroup) {
         described.groupState = state.rawValue
         described.protocolType = protocolType ?? ""

@@ -26,19 +26,19 @@ extension GroupCoordinator {
         guard request.protocols.count <= GroupCoordinator.maxProtocols,
             request.protocols.reduce(0, { $0 + $1.name.utf8.count + $1.metadata.count }) <= settings.maxRecordBytes
         else { return reject(.invalidRequest) }
-        if consumer[groupId].map({ !$0.isEmpty }) ?? false {
+        if consumerGroups[groupId].map({ !$0.isEmpty }) ?? false {
             let context = context(moment)
             mutateGroup(groupId, result: &result) { core, result in
-                let downgraded = core.consumer[groupId]?.joinGroup(
+                let downgraded = core.consumerGroups[groupId]?.joinGroup(
                     request, client: client, token: token, context: context, result: &result)
-                core.becomeClassic(groupId, members: downgraded ?? nil, context: context, result: &result)
+                core.downgradeToClassic(groupId, members: downgraded ?? nil, context: context, result: &result)
             }
             handleGroupChange(groupId)
             return result
         }
-        let isNew = classic[groupId] == nil
+        let isNew = classicGroups[groupId] == nil
         if isNew {
-            guard share[groupId] == nil, streams[groupId]?.isEmpty ?? true else {
+            guard shareGroups[groupId] == nil, streamsGroups[groupId]?.isEmpty ?? true else {
                 return reject(.inconsistentGroupProtocol)
             }
             guard request.memberId.isEmpty else { return reject(.unknownMemberId) }
@@ -47,14 +47,14 @@ extension GroupCoordinator {
             committedView.savePrevious(groupId, group: group(groupId))
             removeEmptyConsumerGroup(groupId, result: &result)
             removeEmptyStreamsGroup(groupId, result: &result)
-            classic[groupId] = ClassicGroup(id: groupId, moment: moment)
-            classic[groupId]?.history = history
+            classicGroups[groupId] = ClassicGroup(id: groupId, moment: moment)
+            classicGroups[groupId]?.history = history
         }
         let context = context(moment)
         if isNew { applyPause(groupId, context: context, result: &result) }
-        let records = result.records.count
-        classic[groupId]?.join(request, client: client, token: token, context: context, result: &result)
-        if isNew, result.records.count == records { classic[groupId]?.emitCreation(&result) }
+        let recordCount = result.records.count
+        classicGroups[groupId]?.join(request, client: client, token: token, context: context, result: &result)
+        if isNew, result.records.count == recordCount { classicGroups[groupId]?.emitCreation(&result) }
         handleGroupChange(groupId)
         return result
     }
@@ -64,23 +64,23 @@ extension GroupCoordinator {
         _ request: SyncGroupRequest, token: ReplyToken<SyncGroupResponse>, moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
-        if consumer[request.groupId] != nil {
+        if consumerGroups[request.groupId] != nil {
             let context = context(moment)
-            consumer[request.groupId]?.syncGroup(request, token: token, context: context, result: &result)
+            consumerGroups[request.groupId]?.syncGroup(request, token: token, context: context, result: &result)
             handleGroupChange(request.groupId)
             return result
         }
-        guard !request.groupId.isEmpty, classic[request.groupId] != nil else {
+        guard !request.groupId.isEmpty, classicGroups[request.groupId] != nil else {
             let code: ErrorCode = request.groupId.isEmpty ? .invalidGroupId : .unknownMemberId
             return .responding(token, reply: SyncGroupResponse { $0.errorCode = code })
         }
         let context = context(moment)
-        if classic[request.groupId]?.awaitsAssignments(of: request.memberId) ?? false {
+        if classicGroups[request.groupId]?.awaitsAssignments(of: request.memberId) ?? false {
             mutateGroup(request.groupId, result: &result) { core, result in
-                core.classic[request.groupId]?.sync(request, token: token, context: context, result: &result)
+                core.classicGroups[request.groupId]?.sync(request, token: token, context: context, result: &result)
             }
         } else {
-            classic[request.groupId]?.sync(request, token: token, context: context, result: &result)
+            classicGroups[request.groupId]?.sync(request, token: token, context: context, result: &result)
         }
         handleGroupChange(request.groupId)
         return result
@@ -92,15 +92,15 @@ extension GroupCoordinator {
     ) -> GroupResult {
         var result = GroupResult()
         var code: ErrorCode = request.groupId.isEmpty ? .invalidGroupId : .unknownMemberId
-        // This is by far the most frequent request: it must copy nothing and search the group only once.
+        // Heartbeat is by far the most frequent request, so avoid copies and look up the group only once.
         let context = context(moment)
-        if let index = classic.index(forKey: request.groupId) {
-            let (heartbeatCode, deadline) = classic.values[index].heartbeat(request, moment: moment)
+        if let index = classicGroups.index(forKey: request.groupId) {
+            let (heartbeatCode, deadline) = classicGroups.values[index].heartbeat(request, moment: moment)
             code = heartbeatCode
             setDeadline(request.groupId, deadline: deadline)
-        } else if consumer[request.groupId] != nil {
+        } else if consumerGroups[request.groupId] != nil {
             code = mutateGroup(request.groupId, result: &result) { core, result in
-                core.consumer[request.groupId]?.heartbeat(request, context: context, result: &result)
+                core.consumerGroups[request.groupId]?.heartbeat(request, context: context, result: &result)
                     ?? .unknownMemberId
             }
             if result.records.isEmpty {
@@ -125,17 +125,18 @@ extension GroupCoordinator {
         let context = context(moment)
         if request.groupId.isEmpty {
             response.errorCode = .invalidGroupId
-        } else if let results = classic[request.groupId]?.leave(identities, context: context, result: &result) {
+        } else if let results = classicGroups[request.groupId]?.leave(identities, context: context, result: &result) {
             response.members = results
-        } else if consumer[request.groupId] != nil {
+        } else if consumerGroups[request.groupId] != nil {
             response.members = mutateGroup(request.groupId, result: &result) { core, result in
-                let left = core.consumer[request.groupId]?.leaveGroup(identities, context: context, result: &result)
-                core.becomeClassic(request.groupId, members: left?.classic, context: context, result: &result)
+                let left = core.consumerGroups[request.groupId]?.leaveGroup(
+                    identities, context: context, result: &result)
+                core.downgradeToClassic(request.groupId, members: left?.classic, context: context, result: &result)
                 return left?.results ?? []
             }
-        } else if streams[request.groupId] != nil {
+        } else if streamsGroups[request.groupId] != nil {
             response.members = mutateGroup(request.groupId, result: &result) { core, result in
-                core.streams[request.groupId]?.leaveGroup(identities, context: context, result: &result) ?? []
+                core.streamsGroups[request.groupId]?.leaveGroup(identities, context: context, result: &result) ?? []
             }
         } else {
             response.members = identities.map { .init($0, code: .unknownMemberId) }

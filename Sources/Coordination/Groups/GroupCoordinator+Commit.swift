@@ -1,7 +1,7 @@
-// Commits of offsets: which members may commit, and how large a commit may be.
+// Offset commits: member validation, size limits and offset records.
 //
-// The offsets of a commit are written in one batch, or not at all. An offset whose metadata text is too long is left
-// out; any other error rejects the whole commit.
+// A commit is written atomically in one batch. An offset with oversized metadata fails individually; any other error
+// rejects the whole commit.
 
 import Basics
 import Bytes
@@ -11,7 +11,7 @@ import KafkaProtocol
 import Records
 
 extension GroupCoordinator {
-    /// The first version whose response can have GROUP_ID_NOT_FOUND.
+    /// The first OffsetCommit version that can return GROUP_ID_NOT_FOUND.
     private static let firstVersionWithGroupIdNotFound: Int16 = 9
     /// The maximum size of an offset record, excluding its strings.
     private static let offsetRecordOverhead = 160
@@ -26,7 +26,7 @@ extension GroupCoordinator {
         let permission = permission(for: commit, isTransactional: transaction != nil, client: client, moment: moment)
         let (topics, records) = offsets(in: commit, moment: moment)
         if let code = commitError(permission, of: records, in: commit) {
-            return .responding(token, reply: topics.map { $0.refused(code) })
+            return .responding(token, reply: topics.map { $0.withError(code) })
         }
         updateDeadline(commit.groupId)
         for record in records { emit(record, ofTransaction: transaction?.producerId, result: &result, moment: moment) }
@@ -49,26 +49,26 @@ extension GroupCoordinator {
         for commit: OffsetCommit, isTransactional: Bool, client: GroupClient, moment: Moment
     ) -> CommitPermission {
         let groupId = commit.groupId
-        if classic[groupId] != nil {
+        if classicGroups[groupId] != nil {
             let context = context(moment)
-            let code = classic[groupId]?.validateCommit(
+            let code = classicGroups[groupId]?.validateCommit(
                 commit.memberId, instance: commit.instance, generation: commit.epoch, isTransactional: isTransactional,
                 context: context)
             return code.map { .rejected($0) } ?? .granted
         }
-        if let group = consumer[groupId] {
+        if let group = consumerGroups[groupId] {
             return group.validateCommit(
                 commit.memberId, instance: commit.instance, epoch: commit.epoch,
                 isTransactional: isTransactional, version: client.version,
                 isPaused: context(moment).forGroup(groupId).isPaused)
         }
-        if let group = streams[groupId] {
+        if let group = streamsGroups[groupId] {
             return group.validateCommit(
                 commit, isTransactional: isTransactional, version: client.version,
                 isPaused: context(moment).forGroup(groupId).isPaused)
         }
-        if share[groupId] != nil { return .rejected(.groupIdNotFound) }
-        // A commit without a generation needs no group: its offsets create one.
+        if shareGroups[groupId] != nil { return .rejected(.groupIdNotFound) }
+        // A commit without a generation creates the group implicitly.
         if commit.epoch < 0 { return hasCapacity ? .granted : .rejected(.coordinatorNotAvailable) }
         return .rejected(
             client.version >= GroupCoordinator.firstVersionWithGroupIdNotFound ? .groupIdNotFound : .illegalGeneration)
@@ -90,19 +90,20 @@ extension GroupCoordinator {
         return settings.fits(records, maxSize: maxSize) ? nil : .invalidCommitOffsetSize
     }
 
-    /// Whether a member of a consumer or streams group may still commit for this partition in the epoch that it names.
+    /// Whether the commit's member epoch is still valid for this partition, in a consumer or streams group.
     private func isEpochValid(_ record: GroupRecord, commit: OffsetCommit) -> Bool {
         guard case .offset(let key, let value?) = record else { return true }
         let memberId = commit.memberId
         let epoch = commit.epoch
-        return consumer[commit.groupId]?.mayCommit(value.topicId, partition: key.partition, by: memberId, epoch: epoch)
-            ?? streams[commit.groupId]?.mayCommit(key.topic, partition: key.partition, by: memberId, epoch: epoch)
+        return consumerGroups[commit.groupId]?.mayCommit(
+            value.topicId, partition: key.partition, by: memberId, epoch: epoch)
+            ?? streamsGroups[commit.groupId]?.mayCommit(key.topic, partition: key.partition, by: memberId, epoch: epoch)
             ?? true
     }
 
     // MARK: Offset records
 
-    /// The result of a commit that is accepted, and its records.
+    /// Builds the per-partition results and offset records, assuming that the commit is accepted.
     private func offsets(in commit: OffsetCommit, moment: Moment) -> ([OffsetCommit.Topic], [GroupRecord]) {
         var topics = commit.topics
         var records: [GroupRecord] = []
@@ -144,8 +145,7 @@ extension GroupCoordinator {
 }
 
 extension GroupSettings {
-    /// Whether `records` fit into one batch of the topic. `maxSize` is an upper bound of their size without
-    /// compression.
+    /// Whether `records` fit in one batch of the offsets topic. `maxSize` is an upper bound on their uncompressed size.
     func fits(_ records: [GroupRecord], maxSize: Int) -> Bool {
         if records.isEmpty || maxSize <= maxRecordBytes { return true }
         let batch = RecordBatch(

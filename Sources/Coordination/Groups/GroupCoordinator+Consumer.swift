@@ -1,8 +1,8 @@
-// Consumer groups in the coordinator (KIP-848): heartbeats, descriptions, and conversions between the two kinds of
+// Consumer group (KIP-848) handling in the coordinator: heartbeats, descriptions, and migration to and from classic
 // groups.
 //
-// A group is of one kind at a time. A group without members changes its kind when a member of the other kind joins. A
-// group with members is converted (`ClassicMembers`), and its waiting requests get REBALANCE_IN_PROGRESS.
+// An empty group changes type when a member of the other protocol joins. A nonempty group is converted through
+// `ClassicMembers`, and its parked requests fail with REBALANCE_IN_PROGRESS.
 
 import Basics
 import Bytes
@@ -10,7 +10,7 @@ package import CoordinatorKit
 package import KafkaProtocol
 
 extension GroupRecord {
-    /// The ID of the consumer group of the record, and whether the record is a tombstone.
+    /// The group ID and tombstone flag of a consumer group record; nil for other records.
     var consumerGroup: (id: String, isTombstone: Bool)? {
         switch self {
         case .consumerGroup(let key, let value): (key.groupId, value == nil)
@@ -28,15 +28,15 @@ extension GroupRecord {
 extension GroupCoordinator {
     // MARK: Replay
 
-    /// Applies a record of a consumer group. It replaces a classic group with the same ID, which has only offsets or
-    /// was converted.
+    /// Applies a consumer group record. Replaces any classic group with the same ID, which either held only offsets or
+    /// was upgraded.
     mutating func replayConsumer(_ record: GroupRecord) {
         guard let (groupId, isTombstone) = record.consumerGroup else { return }
-        if isTombstone, consumer[groupId] == nil { return }
-        classic[groupId] = nil
-        streams[groupId] = nil
-        consumer[groupId, default: ConsumerGroup(id: groupId)].replay(record)
-        if consumer[groupId]?.isDeleted ?? false { consumer[groupId] = nil }
+        if isTombstone, consumerGroups[groupId] == nil { return }
+        classicGroups[groupId] = nil
+        streamsGroups[groupId] = nil
+        consumerGroups[groupId, default: ConsumerGroup(id: groupId)].replay(record)
+        if consumerGroups[groupId]?.isDeleted ?? false { consumerGroups[groupId] = nil }
     }
 
     // MARK: Heartbeat
@@ -51,11 +51,11 @@ extension GroupCoordinator {
         let groupId = request.groupId
         let context = context(moment)
         mutateGroup(groupId, result: &result) { core, result in
-            if core.consumer[groupId] != nil {
-                let downgraded = core.consumer[groupId]?.heartbeat(
+            if core.consumerGroups[groupId] != nil {
+                let downgraded = core.consumerGroups[groupId]?.heartbeat(
                     request, client: client, token: token, context: context, result: &result)
-                core.becomeClassic(groupId, members: downgraded ?? nil, context: context, result: &result)
-            } else if let group = core.classic[groupId], !group.isEmpty {
+                core.downgradeToClassic(groupId, members: downgraded ?? nil, context: context, result: &result)
+            } else if let group = core.classicGroups[groupId], !group.isEmpty {
                 core.upgrade(group, request: request, client: client, token: token, context: context, result: &result)
             } else {
                 core.createConsumerGroup(request, client: client, token: token, context: context, result: &result)
@@ -80,10 +80,10 @@ extension GroupCoordinator {
         if let error = ConsumerGroup.requestError(for: request, version: client.version, settings: context.settings) {
             return result.respond(token, reply: error.heartbeatResponse)
         }
-        guard share[groupId] == nil, streams[groupId] == nil else {
+        guard shareGroups[groupId] == nil, streamsGroups[groupId] == nil else {
             return result.respond(token, reply: GroupError.wrongGroupType(groupId, than: "consumer").heartbeatResponse)
         }
-        guard request.memberEpoch == 0, hasCapacity || classic[groupId] != nil else {
+        guard request.memberEpoch == 0, hasCapacity || classicGroups[groupId] != nil else {
             let response = ConsumerGroupHeartbeatResponse {
                 $0.errorCode = request.memberEpoch == 0 ? .coordinatorNotAvailable : .groupIdNotFound
                 $0.errorMessage = request.memberEpoch == 0 ? nil : "Consumer group \(groupId) not found."
@@ -92,15 +92,15 @@ extension GroupCoordinator {
         }
         var group = ConsumerGroup(id: groupId)
         group.history = history(groupId)
-        var trial = GroupResult()
-        _ = group.heartbeat(request, client: client, token: token, context: context, result: &trial)
-        result.replies += trial.replies
+        var staged = GroupResult()
+        _ = group.heartbeat(request, client: client, token: token, context: context, result: &staged)
+        result.replies += staged.replies
         guard !group.isNew else { return }
-        if classic[groupId] != nil {
+        if classicGroups[groupId] != nil {
             emit(.classicGroup(GroupMetadataKey { $0.group = groupId }, nil), result: &result, moment: context.moment)
         }
-        result.records += trial.records
-        consumer[groupId] = group
+        result.records += staged.records
+        consumerGroups[groupId] = group
         applyPause(groupId, context: context, result: &result)
     }
 
@@ -114,35 +114,35 @@ extension GroupCoordinator {
             group.id, classic: group.classicMembers, request: request, client: client, token: token, context: context,
             after: group.history, result: &result)
         guard let upgraded else { return }
-        classic[group.id]?.failParkedRequests(.rebalanceInProgress, result: &result)
-        classic[group.id] = nil
-        consumer[group.id] = upgraded
+        classicGroups[group.id]?.failParkedRequests(.rebalanceInProgress, result: &result)
+        classicGroups[group.id] = nil
+        consumerGroups[group.id] = upgraded
         applyPause(group.id, context: context, result: &result)
     }
 
-    /// Replaces a consumer group, which has written its tombstones, by a classic group with these members. Nil changes
-    /// nothing.
-    mutating func becomeClassic(
+    /// Replaces a consumer group, whose tombstones are already written, with a classic group. Does nothing if `members`
+    /// is nil.
+    mutating func downgradeToClassic(
         _ groupId: String, members: ClassicMembers?, context: GroupContext, result: inout GroupResult
     ) {
         guard let members else { return }
         let history = history(groupId)
-        consumer[groupId] = nil
+        consumerGroups[groupId] = nil
         let record = members.record(groupId, moment: context.moment)
         emit(record, result: &result, moment: context.moment)
-        classic[groupId]?.history = history
-        classic[groupId]?.history.record(
+        classicGroups[groupId]?.history = history
+        classicGroups[groupId]?.history.record(
             .migrated, reason: "from the consumer protocol to the classic one", moment: context.moment)
-        classic[groupId]?.resume(members, context: context, result: &result)
+        classicGroups[groupId]?.completeDowngrade(members, context: context, result: &result)
         applyPause(groupId, context: context, isLoading: true, result: &result)
     }
 
     /// Deletes an empty consumer group, so that a classic one can replace it.
     mutating func removeEmptyConsumerGroup(_ groupId: String, result: inout GroupResult) {
-        guard consumer[groupId]?.isEmpty ?? false else { return }
+        guard consumerGroups[groupId]?.isEmpty ?? false else { return }
         committedView.savePrevious(groupId, group: group(groupId))
-        consumer[groupId]?.delete(&result)
-        consumer[groupId] = nil
+        consumerGroups[groupId]?.delete(&result)
+        consumerGroups[groupId] = nil
     }
 
     // MARK: Description
@@ -175,23 +175,22 @@ extension ClassicGroup {
             })
     }
 
-    /// Responds to all waiting requests with `code`, since the group ends.
+    /// Fails all parked requests with `code` before the group is replaced.
     mutating func failParkedRequests(_ code: ErrorCode, result: inout GroupResult) {
         for member in sortedMembers {
-            if let joining = member.joining { result.respond(joining.token, reply: .error(member.id, code: code)) }
-            if let syncing = member.syncing {
+            if let joining = member.parkedJoin { result.respond(joining.token, reply: .error(member.id, code: code)) }
+            if let syncing = member.parkedSync {
                 result.respond(syncing, reply: SyncGroupResponse { $0.errorCode = code })
             }
             update(member.id) {
-                $0.joining = nil
-                $0.syncing = nil
+                $0.parkedJoin = nil
+                $0.parkedSync = nil
             }
         }
     }
 
-    /// Continues with the members of a consumer group: sets all protocols that they support, and starts their session
-    /// timeouts.
-    mutating func resume(_ former: ClassicMembers, context: GroupContext, result: inout GroupResult) {
+    /// Finishes a downgrade by restoring each member's full protocol list and starting its session timer.
+    mutating func completeDowngrade(_ former: ClassicMembers, context: GroupContext, result: inout GroupResult) {
         for member in former.members { setProtocols(member.id, protocols: member.protocols) }
         for member in sortedMembers { expectHeartbeat(member.id, moment: context.moment) }
         if former.needsRebalance { prepareRebalance(context, result: &result) }

@@ -14,9 +14,11 @@ extension GroupCoordinator {
     /// Deletes expired offsets and groups.
     mutating func expire(_ moment: Moment, result: inout GroupResult) {
         for groupId in groupIds {
-            let isEmpty = classic[groupId].map { $0.isEmpty && $0.pendingMembers.isEmpty } ?? consumer[groupId]?.isEmpty
+            let isEmpty =
+                classicGroups[groupId].map { $0.isEmpty && $0.pendingMembers.isEmpty }
+                ?? consumerGroups[groupId]?.isEmpty
             guard expireOffsets(of: groupId, moment: moment, result: &result),
-                isEmpty ?? streams[groupId]?.isEmpty ?? false
+                isEmpty ?? streamsGroups[groupId]?.isEmpty ?? false
             else { continue }
             removeRecord(groupId, result: &result, moment: moment)
             result.endPart()
@@ -44,19 +46,19 @@ extension GroupCoordinator {
     private mutating func expireOffsets(of groupId: String, moment: Moment, result: inout GroupResult) -> Bool {
         let known = offsets[groupId]
         var count = 0
-        var isAllGone = !offsets.hasOpenTransactions(groupId)
+        var allExpired = !offsets.hasOpenTransactions(groupId)
         for topic in known.keys.sorted() {
             for (partition, offset) in (known[topic] ?? [:]).sorted(by: { $0.key < $1.key }) {
-                let isOld =
+                let shouldExpire =
                     !isSubscribed(groupId, to: topic) && !tracksRedrive(groupId, of: topic)
                     && isExpired(offset, of: groupId, moment: moment)
                     && !offsets.isPending(groupId, topic: topic, partition: partition)
-                if isOld {
+                if shouldExpire {
                     count += 1
                     removeOffset(groupId, id: TopicPartition(topic, partition), result: &result, moment: moment)
                     result.endPart()
                 } else {
-                    isAllGone = false
+                    allExpired = false
                 }
             }
         }
@@ -65,27 +67,28 @@ extension GroupCoordinator {
                 groupId, kind: .offsetsExpired, reason: "\(count) offsets were older than their retention",
                 moment: moment)
         }
-        return isAllGone
+        return allExpired
     }
 
     /// Whether the group's offsets record which dead letters in `topic` have been redriven. If they expired, all would
     /// be redriven again.
     private func tracksRedrive(_ groupId: String, of topic: String) -> Bool {
-        groupId == RedriveGroup.name(of: topic) && classic[groupId]?.protocolType == nil && consumer[groupId] == nil
-            && streams[groupId] == nil
+        groupId == RedriveGroup.name(of: topic) && classicGroups[groupId]?.protocolType == nil
+            && consumerGroups[groupId] == nil
+            && streamsGroups[groupId] == nil
     }
 
     private func isExpired(_ offset: CommittedOffset, of groupId: String, moment: Moment) -> Bool {
-        guard let since = ageStart(of: offset, groupId: groupId) else { return false }
+        guard let since = retentionStart(of: offset, groupId: groupId) else { return false }
         if let expireTime = offset.expireTime { return moment.expiryClock >= expireTime }
-        // Timestamps in the log may come from any clock: the difference may overflow.
+        // The log may contain arbitrary timestamps, so the subtraction can overflow.
         let (age, didOverflow) = moment.expiryClock.milliseconds.subtractingReportingOverflow(since.milliseconds)
         return didOverflow ? since < moment.expiryClock : age >= settings.offsetsRetention.wholeMilliseconds
     }
 
-    /// The time from which the age of an offset counts; nil if it cannot expire now.
-    private func ageStart(of offset: CommittedOffset, groupId: String) -> Timestamp? {
-        guard let group = classic[groupId] else { return offset.commitTime }
+    /// The start of the offset's retention period; nil if it cannot expire in the group's current state.
+    private func retentionStart(of offset: CommittedOffset, groupId: String) -> Timestamp? {
+        guard let group = classicGroups[groupId] else { return offset.commitTime }
         if group.protocolType == nil {
             return offset.commitTime
         } else if group.isEmpty {

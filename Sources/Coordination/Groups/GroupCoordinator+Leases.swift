@@ -5,7 +5,7 @@ import Basics
 package import CoordinatorKit
 package import KafkaProtocol
 
-/// The response to a heartbeat.
+/// A heartbeat response with an optional lease.
 package struct Leased<Response: Sendable>: Sendable {
     package var response: Response
     /// Set if the connection may repeat the response.
@@ -17,10 +17,10 @@ extension GroupCoordinator {
     package mutating func leasedHeartbeat(
         _ request: HeartbeatRequest, token: ReplyToken<Leased<HeartbeatResponse>>, moment: Moment
     ) -> GroupResult {
-        let plain = ReplyToken<HeartbeatResponse>(token.request)
-        var result = heartbeat(request, token: plain, moment: moment)
-        guard let response = result.reply(to: plain) else { return result }
-        let mayRepeat = !response.errorCode.isError && classic[request.groupId]?.state == .stable
+        let responseToken = ReplyToken<HeartbeatResponse>(token.request)
+        var result = heartbeat(request, token: responseToken, moment: moment)
+        guard let response = result.reply(to: responseToken) else { return result }
+        let mayRepeat = !response.errorCode.isError && classicGroups[request.groupId]?.state == .stable
         let lease =
             mayRepeat
             ? grantLease(
@@ -35,13 +35,13 @@ extension GroupCoordinator {
         _ request: ConsumerGroupHeartbeatRequest, client: GroupClient,
         token: ReplyToken<Leased<ConsumerGroupHeartbeatResponse>>, moment: Moment
     ) -> GroupResult {
-        let plain = ReplyToken<ConsumerGroupHeartbeatResponse>(token.request)
-        var result = consumerGroupHeartbeat(request, client: client, token: plain, moment: moment)
-        guard let response = result.reply(to: plain) else { return result }
+        let responseToken = ReplyToken<ConsumerGroupHeartbeatResponse>(token.request)
+        var result = consumerGroupHeartbeat(request, client: client, token: responseToken, moment: moment)
+        guard let response = result.reply(to: responseToken) else { return result }
         var reply = Leased(response: response)
         let mayRepeat = !response.errorCode.isError && response.assignment == nil && response.memberEpoch > 0
-        // The lease ends when the group next checks its topics.
-        if mayRepeat, let group = consumer[request.groupId], group.hasNoPendingWork, let limit = group.refreshAt {
+        // The lease expires at the group's next topic metadata refresh.
+        if mayRepeat, let group = consumerGroups[request.groupId], group.hasNoPendingWork, let limit = group.refreshAt {
             reply.lease = grantLease(
                 request.groupId, memberId: request.memberId, limit: limit, result: result, moment: moment)
         }
@@ -54,16 +54,16 @@ extension GroupCoordinator {
         _ groupId: String, memberId: String, limit: Instant, result: GroupResult, moment: Moment
     ) -> HeartbeatLease? {
         guard result.records.isEmpty, result.replies.count == 1 else { return nil }
-        let lease = HeartbeatLease(heardAt: moment.now, limit: limit)
-        // A lease that the member had on another connection ends.
-        _ = leases[groupId, default: [:]].updateValue(lease, forKey: memberId)?.end()
+        let lease = HeartbeatLease(grantedAt: moment.now, expiresAt: limit)
+        // Revoke any earlier lease, which may belong to another connection.
+        _ = leases[groupId, default: [:]].updateValue(lease, forKey: memberId)?.revoke()
         return lease
     }
 
-    /// Ends all leases of a group that has changed, or that has a timeout.
-    mutating func endLeases(_ groupId: String) {
+    /// Revokes all of a group's leases, because the group changed or a timeout fired.
+    mutating func revokeLeases(_ groupId: String) {
         guard let ended = leases.removeValue(forKey: groupId) else { return }
-        recordLeasedHeartbeats(ended, of: groupId) { $0.end() }
+        recordLeasedHeartbeats(ended, of: groupId) { $0.revoke() }
     }
 
     /// Records the heartbeats that connections have answered under leases. The leases stay valid.
@@ -73,11 +73,12 @@ extension GroupCoordinator {
         }
     }
 
-    /// Whether a timeout has really passed in a group whose deadline has come. Heartbeats by leases may have postponed
-    /// it; then the leases continue.
+    /// Whether a timeout has expired once leased heartbeats are taken into account. If they postponed it, the leases
+    /// remain valid.
     mutating func isDue(_ groupId: String, now: Instant) -> Bool {
         recordLeasedHeartbeats(of: groupId)
-        return classic[groupId]?.deadlines.isDue(now) ?? consumer[groupId]?.isDue(now) ?? streams[groupId]?.isDue(now)
+        return classicGroups[groupId]?.deadlines.isDue(now) ?? consumerGroups[groupId]?.isDue(now) ?? streamsGroups[
+            groupId]?.isDue(now)
             ?? true
     }
 
@@ -87,20 +88,20 @@ extension GroupCoordinator {
         let settings = settings.forGroup(groupId, in: image)
         for (memberId, lease) in leases.sorted(by: { $0.key < $1.key }) {
             guard let last = lastHeartbeat(lease) else { continue }
-            classic[groupId]?.recordHeartbeat(memberId, at: last)
-            consumer[groupId]?.recordHeartbeat(memberId, at: last, settings: settings)
-            streams[groupId]?.recordHeartbeat(memberId, at: last, settings: settings)
+            classicGroups[groupId]?.recordHeartbeat(memberId, at: last)
+            consumerGroups[groupId]?.recordHeartbeat(memberId, at: last, settings: settings)
+            streamsGroups[groupId]?.recordHeartbeat(memberId, at: last, settings: settings)
         }
     }
 
     package mutating func abandoned() {
-        for lease in leases.values.flatMap(\.values) { _ = lease.end() }
+        for lease in leases.values.flatMap(\.values) { _ = lease.revoke() }
         leases = [:]
     }
 }
 
 extension ClassicGroup {
-    /// Records a heartbeat that came by a lease at `instant`.
+    /// Records a heartbeat that a connection handled under a lease at `instant`.
     fileprivate mutating func recordHeartbeat(_ memberId: String, at instant: Instant) {
         guard let timeout = members[memberId]?.sessionTimeout else { return }
         deadlines.postpone(.member(memberId), until: instant + .milliseconds(Int64(timeout)))

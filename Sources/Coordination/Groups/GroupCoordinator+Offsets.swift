@@ -1,5 +1,5 @@
-// OffsetFetch and OffsetDelete. The caller has replaced topic IDs by names, and does the reverse with the response.
-// OffsetCommit is in `GroupCoordinator+Commit`.
+// OffsetFetch and OffsetDelete. The caller translates between topic IDs and names. OffsetCommit is in
+// `GroupCoordinator+Commit`.
 
 import Basics
 import ClusterImage
@@ -45,8 +45,8 @@ extension GroupCoordinator {
                 $0.partitions = topic.partitionIndexes.map { index in
                     let isUnstable =
                         requiresStable && offsets.isPending(requested.groupId, topic: topic.name, partition: index)
-                    let found = known[topic.name]?[index].flatMap { $0.isOf(topic.topicId) ? $0 : nil }
-                    return fetched(
+                    let found = known[topic.name]?[index].flatMap { $0.matchesTopic(topic.topicId) ? $0 : nil }
+                    return partitionResponse(
                         index, found: isUnstable ? nil : found, code: isUnstable ? .unstableOffsetCommit : .none)
                 }
             }
@@ -58,7 +58,7 @@ extension GroupCoordinator {
         return result
     }
 
-    /// Whether the response has the committed offset of each partition.
+    /// Whether every offset in the response comes from a committed record.
     private func hasOnlyCommitted(_ response: OffsetFetchResponse.OffsetFetchResponseGroup) -> Bool {
         let committed = committedOffsets(of: response.groupId)
         return response.topics.allSatisfy { topic in
@@ -78,7 +78,7 @@ extension GroupCoordinator {
         }
     }
 
-    private func fetched(
+    private func partitionResponse(
         _ index: Int32, found: CommittedOffset?, code: ErrorCode
     ) -> OffsetFetchResponse.OffsetFetchResponsePartitions {
         OffsetFetchResponse.OffsetFetchResponsePartitions {
@@ -102,11 +102,11 @@ extension GroupCoordinator {
         guard response.errorCode == .none else { return .responding(token, reply: response) }
         for topic in request.topics {
             let isSubscribed = isSubscribed(request.groupId, to: topic.name)
-            var done = OffsetDeleteResponse.OffsetDeleteResponseTopic()
-            done.name = topic.name
+            var topicResponse = OffsetDeleteResponse.OffsetDeleteResponseTopic()
+            topicResponse.name = topic.name
             for partition in topic.partitions {
                 let index = partition.partitionIndex
-                done.partitions.append(
+                topicResponse.partitions.append(
                     OffsetDeleteResponse.OffsetDeleteResponsePartition {
                         $0.partitionIndex = index
                         $0.errorCode = isSubscribed ? .groupSubscribedToTopic : .none
@@ -119,10 +119,10 @@ extension GroupCoordinator {
                         request.groupId, id: TopicPartition(topic.name, index), result: &result, moment: moment)
                 }
             }
-            classic[request.groupId]?.history.recordDeletion(of: topic.name)
-            consumer[request.groupId]?.history.recordDeletion(of: topic.name)
-            streams[request.groupId]?.history.recordDeletion(of: topic.name)
-            response.topics.append(done)
+            classicGroups[request.groupId]?.history.recordDeletion(of: topic.name)
+            consumerGroups[request.groupId]?.history.recordDeletion(of: topic.name)
+            streamsGroups[request.groupId]?.history.recordDeletion(of: topic.name)
+            response.topics.append(topicResponse)
         }
         recordOffsets(
             request.groupId, verb: "deleted", counts: request.topics.map(\.partitions.count), by: client, moment: moment
@@ -133,20 +133,20 @@ extension GroupCoordinator {
 
     /// Whether the group is subscribed to `topic`.
     func isSubscribed(_ groupId: String, to topic: String) -> Bool {
-        classic[groupId]?.isSubscribed(to: topic) ?? consumer[groupId]?.isSubscribed(to: topic)
-            ?? streams[groupId]?.isSubscribed(to: topic) ?? false
+        classicGroups[groupId]?.isSubscribed(to: topic) ?? consumerGroups[groupId]?.isSubscribed(to: topic)
+            ?? streamsGroups[groupId]?.isSubscribed(to: topic) ?? false
     }
 
     private func deletionError(for request: OffsetDeleteRequest) -> ErrorCode {
         if request.groupId.isEmpty { return .invalidGroupId }
-        if consumer[request.groupId] != nil || streams[request.groupId] != nil { return .none }
-        guard let group = classic[request.groupId] else { return .groupIdNotFound }
+        if consumerGroups[request.groupId] != nil || streamsGroups[request.groupId] != nil { return .none }
+        guard let group = classicGroups[request.groupId] else { return .groupIdNotFound }
         return group.isEmpty || group.usesConsumerProtocol ? .none : .nonEmptyGroup
     }
 }
 
 extension GroupSnapshot {
-    /// Why a sender with this member ID and epoch may not fetch offsets; nil if it may.
+    /// Returns the error for an OffsetFetch with this member ID and epoch, or nil if it is valid.
     fileprivate func validateFetch(_ memberId: String?, epoch: Int32) -> ErrorCode? {
         switch self {
         case .consumer(let group): group.validateFetch(memberId, epoch: epoch)
@@ -157,6 +157,8 @@ extension GroupSnapshot {
 }
 
 extension CommittedOffset {
-    /// Whether the offset is of the requested topic, and not of another one with the same name.
-    fileprivate func isOf(_ requested: Uuid) -> Bool { topicId == .zero || requested == .zero || topicId == requested }
+    /// False if the offset belongs to a different topic with the same name. A zero topic ID matches any topic.
+    fileprivate func matchesTopic(_ requested: Uuid) -> Bool {
+        topicId == .zero || requested == .zero || topicId == requested
+    }
 }

@@ -1,4 +1,4 @@
-// The history of a group and its pauses, for `martlet` commands.
+// Operator features used by `martlet` commands: group history, diagnostics and pausing.
 
 import Basics
 import ClusterImage
@@ -9,21 +9,25 @@ extension GroupCoordinator {
     // MARK: History
 
     func history(_ groupId: String) -> GroupHistory {
-        if let group = streams[groupId] { return group.history }
-        return classic[groupId]?.history ?? consumer[groupId]?.history ?? share[groupId]?.history ?? GroupHistory()
+        if let group = streamsGroups[groupId] { return group.history }
+        return classicGroups[groupId]?.history ?? consumerGroups[groupId]?.history ?? shareGroups[groupId]?.history
+            ?? GroupHistory()
     }
 
     mutating func recordEvent(_ groupId: String, kind: GroupEvent.Kind, reason: String, moment: Moment) {
-        classic[groupId]?.history.record(kind, reason: reason, moment: moment)
-        consumer[groupId]?.history.record(kind, reason: reason, moment: moment)
-        streams[groupId]?.history.record(kind, reason: reason, moment: moment)
+        classicGroups[groupId]?.history.record(kind, reason: reason, moment: moment)
+        consumerGroups[groupId]?.history.record(kind, reason: reason, moment: moment)
+        streamsGroups[groupId]?.history.record(kind, reason: reason, moment: moment)
     }
 
     /// Records that a non-member changed offsets. A group that only stores offsets has no history.
     mutating func recordOffsets(
         _ groupId: String, verb: String, counts: [Int], by client: GroupClient, moment: Moment
     ) {
-        guard consumer[groupId] != nil || streams[groupId] != nil || classic[groupId]?.protocolType != nil else {
+        guard
+            consumerGroups[groupId] != nil || streamsGroups[groupId] != nil
+                || classicGroups[groupId]?.protocolType != nil
+        else {
             return
         }
         let count = counts.reduce(0, +)
@@ -40,9 +44,9 @@ extension GroupCoordinator {
         recordLeasedHeartbeats(of: groupId)
         let context = context(moment).forGroup(groupId)
         var explanation =
-            classic[groupId]?.explained(context) ?? consumer[groupId]?.explained(context)
-            ?? share[groupId]?.explained(context)
-        if let group = streams[groupId] { explanation = group.explained(context) }
+            classicGroups[groupId]?.explained(context) ?? consumerGroups[groupId]?.explained(context)
+            ?? shareGroups[groupId]?.explained(context)
+        if let group = streamsGroups[groupId] { explanation = group.explained(context) }
         explanation?.progress = progress(of: groupId, moment: moment)
         return .responding(token, reply: explanation, isImmediate: true)
     }
@@ -59,10 +63,12 @@ extension GroupCoordinator {
             }
         }
         let history = history(groupId)
-        guard let since = history.readingSince else { return found }
-        var topics = classic[groupId]?.subscribedTopics ?? Set((consumer[groupId]?.subscribedTopics ?? [:]).keys)
-        if let group = streams[groupId], !group.isEmpty { topics = Set(group.subtopologiesByTopic.keys) }
-        for topic in (topics.isEmpty ? history.formerTopics : topics).sorted() where offsets[groupId][topic] == nil {
+        guard let since = history.consumingSince else { return found }
+        var topics =
+            classicGroups[groupId]?.subscribedTopics ?? Set((consumerGroups[groupId]?.subscribedTopics ?? [:]).keys)
+        if let group = streamsGroups[groupId], !group.isEmpty { topics = Set(group.subtopologiesByTopic.keys) }
+        for topic in (topics.isEmpty ? history.lastSubscribedTopics : topics).sorted()
+        where offsets[groupId][topic] == nil {
             for partition in (image.topic(named: topic)?.partitions ?? [:]).keys.sorted() {
                 guard found.count < GroupExplanation.maxProgress else { return found }
                 found[TopicPartition(topic, partition)] = .milliseconds(
@@ -74,25 +80,25 @@ extension GroupCoordinator {
 
     // MARK: Pauses
 
-    /// Applies the pause in the group's configuration.
+    /// Pauses or resumes the group according to its configuration.
     mutating func applyPause(
         _ groupId: String, context: GroupContext, isLoading: Bool = false, result: inout GroupResult
     ) {
-        classic[groupId]?.applyPause(context, isLoading: isLoading, result: &result)
-        streams[groupId]?.applyPause(context.forGroup(groupId))
-        guard consumer[groupId] != nil else { return }
+        classicGroups[groupId]?.applyPause(context, isLoading: isLoading, result: &result)
+        streamsGroups[groupId]?.applyPause(context.forGroup(groupId))
+        guard consumerGroups[groupId] != nil else { return }
         mutateGroup(groupId, result: &result) { core, result in
-            core.consumer[groupId]?.applyPause(context, isLoading: isLoading, result: &result)
+            core.consumerGroups[groupId]?.applyPause(context, isLoading: isLoading, result: &result)
         }
     }
 
-    /// Applies the configurations of `groups`, which have changed since `before`.
+    /// Applies the configuration changes made to `groups` since the image `before`.
     mutating func applyConfigurations(
         of groups: [String], from before: ClusterImage, moment: Moment, result: inout GroupResult
     ) {
         let context = context(moment)
         for groupId in groups where exists(groupId) {
-            if before.hasSingleActive(groupId) != image.hasSingleActive(groupId) {
+            if before.hasSingleActiveConsumer(groupId) != image.hasSingleActiveConsumer(groupId) {
                 reassignShare(groupId, result: &result)
             }
             applyPause(groupId, context: context, result: &result)
@@ -109,9 +115,9 @@ extension ClassicGroup {
             events: history.events,
             members: sortedMembers.map { member in
                 GroupExplanation.Member(
-                    // A member with a waiting request sends no heartbeats.
+                    // A member with a parked request sends no heartbeats.
                     id: member.id,
-                    heartbeatAge: member.isWaiting
+                    heartbeatAge: member.hasParkedRequest
                         ? .zero : history.heartbeatAge(of: member.id, moment: context.moment),
                     sessionTimeout: .milliseconds(Int64(member.sessionTimeout)),
                     isAwaited: awaits(member, context: context))
@@ -120,8 +126,8 @@ extension ClassicGroup {
 
     private func awaits(_ member: ClassicMember, context: GroupContext) -> Bool {
         switch state {
-        case .preparingRebalance: member.joining == nil
-        case .completingRebalance: member.syncing == nil
+        case .preparingRebalance: member.parkedJoin == nil
+        case .completingRebalance: member.parkedSync == nil
         case .stable: context.isPaused && usesConsumerProtocol && !member.ownsNothing(in: protocolName)
         case .empty: false
         }

@@ -10,7 +10,7 @@ package import CoordinatorKit
 package import KafkaProtocol
 
 extension GroupRecord {
-    /// The ID of the share group of the record, and whether the record is a tombstone.
+    /// The group ID and tombstone flag of a share group record; nil for other records.
     var shareGroup: (id: String, isTombstone: Bool)? {
         switch self {
         case .shareGroup(let key, let value): (key.groupId, value == nil)
@@ -27,16 +27,16 @@ extension GroupRecord {
 extension GroupCoordinator {
     mutating func replayShare(_ record: GroupRecord) {
         guard let (groupId, isTombstone) = record.shareGroup else { return }
-        if isTombstone, share[groupId] == nil { return }
-        streams[groupId] = nil
-        share[groupId, default: ShareGroup(id: groupId)].replay(record)
-        if share[groupId]?.isDeleted ?? false { share[groupId] = nil }
+        if isTombstone, shareGroups[groupId] == nil { return }
+        streamsGroups[groupId] = nil
+        shareGroups[groupId, default: ShareGroup(id: groupId)].replay(record)
+        if shareGroups[groupId]?.isDeleted ?? false { shareGroups[groupId] = nil }
     }
 
     // MARK: Members
 
-    /// Handles a ShareGroupHeartbeat request. The first one creates the group. The reply may ask for an initialization,
-    /// whose result `endShareInitialization` handles.
+    /// Handles a ShareGroupHeartbeat request, creating the group on the first join. If the reply requests state
+    /// initialization, the caller must report the outcome to `endShareInitialization`.
     package mutating func shareGroupHeartbeat(
         _ request: ShareGroupHeartbeatRequest, client: GroupClient, token: ReplyToken<ShareHeartbeatReply>,
         moment: Moment
@@ -45,15 +45,17 @@ extension GroupCoordinator {
         do throws(GroupError) {
             if let error = ShareGroup.requestError(for: request, settings: settings) { throw error }
             let groupId = request.groupId
-            let known = share[groupId]
-            try checkShareGroup(groupId, mayBeNew: request.memberEpoch == ShareGroupMember.joining)
+            let known = shareGroups[groupId]
+            try checkShareGroup(groupId, mayBeNew: request.memberEpoch == ShareGroupMember.joinEpoch)
             var group = known ?? ShareGroup(id: groupId)
             let count = result.records.count
             // Remove the group from the dictionary, or each mutation would trigger a copy-on-write.
-            share[groupId] = nil
+            shareGroups[groupId] = nil
             defer {
-                if known != nil || result.records.count > count { share[groupId] = group }
-                if result.records.count > count { sharesByTopic.set(share[groupId]?.topicNames ?? [], of: groupId) }
+                if known != nil || result.records.count > count { shareGroups[groupId] = group }
+                if result.records.count > count {
+                    sharesByTopic.set(shareGroups[groupId]?.topicNames ?? [], of: groupId)
+                }
                 handleGroupChange(groupId)
             }
             let (response, initialization) = try group.heartbeat(
@@ -73,22 +75,22 @@ extension GroupCoordinator {
     }
 
     private func checkShareGroup(_ groupId: String, mayBeNew: Bool) throws(GroupError) {
-        guard share[groupId] == nil else { return }
+        guard shareGroups[groupId] == nil else { return }
         guard !exists(groupId) else { throw .wrongGroupType(groupId, than: "share") }
         guard mayBeNew else { throw GroupError(.groupIdNotFound, message: "Share group \(groupId) not found.") }
         guard hasCapacity else { throw GroupError(.coordinatorNotAvailable) }
     }
 
-    /// Changes a share group, and keeps its previous state if that writes records.
-    mutating func changeShare(
+    /// Runs `change` on a share group, and saves the previous state if `change` wrote records.
+    mutating func mutateShareGroup(
         _ groupId: String, result: inout GroupResult, change: (inout ShareGroup, inout GroupResult) -> Void
     ) {
-        guard let before = share[groupId] else { return }
+        guard let before = shareGroups[groupId] else { return }
         let count = result.records.count
         var group = before
         change(&group, &result)
-        share[groupId] = group.isDeleted ? nil : group
-        sharesByTopic.set(share[groupId]?.topicNames ?? [], of: groupId)
+        shareGroups[groupId] = group.isDeleted ? nil : group
+        sharesByTopic.set(shareGroups[groupId]?.topicNames ?? [], of: groupId)
         if result.records.count > count { committedView.savePrevious(groupId, group: .share(before.withoutTimers)) }
         handleGroupChange(groupId)
         result.endPart()
@@ -97,13 +99,13 @@ extension GroupCoordinator {
     mutating func shareTopicsChanged(_ changes: TopicChanges, result: inout GroupResult, moment: Moment) {
         let image = image
         for groupId in sharesByTopic.groups(of: changes.names) {
-            changeShare(groupId, result: &result) { $0.topicsChanged(changes, image: image, result: &$1) }
+            mutateShareGroup(groupId, result: &result) { $0.topicsChanged(changes, image: image, result: &$1) }
         }
     }
 
-    /// Lets the next heartbeat make another assignment.
+    /// Bumps the group epoch so that the next heartbeat computes a new assignment.
     mutating func reassignShare(_ groupId: String, result: inout GroupResult) {
-        changeShare(groupId, result: &result) {
+        mutateShareGroup(groupId, result: &result) {
             if !$0.isEmpty { $0.emitEpoch($0.nextEpoch, hash: $0.metadataHash, result: &$1) }
         }
     }
@@ -126,24 +128,24 @@ extension GroupCoordinator {
     /// Returns a share group's initialized partitions. The result is empty for other group types.
     package func sharePartitions(of groupId: String, token: ReplyToken<[Uuid: [Int32]]>) -> GroupResult {
         .responding(
-            token, reply: (share[groupId]?.partitions.initialized ?? [:]).mapValues { $0.partitions.sorted() },
+            token, reply: (shareGroups[groupId]?.partitions.initialized ?? [:]).mapValues { $0.partitions.sorted() },
             isImmediate: true)
     }
 
     // MARK: Share-partition state
 
-    /// Completes an initialization. `done` holds the initialized partitions. `conflictingEpoch` is the highest epoch of
-    /// existing state that rejected reinitialization.
+    /// Completes an initialization. `succeeded` holds the initialized partitions. `conflictingEpoch` is the highest
+    /// epoch of existing state that rejected reinitialization.
     package mutating func endShareInitialization(
-        _ initialization: ShareInitialization, done: [Uuid: Set<Int32>], conflictingEpoch: Int32?,
+        _ initialization: ShareInitialization, succeeded: [Uuid: Set<Int32>], conflictingEpoch: Int32?,
         token: ReplyToken<ShareChange>, moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         let context = context(moment)
         var isKnown = false
-        changeShare(initialization.groupId, result: &result) { group, result in
+        mutateShareGroup(initialization.groupId, result: &result) { group, result in
             if let conflictingEpoch { group.raiseEpoch(above: conflictingEpoch, result: &result) }
-            isKnown = group.endInitialization(initialization, done: done, context: context, result: &result)
+            isKnown = group.endInitialization(initialization, succeeded: succeeded, context: context, result: &result)
         }
         result.respond(token, reply: ShareChange(code: isKnown ? .none : .coordinatorLoadInProgress))
         return result
@@ -152,26 +154,28 @@ extension GroupCoordinator {
     /// Sets the start offsets of an empty share group, creating the group if necessary. The caller has validated the
     /// partitions.
     package mutating func alterShareOffsets(
-        _ groupId: String, starts: [Uuid: [Int32: Int64?]], token: ReplyToken<ShareChange>, moment: Moment
+        _ groupId: String, startOffsets: [Uuid: [Int32: Int64?]], token: ReplyToken<ShareChange>, moment: Moment
     ) -> GroupResult {
         if let code = shareChangeError(groupId, mayBeNew: true, moment: moment) {
             return .responding(token, reply: ShareChange(code: code))
         }
-        guard !starts.isEmpty else { return .responding(token, reply: ShareChange(code: .none)) }
-        if share[groupId] == nil {
+        guard !startOffsets.isEmpty else { return .responding(token, reply: ShareChange(code: .none)) }
+        if shareGroups[groupId] == nil {
             committedView.savePrevious(groupId, group: .missing)
-            share[groupId] = ShareGroup(id: groupId)
+            shareGroups[groupId] = ShareGroup(id: groupId)
         }
         var result = GroupResult()
         let context = context(moment)
         var initialization: ShareInitialization?
-        changeShare(groupId, result: &result) { initialization = $0.alter(starts, context: context, result: &$1) }
+        mutateShareGroup(groupId, result: &result) {
+            initialization = $0.alterOffsets(startOffsets, context: context, result: &$1)
+        }
         result.respond(token, reply: ShareChange(code: .none, initialization: initialization))
         return result
     }
 
-    /// Begins to delete the states of `topics`, or of all topics, of a group without members. The reply has the
-    /// partitions.
+    /// Starts deleting an empty group's share-partition state for `topics` (all if nil). The reply lists the partitions
+    /// to delete.
     package mutating func beginShareDeletion(
         _ groupId: String, topics: Set<Uuid>?, token: ReplyToken<GroupDeletion>, moment: Moment
     ) -> GroupResult {
@@ -180,24 +184,26 @@ extension GroupCoordinator {
         }
         var result = GroupResult()
         let context = context(moment)
-        var gone: [Uuid: Set<Int32>] = [:]
-        changeShare(groupId, result: &result) { gone = $0.beginDeletion(of: topics, context: context, result: &$1) }
-        result.respond(token, reply: .needsDeletionOfStates(gone))
+        var toDelete: [Uuid: Set<Int32>] = [:]
+        mutateShareGroup(groupId, result: &result) {
+            toDelete = $0.beginDeletion(of: topics, context: context, result: &$1)
+        }
+        result.respond(token, reply: .needsStateDeletion(toDelete))
         return result
     }
 
-    /// Handles the end of a deletion. Of `topics`, those in `done` have no states any more.
+    /// Completes a state deletion. `succeeded` is the subset of `topics` that was deleted successfully.
     package mutating func endShareDeletion(
-        _ groupId: String, topics: Set<Uuid>, done: Set<Uuid>, token: ReplyToken<ShareChange>, moment: Moment
+        _ groupId: String, topics: Set<Uuid>, succeeded: Set<Uuid>, token: ReplyToken<ShareChange>, moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
-        changeShare(groupId, result: &result) { $0.endDeletion(of: topics, done: done, result: &$1) }
+        mutateShareGroup(groupId, result: &result) { $0.endDeletion(of: topics, succeeded: succeeded, result: &$1) }
         result.respond(token, reply: ShareChange(code: .none))
         return result
     }
 
     private func shareChangeError(_ groupId: String, mayBeNew: Bool, moment: Moment) -> ErrorCode? {
-        if let group = share[groupId] {
+        if let group = shareGroups[groupId] {
             guard group.isEmpty else { return .nonEmptyGroup }
             // Make the client retry, because the share coordinator calls of two concurrent changes could be reordered.
             return group.hasPendingStateChanges(context(moment)) ? .coordinatorLoadInProgress : nil
@@ -207,7 +213,7 @@ extension GroupCoordinator {
     }
 
     mutating func removeEmptyShareGroup(_ groupId: String, result: inout GroupResult) {
-        changeShare(groupId, result: &result) { if $0.isEmpty { $0.delete(&$1) } }
+        mutateShareGroup(groupId, result: &result) { if $0.isEmpty { $0.delete(&$1) } }
     }
 }
 
@@ -217,7 +223,7 @@ package struct ShareHeartbeatReply: Sendable {
     package var initialization: ShareInitialization?
 }
 
-/// The result of a change of a share group.
+/// The result of a share-partition state change.
 package struct ShareChange: Equatable, Sendable {
     package var code: ErrorCode
     /// Share-partition state that the share coordinator must initialize.
@@ -229,9 +235,9 @@ package struct ShareChange: Equatable, Sendable {
     }
 }
 
-/// The result of a deletion of a group, or of topics of a share group.
+/// The result of deleting a group, or a share group's offsets.
 package enum GroupDeletion: Equatable, Sendable {
     case finished(ErrorCode)
-    /// The share coordinator has to delete the states of these partitions first.
-    case needsDeletionOfStates([Uuid: Set<Int32>])
+    /// The share coordinator must delete these partitions' state first.
+    case needsStateDeletion([Uuid: Set<Int32>])
 }

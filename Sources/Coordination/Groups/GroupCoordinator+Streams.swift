@@ -1,7 +1,7 @@
-// Streams groups in the coordinator (KIP-1071): heartbeats, descriptions, and the end of an attempt to create topics.
+// Streams group (KIP-1071) handling in the coordinator: heartbeats, descriptions and internal topic creation results.
 //
-// A classic group without members becomes a streams group when a member of that kind joins, and the other way round.
-// Its offsets stay. No other group changes to or from a streams group.
+// An empty classic group becomes a streams group when a streams member joins, and vice versa. Its offsets are
+// preserved. No other group type converts to or from a streams group.
 
 import Basics
 import ClusterImage
@@ -9,17 +9,17 @@ package import CoordinatorKit
 package import KafkaProtocol
 
 extension GroupCoordinator {
-    /// Applies a record of a streams group. It replaces a classic group with the same ID, which has only offsets or was
-    /// converted.
+    /// Applies a streams group record. Replaces any classic group with the same ID, which either held only offsets or
+    /// was converted.
     mutating func replayStreams(_ record: StreamsRecord, of groupId: String) {
-        if record.isTombstone, streams[groupId] == nil { return }
-        classic[groupId] = nil
-        streams[groupId, default: StreamsGroup(id: groupId)].replay(record)
-        if streams[groupId]?.isDeleted ?? false { streams[groupId] = nil }
+        if record.isTombstone, streamsGroups[groupId] == nil { return }
+        classicGroups[groupId] = nil
+        streamsGroups[groupId, default: StreamsGroup(id: groupId)].replay(record)
+        if streamsGroups[groupId]?.isDeleted ?? false { streamsGroups[groupId] = nil }
     }
 
-    /// The streams group with all uncommitted records.
-    package func streamsGroup(_ groupId: String) -> StreamsGroup? { streams[groupId] }
+    /// The streams group's live state, including uncommitted records.
+    package func streamsGroup(_ groupId: String) -> StreamsGroup? { streamsGroups[groupId] }
 
     // MARK: Heartbeat
 
@@ -34,7 +34,7 @@ extension GroupCoordinator {
         var reply = mutateGroup(groupId, result: &result) { core, result in
             do throws(GroupError) {
                 try StreamsGroup.check(request, client: client, settings: context.settings)
-                if let reply = try core.streams[groupId]?.heartbeat(
+                if let reply = try core.streamsGroups[groupId]?.heartbeat(
                     request, client: client, context: context, result: &result)
                 {
                     return reply
@@ -49,7 +49,7 @@ extension GroupCoordinator {
             }
         }
         let response = reply.response
-        let affectsGroup = request.shutdownApplication || request.memberEpoch == ConsumerGroupMember.joining
+        let affectsGroup = request.shutdownApplication || request.memberEpoch == ConsumerGroupMember.joinEpoch
         if affectsGroup || !result.records.isEmpty {
             handleGroupChange(groupId)
         } else {
@@ -60,7 +60,7 @@ extension GroupCoordinator {
             response.status == [], response.activeTasks == nil, response.partitionsByUserEndpoint == nil
         else { return result }
         reply.lease = grantLease(
-            groupId, memberId: request.memberId, limit: context.pauseCheck ?? .distantFuture, result: result,
+            groupId, memberId: request.memberId, limit: context.nextPauseCheck ?? .distantFuture, result: result,
             moment: moment)
         result.replaceReply(to: token, by: reply)
         return result
@@ -71,8 +71,8 @@ extension GroupCoordinator {
         _ request: StreamsGroupHeartbeatRequest, client: GroupClient, context: GroupContext, result: inout GroupResult
     ) throws(GroupError) -> StreamsHeartbeatReply {
         let groupId = request.groupId
-        let isJoining = request.memberEpoch == ConsumerGroupMember.joining
-        guard !exists(groupId) || isJoining && classic[groupId]?.isEmpty == true else {
+        let isJoining = request.memberEpoch == ConsumerGroupMember.joinEpoch
+        guard !exists(groupId) || isJoining && classicGroups[groupId]?.isEmpty == true else {
             throw .wrongGroupType(groupId, than: "streams")
         }
         guard isJoining else {
@@ -80,41 +80,41 @@ extension GroupCoordinator {
                 .groupIdNotFound,
                 message: "\(request.memberEpoch < 0 ? "Group" : "Streams group") \(groupId) not found.")
         }
-        guard hasCapacity || classic[groupId] != nil else { throw GroupError(.coordinatorNotAvailable) }
+        guard hasCapacity || classicGroups[groupId] != nil else { throw GroupError(.coordinatorNotAvailable) }
         var group = StreamsGroup(id: groupId)
-        var trial = GroupResult()
+        var staged = GroupResult()
         group.history = history(groupId)
-        let reply = try group.heartbeat(request, client: client, context: context, result: &trial)
-        if classic[groupId] != nil {
+        let reply = try group.heartbeat(request, client: client, context: context, result: &staged)
+        if classicGroups[groupId] != nil {
             emit(.classicGroup(GroupMetadataKey { $0.group = groupId }, nil), result: &result, moment: context.moment)
         }
-        result.records += trial.records
-        streams[groupId] = group
+        result.records += staged.records
+        streamsGroups[groupId] = group
         return reply
     }
 
-    /// Handles the end of an attempt to create internal topics. `failures` has those that are still missing.
+    /// Records the outcome of internal topic creation. `failures` lists the topics that could not be created.
     package mutating func endTopicCreation(
         of groupId: String, failures: [(topic: String, reason: String)], token: ReplyToken<Void>
     ) -> GroupResult {
-        streams[groupId]?.endCreation(failures)
+        streamsGroups[groupId]?.endCreation(failures)
         return .responding(token, reply: (), isImmediate: true)
     }
 
-    /// Lets the next heartbeats look at changed topics or settings.
+    /// Makes affected groups re-evaluate topics and settings on their next heartbeat.
     mutating func streamsTopicsChanged(_ changes: TopicChanges, hasNewSettings: Bool) {
-        for groupId in streams.keys.sorted() {
-            let isAffected = streams[groupId]?.topicsChanged(changes) ?? false
+        for groupId in streamsGroups.keys.sorted() {
+            let isAffected = streamsGroups[groupId]?.topicsChanged(changes) ?? false
             if isAffected || hasNewSettings { handleGroupChange(groupId) }
         }
     }
 
-    /// Deletes a streams group if it is empty. Its offsets stay.
+    /// Deletes a streams group if it is empty, but keeps its offsets.
     mutating func removeEmptyStreamsGroup(_ groupId: String, result: inout GroupResult) {
-        guard streams[groupId]?.isEmpty ?? false else { return }
+        guard streamsGroups[groupId]?.isEmpty ?? false else { return }
         committedView.savePrevious(groupId, group: group(groupId))
-        streams[groupId]?.delete(&result)
-        streams[groupId] = nil
+        streamsGroups[groupId]?.delete(&result)
+        streamsGroups[groupId] = nil
     }
 
     // MARK: Description

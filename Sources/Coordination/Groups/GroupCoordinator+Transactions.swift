@@ -20,19 +20,19 @@ package struct OffsetTransaction: Hashable, Sendable {
 
 extension GroupCoordinator {
     /// Ends a transaction in this partition, applying or discarding its pending offsets.
-    package mutating func endTransaction(_ ending: TransactionEnding, token: ReplyToken<Void>, moment: Moment)
+    package mutating func endTransaction(_ marker: EndTransactionMarker, token: ReplyToken<Void>, moment: Moment)
         -> GroupResult
     {
         var result = GroupResult()
-        result.kind = .marker(ending)
-        if ending.isCommitted {
-            for (group, partition) in offsets.partitions(ofTransaction: ending.producerId) {
+        result.kind = .marker(marker)
+        if marker.isCommitted {
+            for (group, partition) in offsets.partitions(ofTransaction: marker.producerId) {
                 committedView.savePrevious(
                     group, partition: partition,
                     offset: offsets.offset(group, topic: partition.topic, partition: partition.partition))
             }
         }
-        endTransaction(of: ending.producerId, isCommitted: ending.isCommitted, moment: moment)
+        endTransaction(of: marker.producerId, isCommitted: marker.isCommitted, moment: moment)
         result.respond(token, reply: ())
         return result
     }

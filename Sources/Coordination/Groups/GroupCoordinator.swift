@@ -20,14 +20,14 @@ import Records
 
 /// The state of one partition of `__consumer_offsets`.
 package struct GroupCoordinator: CoordinatorCore {
-    /// The maximum number of groups of one partition.
+    /// The maximum number of groups per partition.
     static let maxGroups = 1_000_000
 
     private var shared: SharedGroupContext
-    var classic: [String: ClassicGroup] = [:]
-    var consumer: [String: ConsumerGroup] = [:]
-    var share: [String: ShareGroup] = [:]
-    var streams: [String: StreamsGroup] = [:]
+    var classicGroups: [String: ClassicGroup] = [:]
+    var consumerGroups: [String: ConsumerGroup] = [:]
+    var shareGroups: [String: ShareGroup] = [:]
+    var streamsGroups: [String: StreamsGroup] = [:]
     var sharesByTopic = TopicIndex()
     var offsets = OffsetStore()
     var committedView = CommittedView()
@@ -54,10 +54,10 @@ package struct GroupCoordinator: CoordinatorCore {
         switch record {
         case .offset(let key, let value): replay(key, value: value, transaction: nil, moment: moment)
         case .classicGroup(let key, let value):
-            classic[key.group] = value.map { ClassicGroup(id: key.group, value: $0) }
+            classicGroups[key.group] = value.map { ClassicGroup(id: key.group, value: $0) }
             if value != nil {
-                consumer[key.group] = nil
-                streams[key.group] = nil
+                consumerGroups[key.group] = nil
+                streamsGroups[key.group] = nil
             }
         case .consumerGroup, .partitionMetadata, .member, .target, .memberTarget, .memberCurrent, .pattern:
             replayConsumer(record)
@@ -77,7 +77,7 @@ package struct GroupCoordinator: CoordinatorCore {
         _ key: OffsetCommitKey, value: OffsetCommitValue?, transaction producerId: Int64?, moment: Moment
     ) {
         guard let value else { return offsets.remove(key) }
-        if !exists(key.group) { classic[key.group] = ClassicGroup(id: key.group, moment: moment) }
+        if !exists(key.group) { classicGroups[key.group] = ClassicGroup(id: key.group, moment: moment) }
         offsets.put(key, value: value, transaction: producerId)
     }
 
@@ -85,7 +85,7 @@ package struct GroupCoordinator: CoordinatorCore {
         offsets.endTransaction(of: producerId, isCommitted: isCommitted)
     }
 
-    /// Adds a record to the result, and applies it immediately. It may belong to the transaction of a producer.
+    /// Adds a record to the result and applies it immediately. Pass `producerId` for a transactional record.
     mutating func emit(
         _ record: GroupRecord, ofTransaction producerId: Int64? = nil, result: inout GroupResult, moment: Moment
     ) {
@@ -102,27 +102,33 @@ package struct GroupCoordinator: CoordinatorCore {
 
     /// Whether there is a group with this ID, of any kind.
     func exists(_ groupId: String) -> Bool {
-        classic[groupId] != nil || consumer[groupId] != nil || share[groupId] != nil || streams[groupId] != nil
+        classicGroups[groupId] != nil || consumerGroups[groupId] != nil || shareGroups[groupId] != nil
+            || streamsGroups[groupId] != nil
     }
 
     /// Whether another group can be created.
-    var hasCapacity: Bool { classic.count + consumer.count + share.count + streams.count < GroupCoordinator.maxGroups }
+    var hasCapacity: Bool {
+        classicGroups.count + consumerGroups.count + shareGroups.count + streamsGroups.count
+            < GroupCoordinator.maxGroups
+    }
 
     /// The IDs of all groups, sorted.
     var groupIds: [String] {
-        (Array(classic.keys) + Array(consumer.keys) + Array(share.keys) + Array(streams.keys)).sorted()
+        (Array(classicGroups.keys) + Array(consumerGroups.keys) + Array(shareGroups.keys) + Array(streamsGroups.keys))
+            .sorted()
     }
 
-    /// Sets the deadline of a group that has changed, and ends its heartbeat leases: their responses may be wrong now.
+    /// Reschedules a changed group's deadline and revokes its heartbeat leases, whose cached responses may be stale.
     mutating func handleGroupChange(_ groupId: String) {
-        endLeases(groupId)
+        revokeLeases(groupId)
         updateDeadline(groupId)
     }
 
-    /// Sets the deadline of a group that has only recorded heartbeats.
+    /// Reschedules the group's deadline without revoking leases. Sufficient when only heartbeats were recorded.
     mutating func updateDeadline(_ groupId: String) {
-        let deadline = classic[groupId]?.nextDeadline ?? consumer[groupId]?.nextDeadline
-        setDeadline(groupId, deadline: deadline ?? share[groupId]?.nextDeadline ?? streams[groupId]?.nextDeadline)
+        let deadline = classicGroups[groupId]?.nextDeadline ?? consumerGroups[groupId]?.nextDeadline
+        setDeadline(
+            groupId, deadline: deadline ?? shareGroups[groupId]?.nextDeadline ?? streamsGroups[groupId]?.nextDeadline)
     }
 
     mutating func setDeadline(_ groupId: String, deadline: Instant?) { deadlines.set(groupId, instant: deadline) }
@@ -133,10 +139,10 @@ package struct GroupCoordinator: CoordinatorCore {
         var result = GroupResult()
         let context = context(moment)
         for groupId in groupIds {
-            classic[groupId]?.loaded(context, result: &result)
-            consumer[groupId]?.loaded(context)
-            streams[groupId]?.loaded(context.forGroup(groupId))
-            changeShare(groupId, result: &result) { $0.loaded(context, result: &$1) }
+            classicGroups[groupId]?.loaded(context, result: &result)
+            consumerGroups[groupId]?.loaded(context)
+            streamsGroups[groupId]?.loaded(context.forGroup(groupId))
+            mutateShareGroup(groupId, result: &result) { $0.loaded(context, result: &$1) }
             applyPause(groupId, context: context, isLoading: true, result: &result)
             handleGroupChange(groupId)
             result.endPart()
@@ -161,16 +167,16 @@ package struct GroupCoordinator: CoordinatorCore {
                 updateDeadline(groupId)
                 continue
             }
-            endLeases(groupId)
-            if share[groupId] != nil {
-                changeShare(groupId, result: &result) { $0.tick(context, result: &$1) }
+            revokeLeases(groupId)
+            if shareGroups[groupId] != nil {
+                mutateShareGroup(groupId, result: &result) { $0.tick(context, result: &$1) }
                 continue
             }
             mutateGroup(groupId, result: &result) { core, result in
-                core.classic[groupId]?.tick(context, result: &result)
-                core.streams[groupId]?.tick(context.forGroup(groupId), result: &result)
-                let downgraded = core.consumer[groupId]?.tick(context, result: &result)
-                core.becomeClassic(groupId, members: downgraded ?? nil, context: context, result: &result)
+                core.classicGroups[groupId]?.tick(context, result: &result)
+                core.streamsGroups[groupId]?.tick(context.forGroup(groupId), result: &result)
+                let downgraded = core.consumerGroups[groupId]?.tick(context, result: &result)
+                core.downgradeToClassic(groupId, members: downgraded ?? nil, context: context, result: &result)
             }
             handleGroupChange(groupId)
             result.endPart()
@@ -199,14 +205,14 @@ package struct GroupCoordinator: CoordinatorCore {
         let hasNewSettings = settings.map { $0 != self.settings } ?? false
         shared = SharedGroupContext(image: image, settings: settings ?? self.settings)
         var result = GroupResult()
-        if !consumer.isEmpty || !share.isEmpty || !streams.isEmpty {
+        if !consumerGroups.isEmpty || !shareGroups.isEmpty || !streamsGroups.isEmpty {
             let changes = TopicChanges(from: before, to: image, changes: all)
             shareTopicsChanged(changes, result: &result, moment: moment)
-            // Usually neither topics nor settings have changed: then all groups keep their heartbeat leases.
+            // Most images change neither topics nor settings, so groups keep their heartbeat leases.
             if hasNewSettings || !changes.names.isEmpty {
                 streamsTopicsChanged(changes, hasNewSettings: hasNewSettings)
-                for groupId in consumer.keys.sorted() {
-                    let isAffected = consumer[groupId]?.topicsChanged(changes, image: image) ?? false
+                for groupId in consumerGroups.keys.sorted() {
+                    let isAffected = consumerGroups[groupId]?.topicsChanged(changes, image: image) ?? false
                     if isAffected || hasNewSettings { handleGroupChange(groupId) }
                 }
             }

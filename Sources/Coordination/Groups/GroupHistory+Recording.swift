@@ -11,7 +11,7 @@ extension ConsumerGroup {
         history.recordHeartbeat(memberId, moment: context.moment)
         guard history.isRebalancing, targetEpoch == epoch, members[memberId]?.isReconciled(to: epoch) ?? false,
             members.values.allSatisfy({
-                $0.epoch == ConsumerGroupMember.leavingTemporarily || $0.isReconciled(to: epoch)
+                $0.epoch == ConsumerGroupMember.staticLeaveEpoch || $0.isReconciled(to: epoch)
             })
         else { return }
         history.recordRebalanceEnd("epoch \(epoch) with \(members.count) members", moment: context.moment)
@@ -38,7 +38,7 @@ extension ConsumerGroup {
     }
 
     /// Records that a member is fenced after a timeout.
-    mutating func recordLeave(of member: ConsumerGroupMember, kind: MemberTimers.Kind, context: GroupContext) {
+    mutating func recordFencing(of member: ConsumerGroupMember, kind: MemberTimers.Kind, context: GroupContext) {
         let reason =
             switch kind {
             case .session:
@@ -57,14 +57,15 @@ extension ConsumerGroup {
 extension ClassicGroup {
     mutating func recordJoin(of member: ClassicMember, reason: String?, moment: Moment) {
         history.recordHeartbeat(member.id, moment: moment)
-        let given = reason.flatMap { $0.isEmpty ? nil : ": \($0)" } ?? ""
+        let reasonSuffix = reason.flatMap { $0.isEmpty ? nil : ": \($0)" } ?? ""
         history.record(
-            .memberJoined, member: member.id, reason: "client \(member.clientId) at \(member.clientHost)\(given)",
+            .memberJoined, member: member.id,
+            reason: "client \(member.clientId) at \(member.clientHost)\(reasonSuffix)",
             moment: moment)
     }
 
     /// Records the changed subscription of a member that rejoins.
-    mutating func recordChange(of memberId: String, request: JoinGroupRequest, moment: Moment) {
+    mutating func recordSubscriptionChange(of memberId: String, request: JoinGroupRequest, moment: Moment) {
         guard usesConsumerProtocol, let member = members[memberId] else { return }
         let before = member.protocols.first.flatMap { ConsumerProtocol.topics($0.metadata) }
         let after = request.protocols.first.flatMap { ConsumerProtocol.topics($0.metadata) }
@@ -73,7 +74,7 @@ extension ClassicGroup {
         history.record(.subscriptionChanged, member: memberId, reason: "it reads \(topics)", moment: moment)
     }
 
-    mutating func recordLeave(of memberId: String, reason: String, moment: Moment) {
+    mutating func recordFencing(of memberId: String, reason: String, moment: Moment) {
         history.record(.memberFenced, member: memberId, reason: reason, moment: moment)
     }
 }

@@ -1,8 +1,7 @@
-// Recent events of a group with their reasons, and the last heartbeat of each member, for operators.
+// A group's recent events and each member's last heartbeat time, for diagnostics.
 //
-// The history is in memory only and starts empty with each coordinator; no decision depends on it. It stays when a
-// group changes its kind. The number of events and the length of a reason are limited, since clients write some of the
-// reasons.
+// The history is not persisted, so it starts empty on each new coordinator, and no decision depends on it. It survives
+// a change of group type. Event count and reason length are bounded because clients supply some of the reasons.
 
 package import Basics
 import CoordinatorKit
@@ -23,7 +22,7 @@ package struct GroupEvent: Hashable, Sendable {
         case offsetsExpired = "offsets-expired"
         case paused = "paused"
         case resumed = "resumed"
-        /// The topics of a streams group do not fit its topology.
+        /// A streams group's topics are missing or incompatible with its topology.
         case notReady = "not-ready"
         case shutdownRequested = "shutdown-requested"
     }
@@ -32,12 +31,12 @@ package struct GroupEvent: Hashable, Sendable {
     package var number: UInt64
     package var time: Timestamp
     package var kind: Kind
-    /// The ID of the member; empty for an event of the whole group.
+    /// The member ID; empty for a group-level event.
     package var member: String
     package var reason: String
 }
 
-/// The last events of a group.
+/// A group's most recent events.
 package struct GroupHistory: Sendable {
     package static let maxEvents = 64
     /// The maximum size in bytes of a reason; longer ones are cut off.
@@ -48,10 +47,10 @@ package struct GroupHistory: Sendable {
     private var rebalanceSince: Instant?
     /// When members started consuming their current topics, as far as this coordinator knows. Kept when the last member
     /// leaves, so a crash-looping group is treated as continuously present.
-    package private(set) var readingSince: Timestamp?
+    package private(set) var consumingSince: Timestamp?
     /// The topics that an empty group's last members subscribed to. Members that failed before their first commit leave
     /// no other trace.
-    package private(set) var formerTopics: Set<String> = []
+    package private(set) var lastSubscribedTopics: Set<String> = []
     private var lastHeartbeats: [String: Instant] = [:]
 
     package init() {}
@@ -59,8 +58,8 @@ package struct GroupHistory: Sendable {
     // MARK: Events
 
     mutating func record(_ kind: GroupEvent.Kind, member: String = "", reason: String, moment: Moment) {
-        if kind == .subscriptionChanged || kind == .memberJoined && readingSince == nil {
-            readingSince = moment.wallClock
+        if kind == .subscriptionChanged || kind == .memberJoined && consumingSince == nil {
+            consumingSince = moment.wallClock
         }
         let reason = GroupHistory.bounded(reason)
         guard kind != .offsetsSet || !repeatsOffsets(reason, moment: moment) else {
@@ -76,9 +75,9 @@ package struct GroupHistory: Sendable {
     /// Whether this offset event repeats the previous one. A non-member may commit continuously, so only its first and
     /// last commits are kept; otherwise they would displace all other events.
     private func repeatsOffsets(_ reason: String, moment: Moment) -> Bool {
-        let alike = events.suffix(2).reversed().prefix { $0.kind == .offsetsSet && $0.reason == reason }
-        guard let last = alike.first else { return false }
-        return alike.count == 2 || moment.wallClock.milliseconds - last.time.milliseconds < 10_000
+        let duplicates = events.suffix(2).reversed().prefix { $0.kind == .offsetsSet && $0.reason == reason }
+        guard let last = duplicates.first else { return false }
+        return duplicates.count == 2 || moment.wallClock.milliseconds - last.time.milliseconds < 10_000
     }
 
     /// Records that a rebalance begins, unless one is in progress.
@@ -111,13 +110,13 @@ package struct GroupHistory: Sendable {
     // MARK: Members
 
     /// Records the subscribed topics when the last member leaves.
-    mutating func recordLastSubscription(of topics: Set<String>) { formerTopics = topics }
+    mutating func recordLastSubscription(of topics: Set<String>) { lastSubscribedTopics = topics }
 
     /// Records that the offsets of `topic` were deleted, so the group is no longer expected to consume it.
-    mutating func recordDeletion(of topic: String) { formerTopics.remove(topic) }
+    mutating func recordDeletion(of topic: String) { lastSubscribedTopics.remove(topic) }
 
-    /// Records that the group has members since before this coordinator loaded it.
-    mutating func recordLoadedMembers(_ moment: Moment) { readingSince = readingSince ?? moment.wallClock }
+    /// Records that the group already had members when this coordinator loaded it.
+    mutating func recordLoadedMembers(_ moment: Moment) { consumingSince = consumingSince ?? moment.wallClock }
 
     mutating func recordHeartbeat(_ memberId: String, moment: Moment) { recordHeartbeat(memberId, at: moment.now) }
 
@@ -139,10 +138,10 @@ package struct GroupExplanation: Hashable, Sendable {
 
     package struct Member: Hashable, Sendable {
         package var id: String
-        /// The time since its last heartbeat, or since this coordinator has loaded the group.
+        /// The time since the member's last heartbeat, or since this coordinator loaded the group.
         package var heartbeatAge: Duration?
         package var sessionTimeout: Duration
-        /// Whether the group waits for it: to join a rebalance, or to revoke its partitions during a pause.
+        /// Whether the group is waiting for this member to join a rebalance, or to revoke its partitions for a pause.
         package var isAwaited = false
     }
 

@@ -12,8 +12,7 @@ package import CoordinatorKit
 import KafkaProtocol
 
 extension GroupSettings {
-    /// The configuration key of a group: the end of the pause in wall-clock milliseconds, or -1 for a pause without an
-    /// end.
+    /// The group setting that holds the end of the pause in wall-clock milliseconds, or -1 for an indefinite pause.
     package static let pauseKey = GroupKeys.pausedUntilMs.name
 
     package func isPaused(_ moment: Moment) -> Bool { pausedUntil < 0 || pausedUntil > moment.expiryClock.milliseconds }
@@ -26,14 +25,14 @@ extension GroupSettings {
 }
 
 extension GroupContext {
-    /// The longest wait before the clock is checked again: it may have been set.
+    /// The maximum time between pause checks, in milliseconds, because the wall clock can be adjusted.
     private static let pauseCheckInterval: Int64 = 3_600_000
 
-    /// Whether the group of these settings is paused.
+    /// Whether the group is paused. The context must come from `forGroup`.
     var isPaused: Bool { settings.isPaused(moment) }
 
-    /// When to check whether the pause has ended; nil if it has no end.
-    var pauseCheck: Instant? {
+    /// When to check whether the pause has ended; nil if the group is not paused or is paused indefinitely.
+    var nextPauseCheck: Instant? {
         guard isPaused, settings.pausedUntil > 0 else { return nil }
         return moment.now + .milliseconds(min(settings.remainingPause(moment), GroupContext.pauseCheckInterval))
     }
@@ -47,16 +46,16 @@ extension GroupContext {
 }
 
 extension ConsumerGroup {
-    /// Applies the pause in the group's configuration: makes a new epoch and target assignment when the pause begins or
-    /// ends. With `isLoading`, the loaded target may be from before the change.
+    /// Bumps the epoch and computes a new target assignment when a pause begins or ends. Set `isLoading` after loading,
+    /// when the stored target may predate the change.
     package mutating func applyPause(
         _ context: GroupContext, isLoading: Bool = false, result: inout GroupResult
     ) {
         let context = context.forGroup(id)
         let wasPaused = isPaused
         isPaused = context.isPaused
-        pauseCheck = context.pauseCheck
-        if isPaused != wasPaused { history.record(isPaused, context: context) }
+        nextPauseCheck = context.nextPauseCheck
+        if isPaused != wasPaused { history.recordPauseChange(isPaused, context: context) }
         guard isPaused != wasPaused || isLoading, !members.isEmpty else { return }
         guard isPaused != targets.values.allSatisfy(\.isEmpty) else { return }
         if !isPaused, targetEpoch < epoch || !context.hasPartitions(subscribedTopics.keys) { return }
@@ -70,26 +69,26 @@ extension ConsumerGroup {
 }
 
 extension ClassicGroup {
-    /// Applies the pause in the group's configuration: starts a rebalance when the pause begins or ends.
+    /// Starts a rebalance when a pause begins or ends.
     package mutating func applyPause(
         _ context: GroupContext, isLoading: Bool = false, result: inout GroupResult
     ) {
         let context = context.forGroup(id)
         let wasPaused = isPaused
         isPaused = context.isPaused
-        deadlines.set(.pause, instant: context.pauseCheck)
-        if isPaused != wasPaused { history.record(isPaused, context: context) }
+        deadlines.set(.pause, instant: context.nextPauseCheck)
+        if isPaused != wasPaused { history.recordPauseChange(isPaused, context: context) }
         guard isPaused != wasPaused || isLoading, usesConsumerProtocol, !members.isEmpty else { return }
         guard state == .stable || state == .completingRebalance else { return }
         if isLoading {
-            guard isPaused != members.values.allSatisfy(\.isAssignedNothing) else { return }
+            guard isPaused != members.values.allSatisfy(\.hasEmptyAssignment) else { return }
             if !isPaused, !context.hasPartitions(subscribedTopics ?? []) { return }
         }
         prepareRebalance(context, result: &result)
     }
 
-    /// Whether no member owns a partition. A cooperative member lists the partitions that it has not revoked yet when
-    /// it joins.
+    /// Whether no member owns a partition. Also checks subscriptions, where cooperative members list the partitions
+    /// they have not revoked yet.
     package var ownsNothing: Bool {
         if members.isEmpty { return true }
         guard usesConsumerProtocol, state == .stable else { return false }
@@ -100,23 +99,23 @@ extension ClassicGroup {
 extension ClassicMember {
     func ownsNothing(in protocolName: String?) -> Bool {
         let subscription = ConsumerProtocol.subscription(metadata(protocolName))
-        return isAssignedNothing && (subscription?.ownedPartitions.allSatisfy(\.partitions.isEmpty) ?? false)
+        return hasEmptyAssignment && (subscription?.ownedPartitions.allSatisfy(\.partitions.isEmpty) ?? false)
     }
 
-    /// Whether its assignment has no partition.
-    fileprivate var isAssignedNothing: Bool {
+    fileprivate var hasEmptyAssignment: Bool {
         if assignment.isEmpty { return true }
         return ConsumerProtocol.assignment(assignment)?.assignedPartitions.allSatisfy(\.partitions.isEmpty) ?? false
     }
 }
 
 extension GroupHistory {
-    mutating func record(_ isPaused: Bool, context: GroupContext) {
+    mutating func recordPauseChange(_ isPaused: Bool, context: GroupContext) {
         guard isPaused else {
             return record(.resumed, reason: "members are given partitions again", moment: context.moment)
         }
-        let isEndless = context.settings.pausedUntil < 0
-        let end = isEndless ? "until it is resumed" : "for \(context.settings.remainingPause(context.moment) / 1000) s"
+        let isIndefinite = context.settings.pausedUntil < 0
+        let end =
+            isIndefinite ? "until it is resumed" : "for \(context.settings.remainingPause(context.moment) / 1000) s"
         record(.paused, reason: "members have no partitions \(end)", moment: context.moment)
     }
 }

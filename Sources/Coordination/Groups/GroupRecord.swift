@@ -26,11 +26,11 @@ package enum GroupRecord: CoordinatorRecord, Equatable {
     case shareTarget(ShareGroupTargetAssignmentMetadataKey, ShareGroupTargetAssignmentMetadataValue?)
     case shareMemberTarget(ShareGroupTargetAssignmentMemberKey, ShareGroupTargetAssignmentMemberValue?)
     case shareMemberCurrent(ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentValue?)
-    /// The partitions with a state at the share coordinator.
+    /// The share group's partitions that have state at the share coordinator.
     case sharePartitions(ShareGroupStatePartitionMetadataKey, ShareGroupStatePartitionMetadataValue?)
     /// A record of the streams group with this ID.
     indirect case streams(String, StreamsRecord)
-    /// A record of a later release, not decoded.
+    /// An undecoded record of an unknown type, written by a newer release.
     case other(PlainRecord)
 
     package init(key: ByteSlice, value: ByteSlice?) throws(DecodeError) {
@@ -132,7 +132,7 @@ package enum GroupRecord: CoordinatorRecord, Equatable {
 }
 
 extension OffsetCommitValue {
-    /// As Kafka: version 1 for an offset with its own expiry time, 4 with a topic ID, else 3.
+    /// The schema version to write, as in Kafka: 1 with an explicit expiry time, 4 with a topic ID, otherwise 3.
     var writtenVersion: Int16 {
         if expireTimestamp != -1 { return 1 }
         return topicId == .zero ? 3 : 4

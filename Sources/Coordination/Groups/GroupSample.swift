@@ -10,35 +10,35 @@ package struct GroupSample: Sendable {
     /// The streams groups with members.
     package var streams: [StreamsSample]
     /// Consumer activity by group. Groups that only store offsets have no entry.
-    fileprivate var readers: [String: ConsumerActivity]
+    fileprivate var activity: [String: ConsumerActivity]
 
     /// The timestamp that means "the group has members now".
     package static let present = Timestamp(milliseconds: .max)
 
     /// The sorted IDs of consuming groups, excluding those that only track dead-letter redrive progress.
     package var groups: [String] {
-        offsets.groups.filter { readers[$0] != nil || RedriveGroup.topic(of: $0) == nil }.union(readers.keys).sorted()
+        offsets.groups.filter { activity[$0] != nil || RedriveGroup.topic(of: $0) == nil }.union(activity.keys).sorted()
     }
 
-    /// The topics of which a group reads all partitions, as `ConsumerLagPosition` says.
+    /// The topics for which the group is expected to consume every partition. See `ConsumerLagPosition`.
     package func topics(of group: String) -> Set<String> {
-        guard let readers = readers[group] else { return [] }
-        return Set(offsets[group].keys).union(readers.topics?.names ?? [])
+        guard let activity = activity[group] else { return [] }
+        return Set(offsets[group].keys).union(activity.topics?.names ?? [])
     }
 
     /// The last known time at which `group` had members consuming `topic`: `present` if it has some now, nil if it is
     /// paused.
-    package func readersUntil(_ group: String, topic: String) -> Timestamp? {
-        readers[group].flatMap { $0.topics?.contains(topic) ?? true ? $0.until : nil }
+    package func consumingUntil(_ group: String, topic: String) -> Timestamp? {
+        activity[group].flatMap { $0.topics?.contains(topic) ?? true ? $0.until : nil }
     }
 
     /// The earliest known time at which the group consumed its topics.
-    package func readingSince(_ group: String) -> Timestamp? { readers[group]?.since }
+    package func consumingSince(_ group: String) -> Timestamp? { activity[group]?.since }
 
     fileprivate struct ConsumerActivity {
         var since: Timestamp?
         var until: Timestamp?
-        /// Nil if they are not known.
+        /// Nil if the subscriptions are unknown.
         var topics: Topics?
     }
 
@@ -68,36 +68,36 @@ extension GroupCoordinator {
     /// Cheap, because the offsets are shared copy-on-write.
     package var sample: GroupSample {
         var states: [String: Int] = [:]
-        var readers: [String: GroupSample.ConsumerActivity] = [:]
-        for group in classic.values where group.protocolType != nil || RedriveGroup.topic(of: group.id) == nil {
+        var activity: [String: GroupSample.ConsumerActivity] = [:]
+        for group in classicGroups.values where group.protocolType != nil || RedriveGroup.topic(of: group.id) == nil {
             states[group.state.rawValue, default: 0] += 1
             guard group.protocolType != nil else { continue }
-            readers[group.id] = GroupSample.ConsumerActivity(
+            activity[group.id] = GroupSample.ConsumerActivity(
                 group.history, isEmpty: group.isEmpty, isPaused: group.isPaused)
-            if !group.isEmpty { readers[group.id]?.topics = group.subscribedTopics.map { .names($0) } }
+            if !group.isEmpty { activity[group.id]?.topics = group.subscribedTopics.map { .names($0) } }
         }
-        for group in consumer.values {
+        for group in consumerGroups.values {
             states[group.stateName, default: 0] += 1
-            readers[group.id] = GroupSample.ConsumerActivity(
+            activity[group.id] = GroupSample.ConsumerActivity(
                 group.history, isEmpty: group.isEmpty, isPaused: group.isPaused)
-            if !group.isEmpty { readers[group.id]?.topics = .counts(group.subscribedTopics) }
+            if !group.isEmpty { activity[group.id]?.topics = .counts(group.subscribedTopics) }
         }
-        for group in share.values { states[group.stateName, default: 0] += 1 }
-        for group in streams.values {
+        for group in shareGroups.values { states[group.stateName, default: 0] += 1 }
+        for group in streamsGroups.values {
             states[group.stateName, default: 0] += 1
-            readers[group.id] = GroupSample.ConsumerActivity(
+            activity[group.id] = GroupSample.ConsumerActivity(
                 group.history, isEmpty: group.isEmpty, isPaused: group.isPaused)
-            if !group.isEmpty { readers[group.id]?.topics = .names(Set(group.subtopologiesByTopic.keys)) }
+            if !group.isEmpty { activity[group.id]?.topics = .names(Set(group.subtopologiesByTopic.keys)) }
         }
-        let running = streams.values.filter { !$0.isEmpty }.map(\.sample)
-        return GroupSample(offsets: offsets, states: states, streams: running, readers: readers)
+        let running = streamsGroups.values.filter { !$0.isEmpty }.map(\.sample)
+        return GroupSample(offsets: offsets, states: states, streams: running, activity: activity)
     }
 }
 
 extension GroupSample.ConsumerActivity {
     fileprivate init(_ history: GroupHistory, isEmpty: Bool, isPaused: Bool) {
-        since = history.readingSince
-        topics = isEmpty && !history.formerTopics.isEmpty ? .names(history.formerTopics) : nil
+        since = history.consumingSince
+        topics = isEmpty && !history.lastSubscribedTopics.isEmpty ? .names(history.lastSubscribedTopics) : nil
         guard !isPaused else { return }
         until = isEmpty ? history.events.last?.time : GroupSample.present
     }

@@ -6,7 +6,7 @@ package import Configuration
 import Records
 
 extension GroupSettings {
-    /// The key of the assignment interval, which can change at run time.
+    /// The name of the assignment interval setting, which can be updated dynamically.
     package static let assignmentIntervalKey = BrokerKeys.groupConsumerAssignmentIntervalMs.name
 
     /// The settings in the node's configuration.
@@ -32,17 +32,17 @@ extension GroupSettings {
         migrationPolicy = MigrationPolicy(rawValue: policy) ?? migrationPolicy
     }
 
-    /// Returns the settings of one group.
+    /// Returns these settings with the group's overrides applied.
     package func forGroup(_ groupId: String, in image: ClusterImage) -> GroupSettings {
         let overrides = image.configuration(.group, name: groupId)
         if overrides.isEmpty { return self }
         var settings = self
         func duration(_ key: String) -> Duration? { overrides[key].flatMap { Int64($0) }.map { .milliseconds($0) } }
-        settings.consumer.set(
+        settings.consumer.applyOverrides(
             session: duration(GroupKeys.consumerSessionTimeoutMs.name),
             heartbeat: duration(GroupKeys.consumerHeartbeatIntervalMs.name),
             assignment: duration(GroupKeys.consumerAssignmentIntervalMs.name))
-        settings.share.set(
+        settings.share.applyOverrides(
             session: duration(GroupKeys.shareSessionTimeoutMs.name),
             heartbeat: duration(GroupKeys.shareHeartbeatIntervalMs.name),
             assignment: duration(GroupKeys.shareAssignmentIntervalMs.name))
@@ -67,7 +67,7 @@ extension MemberSettings {
     }
 
     /// Applies a group's overrides, clamped to the node's limits.
-    fileprivate mutating func set(session: Duration?, heartbeat: Duration?, assignment: Duration?) {
+    fileprivate mutating func applyOverrides(session: Duration?, heartbeat: Duration?, assignment: Duration?) {
         if let session { sessionTimeout = max(minSessionTimeout, min(session, maxSessionTimeout)) }
         if let heartbeat { heartbeatInterval = max(minHeartbeatInterval, min(heartbeat, maxHeartbeatInterval)) }
         if let assignment { assignmentInterval = max(minAssignmentInterval, min(assignment, maxAssignmentInterval)) }

@@ -1,5 +1,4 @@
-// The limits and defaults of groups in the node's configuration. The configuration of a group (KIP-848) may replace
-// some of them.
+// Broker-level limits and defaults for groups. Per-group configuration (KIP-848) can override some of them.
 
 package import Records
 
@@ -9,8 +8,8 @@ package struct GroupSettings: Hashable, Sendable {
     package var maxSessionTimeout: Duration = .seconds(1800)
     package var initialRebalanceDelay: Duration = .seconds(3)
     package var maxSize = Int(Int32.max)
-    /// The maximum size in bytes of one batch in the log. It limits the metadata and assignments of all members of a
-    /// group together.
+    /// The maximum batch size in the offsets topic. It bounds the combined metadata and assignments of a group's
+    /// members.
     package var maxRecordBytes = 1_048_588
     /// The compression of batches in the log.
     package var compression = CompressionType.none
@@ -20,12 +19,12 @@ package struct GroupSettings: Hashable, Sendable {
     /// Names of the assignors, the default first.
     package var consumerAssignors = ["uniform", "range"]
     package var migrationPolicy = MigrationPolicy.bidirectional
-    /// The interval at which regular expressions of subscriptions are matched again even if no change was reported.
+    /// How often regex subscriptions are re-evaluated when no topic change was reported.
     package var regexRefreshInterval: Duration = .seconds(600)
 
     // Share groups and streams groups.
     package var share = MemberSettings(maxSize: 200)
-    /// Time after which an initialization without a result is tried again.
+    /// How long to wait for a share state initialization before retrying it.
     package var shareInitializeRetryInterval: Duration = .seconds(30)
     package var streams = StreamsGroupSettings()
 
@@ -34,9 +33,7 @@ package struct GroupSettings: Hashable, Sendable {
     package var offsetsRetention: Duration = .seconds(7 * 24 * 3600)
     package var offsetsRetentionCheckInterval: Duration = .seconds(600)
 
-    // Of one group.
-    /// The end of the group's pause, in milliseconds of the wall clock: -1 if it has no end, 0 if the group is not
-    /// paused.
+    // The end of the group's pause in wall-clock milliseconds: -1 if indefinite, 0 if not paused. Set only per group.
     package var pausedUntil: Int64 = 0
 
     /// Which conversions between the protocols are allowed while a group has members.

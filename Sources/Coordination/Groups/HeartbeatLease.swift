@@ -9,28 +9,29 @@
 package import Basics
 import Synchronization
 
-/// The coordinator and one connection share this object, each on its event loop.
+/// Shared by the coordinator and one connection, which may run on different event loops.
 package final class HeartbeatLease: Sendable {
-    private static let ended = Int64.min
+    private static let revoked = Int64.min
 
-    /// The time of the last heartbeat; `ended` after the end of the lease.
+    /// The time of the last heartbeat, or `revoked` once the lease is revoked.
     private let heartbeatAt: Atomic<Int64>
-    private let limit: Instant
+    private let expiresAt: Instant
 
-    /// Creates a lease that ends at `limit` at the latest.
-    init(heardAt: Instant, limit: Instant) {
-        self.heartbeatAt = Atomic(heardAt.nanoseconds)
-        self.limit = limit
+    /// Creates a lease that ends at `expiresAt` at the latest.
+    init(grantedAt: Instant, expiresAt: Instant) {
+        self.heartbeatAt = Atomic(grantedAt.nanoseconds)
+        self.expiresAt = expiresAt
     }
 
-    /// Records a heartbeat like the last one. Returns false if the lease has ended: then the coordinator must respond.
+    /// Records a repeated heartbeat. Returns false if the lease is no longer valid, in which case the request must go
+    /// to the coordinator.
     package func renew(at now: Instant) -> Bool {
-        guard now < limit else { return false }
+        guard now < expiresAt else { return false }
         var known = heartbeatAt.load(ordering: .relaxed)
-        while known != HeartbeatLease.ended {
-            let (done, found) = heartbeatAt.weakCompareExchange(
+        while known != HeartbeatLease.revoked {
+            let (exchanged, found) = heartbeatAt.weakCompareExchange(
                 expected: known, desired: max(known, now.nanoseconds), ordering: .acquiringAndReleasing)
-            if done { return true }
+            if exchanged { return true }
             known = found
         }
         return false
@@ -39,12 +40,14 @@ package final class HeartbeatLease: Sendable {
     /// The time of the last heartbeat; nil if the lease has ended.
     var lastHeartbeat: Instant? { HeartbeatLease.instant(heartbeatAt.load(ordering: .acquiring)) }
 
-    /// Ends the lease. Returns the time of the last heartbeat; nil if the lease had ended before.
-    func end() -> Instant? {
-        HeartbeatLease.instant(heartbeatAt.exchange(HeartbeatLease.ended, ordering: .acquiringAndReleasing))
+    /// Revokes the lease. Returns the time of the last heartbeat, or nil if it was already revoked.
+    func revoke() -> Instant? {
+        HeartbeatLease.instant(heartbeatAt.exchange(HeartbeatLease.revoked, ordering: .acquiringAndReleasing))
     }
 
-    private static func instant(_ heard: Int64) -> Instant? { heard == ended ? nil : Instant(nanoseconds: heard) }
+    private static func instant(_ nanoseconds: Int64) -> Instant? {
+        nanoseconds == revoked ? nil : Instant(nanoseconds: nanoseconds)
+    }
 }
 
 extension HeartbeatLease: Equatable {

@@ -10,7 +10,7 @@ package struct OffsetCommit: Sendable {
         let offset: Int64
         let leaderEpoch: Int32
         let metadata: String
-        /// In a result: why the offset is not stored.
+        /// Set in the result if the offset was rejected.
         package internal(set) var error = ErrorCode.none
 
         package init(_ index: Int32, offset: Int64, leaderEpoch: Int32 = -1, metadata: String? = nil) {
@@ -34,7 +34,7 @@ package struct OffsetCommit: Sendable {
         }
 
         /// Returns the result with the same error for every partition.
-        package func refused(_ code: ErrorCode) -> Topic {
+        package func withError(_ code: ErrorCode) -> Topic {
             var result = self
             for index in partitions.indices { result.partitions[index].error = code }
             return result

@@ -12,7 +12,7 @@ package struct CommittedOffset: Hashable, Sendable {
     package var leaderEpoch: Int32
     package var metadata: String
     package var commitTime: Timestamp
-    /// When the group first committed this offset: later commits of the same one are no progress.
+    /// When the group first committed this offset. Committing the same offset again does not update it.
     package fileprivate(set) var progressTime: Timestamp
     /// When the offset expires. Only old clients can set this.
     package var expireTime: Timestamp?
@@ -31,11 +31,11 @@ package struct CommittedOffset: Hashable, Sendable {
         self.order = order
     }
 
-    /// Takes the place of the former offset of the partition.
-    fileprivate func replace(_ former: inout CommittedOffset?) {
-        let progressTime = former?.offset == offset ? former?.progressTime : nil
-        former = self
-        if let progressTime { former?.progressTime = progressTime }
+    /// Overwrites the partition's previous entry, keeping its `progressTime` if the offset is unchanged.
+    fileprivate func replace(_ previous: inout CommittedOffset?) {
+        let progressTime = previous?.offset == offset ? previous?.progressTime : nil
+        previous = self
+        if let progressTime { previous?.progressTime = progressTime }
     }
 }
 
@@ -44,10 +44,11 @@ package struct OffsetStore: Sendable {
     package typealias ByTopic = [String: [Int32: CommittedOffset]]
 
     private var committed: [String: ByTopic] = [:]
-    /// By producer ID, then by group. A group stays until the end of the transaction, although its offsets may be
-    /// deleted before.
+    /// Transactional offsets by producer ID, then group. A group's entry remains until the transaction ends, even if
+    /// its offsets are deleted.
     private var pending: [Int64: [String: ByTopic]] = [:]
-    /// The producer IDs by group: `openTransactions[group]` contains `id` exactly if `pending[id][group] != nil`.
+    /// A reverse index of `pending`: `openTransactions[group]` contains `id` if and only if `pending[id][group] !=
+    /// nil`.
     private var openTransactions: [String: Set<Int64>] = [:]
     private var nextOrder: UInt64 = 0
 
@@ -70,10 +71,10 @@ package struct OffsetStore: Sendable {
 
     package var isEmpty: Bool { committed.isEmpty && openTransactions.isEmpty }
 
-    /// Groups with offsets, or with offsets of an open transaction.
+    /// The groups with committed or pending offsets.
     package var groups: Set<String> { Set(committed.keys).union(openTransactions.keys) }
 
-    /// All partitions of `group` with an offset, or with an offset of an open transaction.
+    /// The partitions for which `group` has a committed or pending offset.
     package func partitions(of group: String) -> [TopicPartition] {
         var found: Set<TopicPartition> = []
         let open = (openTransactions[group] ?? []).map { pending[$0]?[group] ?? [:] }
@@ -85,7 +86,7 @@ package struct OffsetStore: Sendable {
         return found.sorted()
     }
 
-    /// The offsets of the open transaction of `producerId`.
+    /// The partitions with pending offsets in the producer's open transaction.
     func partitions(ofTransaction producerId: Int64) -> [(group: String, partition: TopicPartition)] {
         (pending[producerId] ?? [:]).sorted { $0.key < $1.key }.flatMap { group, topics in
             topics.flatMap { topic, partitions in partitions.keys.map { (group, TopicPartition(topic, $0)) } }
@@ -134,7 +135,7 @@ package struct OffsetStore: Sendable {
 }
 
 extension [String: OffsetStore.ByTopic] {
-    /// Removes an offset, and the dictionaries that are empty then.
+    /// Removes an offset and prunes empty dictionaries.
     fileprivate mutating func remove(_ key: OffsetCommitKey) {
         self[key.group]?[key.topic]?[key.partition] = nil
         if self[key.group]?[key.topic]?.isEmpty ?? false { self[key.group]?[key.topic] = nil }

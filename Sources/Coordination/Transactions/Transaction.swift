@@ -1,15 +1,15 @@
-// A transactional ID with its producer and its last transaction. Each change makes a new value, and a record with all
-// its fields.
+// The state of one transactional ID: its producer and latest transaction. Each transition returns a new value, which is
+// written to the log in full.
 //
-// There are two protocols (KIP-890). In the older one a producer keeps its epoch over many transactions. In the newer
-// one each transaction has an epoch of its own, so that a late request cannot change the next one: the end of a
-// transaction bumps the epoch, and after the highest one the producer gets another ID.
+// There are two protocols. In the legacy protocol, a producer keeps its epoch across transactions. In transaction
+// version 2 (KIP-890), ending a transaction bumps the epoch, so a delayed request cannot affect the next transaction. A
+// producer that exhausts its epochs gets a new producer ID.
 
 package import Basics
 package import KafkaProtocol
 
 package struct Transaction: Hashable, Sendable {
-    /// The last epoch that a producer gets. The next one is only for a marker.
+    /// The highest epoch issued to a producer. `Int16.max` is reserved for markers.
     package static let maxEpoch = Int16.max - 1
 
     package var producerId: Int64
@@ -17,20 +17,20 @@ package struct Transaction: Hashable, Sendable {
     package var previousProducerId: Int64 = -1
     /// The producer ID after the end of the transaction; -1 if it does not change.
     package var nextProducerId: Int64 = -1
-    /// -1 until the first InitProducerId is answered. Only increases for one `producerId`.
+    /// -1 until the first InitProducerId completes. Never decreases for a given `producerId`.
     package var epoch: Int16
-    /// The epoch before the last change, for a producer that repeats its request; -1 if no producer may. The record has
-    /// it only in the state `empty`, in a field that Kafka does not know.
+    /// The previous epoch, used to recognize a retried request; -1 if no retry is valid. Persisted only in the `empty`
+    /// state, in a Martlet-specific field.
     package var lastEpoch: Int16 = -1
     package var timeoutMs: Int32
     /// A decision is never changed: `prepareCommit` only becomes `completeCommit`, and `prepareAbort` only
     /// `completeAbort`.
     package var state = TransactionState.empty
-    /// Only grow while the state is `ongoing`, and stay until all have their markers.
+    /// Grows while the state is `ongoing`, and is cleared once all markers are written.
     package var partitions: Set<TopicPartition> = []
     /// When the first partition was added, in wall-clock milliseconds; -1 without a transaction.
     package var startMs: Int64 = -1
-    package var changedMs: Int64
+    package var lastUpdateMs: Int64
     /// The transaction's `transaction.version` level; 2 is the KIP-890 protocol.
     package var clientVersion: Int16 = 0
 
@@ -38,11 +38,12 @@ package struct Transaction: Hashable, Sendable {
         self.producerId = producerId
         self.epoch = epoch
         self.timeoutMs = timeoutMs
-        changedMs = time.milliseconds
+        lastUpdateMs = time.milliseconds
     }
 
     package var isEpochExhausted: Bool { epoch >= Transaction.maxEpoch }
-    /// Whether the transaction never times out, since an external program decides on its end (KIP-939).
+    /// Whether the transaction never times out, because an external two-phase commit coordinator decides its outcome
+    /// (KIP-939).
     package var hasNoTimeout: Bool { timeoutMs == .max }
 
     // MARK: Log
@@ -56,7 +57,7 @@ package struct Transaction: Hashable, Sendable {
         state = TransactionState(rawValue: value.transactionStatus) ?? .empty
         partitions = state == .empty ? [] : value.partitions
         startMs = value.transactionStartTimestampMs
-        changedMs = value.transactionLastUpdateTimestampMs
+        lastUpdateMs = value.transactionLastUpdateTimestampMs
         clientVersion = value.clientTransactionVersion
         lastEpoch = value.lastProducerEpoch
     }
@@ -69,7 +70,7 @@ package struct Transaction: Hashable, Sendable {
             $0.transactionTimeoutMs = timeoutMs
             $0.transactionStatus = state.rawValue
             $0.transactionPartitions = state == .empty ? nil : Transaction.listed(partitions)
-            $0.transactionLastUpdateTimestampMs = changedMs
+            $0.transactionLastUpdateTimestampMs = lastUpdateMs
             $0.transactionStartTimestampMs = startMs
             guard version >= 1 else { return }
             $0.previousProducerId = previousProducerId
@@ -88,42 +89,42 @@ package struct Transaction: Hashable, Sendable {
         }
     }
 
-    // MARK: Changes
+    // MARK: Transitions
 
     /// Checks a transition made by this coordinator. Replayed records are not checked, because other software may have
     /// written them.
-    func assertValidTransition(_ former: Transaction) {
+    func assertValidTransition(_ previous: Transaction) {
         precondition(
-            former.state != .prepareCommit || state == .completeCommit, "a decision to commit is never changed")
-        precondition(former.state != .prepareAbort || state == .completeAbort, "a decision to abort is never changed")
-        precondition(producerId != former.producerId || epoch >= former.epoch, "the epoch of a producer only rises")
+            previous.state != .prepareCommit || state == .completeCommit, "a decision to commit is never changed")
+        precondition(previous.state != .prepareAbort || state == .completeAbort, "a decision to abort is never changed")
+        precondition(producerId != previous.producerId || epoch >= previous.epoch, "the epoch of a producer only rises")
         precondition(
-            former.state != .ongoing || (!state.hasNoTransaction && partitions.count >= former.partitions.count),
+            previous.state != .ongoing || (!state.hasNoTransaction && partitions.count >= previous.partitions.count),
             "an open transaction keeps its partitions until they have their markers")
     }
 
-    /// Returns the state after InitProducerId: the producer has the next epoch or, after the last one, the new ID
-    /// `freshId`. `expected` is the epoch in the request; nil for a new process, after which no older process can
-    /// repeat its request.
-    func initialized(timeoutMs: Int32, expected: Int16?, freshId: Int64?, time: Timestamp) -> Transaction {
+    /// Returns the state after InitProducerId, which bumps the epoch or, if epochs are exhausted, switches to
+    /// `newProducerId`. `expectedEpoch` is the request's epoch. It is nil for a new producer instance, which also
+    /// invalidates retries from older instances.
+    func initialized(timeoutMs: Int32, expectedEpoch: Int16?, newProducerId: Int64?, time: Timestamp) -> Transaction {
         var next = changed(to: .empty, time: time)
         next.timeoutMs = timeoutMs
         next.partitions = []
         next.startMs = -1
-        if let freshId {
-            next.producerId = freshId
+        if let newProducerId {
+            next.producerId = newProducerId
             next.epoch = 0
-        } else if expected == nil || expected == epoch || epoch < 0 {
+        } else if expectedEpoch == nil || expectedEpoch == epoch || epoch < 0 {
             next.epoch = epoch + 1
         } else {
-            // The response to the last request was lost.
+            // This is a retry after a lost response, so keep the epoch.
             return next
         }
-        next.lastEpoch = expected == nil ? -1 : epoch
+        next.lastEpoch = expectedEpoch == nil ? -1 : epoch
         return next
     }
 
-    /// Returns the state with these partitions, too. The first ones begin the transaction.
+    /// Returns the state with these partitions added. Adding the first partitions begins the transaction.
     func adding(_ added: Set<TopicPartition>, clientVersion: Int16, time: Timestamp) -> Transaction {
         var next = changed(to: .ongoing, time: time)
         if state.hasNoTransaction { next.startMs = time.milliseconds }
@@ -132,34 +133,34 @@ package struct Transaction: Hashable, Sendable {
         return next
     }
 
-    /// Returns the state after the decision to commit or abort. `freshId` is the producer ID of the next transaction,
-    /// if this one has no epochs left.
-    func ending(isCommitted: Bool, clientVersion: Int16, freshId: Int64?, time: Timestamp) -> Transaction {
+    /// Returns the PrepareCommit or PrepareAbort state. `newProducerId` is the producer ID for the next transaction if
+    /// epochs are exhausted.
+    func prepared(isCommitted: Bool, clientVersion: Int16, newProducerId: Int64?, time: Timestamp) -> Transaction {
         var next = changed(to: isCommitted ? .prepareCommit : .prepareAbort, time: time)
         if clientVersion >= 2 {
             next.lastEpoch = epoch
             if epoch < .max { next.epoch = epoch + 1 }
         }
         if state.hasNoTransaction { next.startMs = time.milliseconds }
-        next.nextProducerId = freshId ?? -1
+        next.nextProducerId = newProducerId ?? -1
         next.clientVersion = clientVersion
         return next
     }
 
     /// Returns the state after a coordinator-initiated abort, caused by a timeout or a new producer instance. The
     /// markers' epoch fences the old producer.
-    func fenced(serverVersion: Int16, freshId: Int64?, time: Timestamp) -> Transaction {
+    func fenced(serverVersion: Int16, newProducerId: Int64?, time: Timestamp) -> Transaction {
         guard serverVersion < 2 else {
-            return ending(isCommitted: false, clientVersion: serverVersion, freshId: freshId, time: time)
+            return prepared(isCommitted: false, clientVersion: serverVersion, newProducerId: newProducerId, time: time)
         }
-        var next = ending(isCommitted: false, clientVersion: 0, freshId: nil, time: time)
+        var next = prepared(isCommitted: false, clientVersion: 0, newProducerId: nil, time: time)
         if epoch < .max { next.epoch = epoch + 1 }
         next.lastEpoch = -1
         return next
     }
 
-    /// Returns the state when all partitions have their markers.
-    func ended(_ time: Timestamp) -> Transaction {
+    /// Returns the state after all markers are written.
+    func completed(_ time: Timestamp) -> Transaction {
         precondition(state.isEnding, "only a transaction with a decision is completed")
         var next = changed(to: state == .prepareCommit ? .completeCommit : .completeAbort, time: time)
         next.partitions = []
@@ -175,7 +176,7 @@ package struct Transaction: Hashable, Sendable {
         var next = self
         next.state = state
         next.previousProducerId = producerId
-        next.changedMs = time.milliseconds
+        next.lastUpdateMs = time.milliseconds
         return next
     }
 }

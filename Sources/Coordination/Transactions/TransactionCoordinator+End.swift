@@ -1,67 +1,68 @@
-// EndTxn: the producer commits or aborts. The response is sent when the log has the decision; the markers follow.
+// Handles EndTxn. The response is sent once the commit or abort decision is in the log; markers are written afterward.
 //
-// In the newer protocol (KIP-890) the end of a transaction bumps the epoch, and the response has the identity for the
-// next one. So a repeated request comes with the epoch before the current one, and an abort without partitions only
-// bumps the epoch.
+// In transaction version 2 (KIP-890), EndTxn bumps the epoch and returns the producer ID and epoch for the next
+// transaction. A retry therefore carries the previous epoch, and aborting an empty transaction only bumps the epoch.
 
 import Basics
 package import CoordinatorKit
 package import KafkaProtocol
 
 extension TransactionCoordinator {
-    /// Handles an EndTxn request. `freshId` is a new producer ID; nil unless the last reply asked for one.
+    /// Handles an EndTxn request. Pass `newProducerId` only when retrying after a `needsProducerId` reply.
     package mutating func endTransaction(
-        _ request: EndTxnRequest, isNewProtocol: Bool, freshId: Int64?,
+        _ request: EndTxnRequest, isTransactionV2: Bool, newProducerId: Int64?,
         token: ReplyToken<TransactionReply<EndTxnResponse>>,
         moment: Moment
     ) -> TransactionResult {
-        func refused(_ code: ErrorCode) -> TransactionResult {
+        func rejected(_ code: ErrorCode) -> TransactionResult {
             .responding(token, reply: .decided(EndTxnResponse { $0.errorCode = code }))
         }
-        guard !request.transactionalId.isEmpty else { return refused(.invalidRequest) }
-        guard let known = transactions[request.transactionalId] else { return refused(.invalidProducerIdMapping) }
+        guard !request.transactionalId.isEmpty else { return rejected(.invalidRequest) }
+        guard let known = transactions[request.transactionalId] else { return rejected(.invalidProducerIdMapping) }
         var result = TransactionResult()
-        switch isNewProtocol ? known.version2Decision(on: request) : known.legacyDecision(on: request) {
-        case .refused(let code): return refused(code)
-        case .repeated:
-            result.respond(token, reply: .decided(isNewProtocol ? known.response : EndTxnResponse()))
-            // In the older protocol the next transaction has the same epoch. If another broker coordinates that one by
-            // now, the request may be for it. Then the log rejects this record, and the producer does not get this
-            // response.
-            if !isNewProtocol { emit(request.transactionalId, transaction: known, result: &result, moment: moment) }
-        case .ends:
-            let needsId = isNewProtocol && known.isEpochExhausted
-            guard !needsId || freshId != nil else { return .responding(token, reply: .needsProducerId) }
-            let next = known.ending(
-                isCommitted: request.committed, clientVersion: isNewProtocol ? 2 : 0, freshId: needsId ? freshId : nil,
+        switch isTransactionV2 ? known.version2Decision(on: request) : known.legacyDecision(on: request) {
+        case .rejected(let code): return rejected(code)
+        case .duplicate:
+            result.respond(token, reply: .decided(isTransactionV2 ? known.response : EndTxnResponse()))
+            // In the legacy protocol, the next transaction has the same epoch. If another broker has become
+            // coordinator, this request may be for that transaction. Write a record so that a stale coordinator fails
+            // the append instead of reporting success.
+            if !isTransactionV2 { emit(request.transactionalId, transaction: known, result: &result, moment: moment) }
+        case .accepted:
+            let needsId = isTransactionV2 && known.isEpochExhausted
+            guard !needsId || newProducerId != nil else { return .responding(token, reply: .needsProducerId) }
+            let next = known.prepared(
+                isCommitted: request.committed, clientVersion: isTransactionV2 ? 2 : 0,
+                newProducerId: needsId ? newProducerId : nil,
                 time: moment.wallClock)
             result.respond(
-                token, reply: .decided(isNewProtocol ? next.ended(moment.wallClock).response : EndTxnResponse()))
+                token, reply: .decided(isTransactionV2 ? next.completed(moment.wallClock).response : EndTxnResponse()))
             emit(request.transactionalId, transaction: next, result: &result, moment: moment)
         }
         return result
     }
 
-    /// All partitions of a transaction have their markers.
-    package mutating func markersWritten(_ end: TransactionMarkers, token: ReplyToken<Void>, moment: Moment)
+    /// Completes a transaction once markers are written to all its partitions.
+    package mutating func markersWritten(_ markers: TransactionMarkers, token: ReplyToken<Void>, moment: Moment)
         -> TransactionResult
     {
         var result = TransactionResult()
         result.respond(token, reply: ())
-        guard let known = transactions[end.transactionalId], known.state.isEnding, known.producerId == end.producerId,
-            known.epoch == end.epoch
+        guard let known = transactions[markers.transactionalId], known.state.isEnding,
+            known.producerId == markers.producerId,
+            known.epoch == markers.epoch
         else { return result }
-        emit(end.transactionalId, transaction: known.ended(moment.wallClock), result: &result, moment: moment)
+        emit(markers.transactionalId, transaction: known.completed(moment.wallClock), result: &result, moment: moment)
         return result
     }
 }
 
 extension Transaction {
     fileprivate enum Decision {
-        case ends
+        case accepted
         /// The request was handled before, and its response was lost.
-        case repeated
-        case refused(ErrorCode)
+        case duplicate
+        case rejected(ErrorCode)
     }
 
     fileprivate var response: EndTxnResponse {
@@ -72,39 +73,41 @@ extension Transaction {
     }
 
     fileprivate func legacyDecision(on request: EndTxnRequest) -> Decision {
-        guard request.producerId == producerId else { return .refused(.invalidProducerIdMapping) }
-        guard request.producerEpoch == epoch else { return .refused(.producerFenced) }
+        guard request.producerId == producerId else { return .rejected(.invalidProducerIdMapping) }
+        guard request.producerEpoch == epoch else { return .rejected(.producerFenced) }
         return switch state {
-        case .ongoing: .ends
-        case .completeCommit: request.committed ? .repeated : .refused(.invalidTxnState)
-        case .completeAbort: request.committed ? .refused(.invalidTxnState) : .repeated
-        case .prepareCommit, .prepareAbort: .refused(.concurrentTransactions)
-        case .empty: .refused(.invalidTxnState)
+        case .ongoing: .accepted
+        case .completeCommit: request.committed ? .duplicate : .rejected(.invalidTxnState)
+        case .completeAbort: request.committed ? .rejected(.invalidTxnState) : .duplicate
+        case .prepareCommit, .prepareAbort: .rejected(.concurrentTransactions)
+        case .empty: .rejected(.invalidTxnState)
         }
     }
 
     fileprivate func version2Decision(on request: EndTxnRequest) -> Decision {
-        // This check comes first: the producer already has the epoch of its next transaction, and may end that one at
-        // once.
-        guard !state.isEnding else { return .refused(.concurrentTransactions) }
-        let isOfFormerId =
+        // Check this first, because the producer already has the next transaction's epoch and may end that transaction
+        // immediately.
+        guard !state.isEnding else { return .rejected(.concurrentTransactions) }
+        let hasPreviousProducerId =
             previousProducerId == request.producerId && request.producerEpoch == Transaction.maxEpoch && epoch == 0
-        guard request.producerId == producerId || isOfFormerId else { return .refused(.invalidProducerIdMapping) }
-        let isOfFormerEpoch = epoch > 0 && request.producerEpoch == epoch - 1
+        guard request.producerId == producerId || hasPreviousProducerId else {
+            return .rejected(.invalidProducerIdMapping)
+        }
+        let hasPreviousEpoch = epoch > 0 && request.producerEpoch == epoch - 1
         let isCurrent = request.producerEpoch == epoch && request.producerId == producerId
         switch state {
-        case .ongoing: return isCurrent ? .ends : .refused(.producerFenced)
+        case .ongoing: return isCurrent ? .accepted : .rejected(.producerFenced)
         case .empty:
-            guard isCurrent else { return .refused(.producerFenced) }
-            return request.committed ? .refused(.invalidTxnState) : .ends
+            guard isCurrent else { return .rejected(.producerFenced) }
+            return request.committed ? .rejected(.invalidTxnState) : .accepted
         case .prepareCommit, .prepareAbort, .completeCommit, .completeAbort:
-            guard isOfFormerEpoch || isOfFormerId || isCurrent else { return .refused(.producerFenced) }
+            guard hasPreviousEpoch || hasPreviousProducerId || isCurrent else { return .rejected(.producerFenced) }
             guard isCurrent else {
-                if request.committed == (state == .completeCommit) { return .repeated }
-                // The coordinator has aborted a transaction that its producer commits (KAFKA-20785).
-                return .refused(request.committed ? .producerFenced : .invalidTxnState)
+                if request.committed == (state == .completeCommit) { return .duplicate }
+                // The producer is committing a transaction that the coordinator already aborted (KAFKA-20785).
+                return .rejected(request.committed ? .producerFenced : .invalidTxnState)
             }
-            return request.committed ? .refused(.invalidTxnState) : .ends
+            return request.committed ? .rejected(.invalidTxnState) : .accepted
         }
     }
 }

@@ -1,6 +1,6 @@
-// The partitions of a transaction. A partition appends records of a transaction only if the coordinator has the
-// partition in its list: otherwise it would never get a marker. Older clients add partitions by themselves. For newer
-// ones the leader of the partition does it, before it appends their first record (KIP-890).
+// Adds partitions to transactions and verifies them. A partition accepts transactional records only after it is added,
+// because it would otherwise never receive a marker. Older clients send AddPartitionsToTxn themselves. With KIP-890,
+// the partition leader does so before the first append.
 
 package import Basics
 import Bytes
@@ -28,7 +28,7 @@ extension TransactionCoordinator {
         switch find(id, producer: producer) {
         case .failure(let rejection): result.respond(token, reply: rejection.code)
         case .success(let known) where known.state.isEnding:
-            wait(.add(partitions, producer, clientVersion: clientVersion, token), of: id, moment: moment)
+            park(.add(partitions, producer, clientVersion: clientVersion, token), of: id, moment: moment)
         case .success(let known) where known.state == .ongoing && known.partitions.isSuperset(of: partitions):
             result.respond(token, reply: .none)
         case .success(let known):

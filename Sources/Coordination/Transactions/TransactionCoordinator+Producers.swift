@@ -1,59 +1,66 @@
-// InitProducerId with a transactional ID: the producer gets the next epoch, so that no older process with the same ID
-// can go on. An open transaction of such a process is aborted first.
+// Handles InitProducerId for a transactional ID. Bumping the epoch fences older producer instances with the same ID.
+// Any transaction they left open is aborted first.
 
 import Basics
 package import CoordinatorKit
 package import KafkaProtocol
 
 extension TransactionCoordinator {
-    /// Handles an InitProducerId request. `freshId` is a new producer ID; nil unless the last reply asked for one.
+    /// Handles an InitProducerId request. Pass `newProducerId` only when retrying after a `needsProducerId` reply.
     package mutating func initProducerId(
-        _ request: InitProducerIdRequest, freshId: Int64?, token: ReplyToken<TransactionReply<InitProducerIdResponse>>,
+        _ request: InitProducerIdRequest, newProducerId: Int64?,
+        token: ReplyToken<TransactionReply<InitProducerIdResponse>>,
         moment: Moment
     ) -> TransactionResult {
         var result = TransactionResult()
-        initialize(request, freshId: freshId, token: token, result: &result, moment: moment)
+        initialize(request, newProducerId: newProducerId, token: token, result: &result, moment: moment)
         return result
     }
 
     mutating func initialize(
-        _ request: InitProducerIdRequest, freshId: Int64?, token: ReplyToken<TransactionReply<InitProducerIdResponse>>,
+        _ request: InitProducerIdRequest, newProducerId: Int64?,
+        token: ReplyToken<TransactionReply<InitProducerIdResponse>>,
         result: inout TransactionResult, moment: Moment
     ) {
-        func refuse(_ code: ErrorCode) { result.respond(token, reply: .decided(.refused(code))) }
+        func reject(_ code: ErrorCode) { result.respond(token, reply: .decided(.rejected(code))) }
         let id = request.transactionalId ?? ""
-        guard !id.isEmpty else { return refuse(.invalidRequest) }
-        guard request.transactionTimeoutMs > 0, request.transactionTimeoutMs <= settings.timeoutMaxMs else {
-            return refuse(.invalidTransactionTimeout)
+        guard !id.isEmpty else { return reject(.invalidRequest) }
+        guard request.transactionTimeoutMs > 0, request.transactionTimeoutMs <= settings.maxTimeoutMs else {
+            return reject(.invalidTransactionTimeout)
         }
         let expected =
             request.producerId < 0 ? nil : ProducerIdentity(id: request.producerId, epoch: request.producerEpoch)
         let isKnown = transactions[id] != nil
         guard isKnown || transactions.count < TransactionCoordinator.maxIds else {
-            return refuse(.coordinatorNotAvailable)
+            return reject(.coordinatorNotAvailable)
         }
-        guard isKnown || freshId != nil else { return result.respond(token, reply: .needsProducerId) }
+        guard isKnown || newProducerId != nil else { return result.respond(token, reply: .needsProducerId) }
         let known =
             transactions[id]
             ?? Transaction(
-                producerId: freshId ?? -1, epoch: -1, timeoutMs: request.transactionTimeoutMs, at: moment.wallClock)
-        guard expected.map(known.isValidProducer) ?? true else { return refuse(.producerFenced) }
+                producerId: newProducerId ?? -1, epoch: -1, timeoutMs: request.transactionTimeoutMs,
+                at: moment.wallClock)
+        guard expected.map(known.isValidProducer) ?? true else { return reject(.producerFenced) }
         switch known.state {
-        case .prepareCommit, .prepareAbort: wait(.initProducerId(request, token), of: id, moment: moment)
+        case .prepareCommit, .prepareAbort: park(.initProducerId(request, token), of: id, moment: moment)
         case .ongoing:
             // A producer with an older epoch must not abort the transaction of its successor.
-            guard expected.map(known.isOwnedBy) ?? true else { return refuse(.producerFenced) }
-            guard abortOpenTransaction(id, known: known, freshId: freshId, result: &result, moment: moment) else {
+            guard expected.map(known.isOwnedBy) ?? true else { return reject(.producerFenced) }
+            guard abortOpenTransaction(id, known: known, newProducerId: newProducerId, result: &result, moment: moment)
+            else {
                 return result.respond(token, reply: .needsProducerId)
             }
-            refuse(.concurrentTransactions)
+            reject(.concurrentTransactions)
         case .empty, .completeCommit, .completeAbort:
-            let isRepeated = expected.map { $0.epoch != known.epoch && known.epoch >= 0 } ?? false
-            guard !isRepeated || expected?.epoch == known.lastEpoch else { return refuse(.producerFenced) }
-            let rotates = isKnown && known.isEpochExhausted && !isRepeated
-            guard !rotates || freshId != nil else { return result.respond(token, reply: .needsProducerId) }
+            let isRetry = expected.map { $0.epoch != known.epoch && known.epoch >= 0 } ?? false
+            guard !isRetry || expected?.epoch == known.lastEpoch else { return reject(.producerFenced) }
+            let rotatesProducerId = isKnown && known.isEpochExhausted && !isRetry
+            guard !rotatesProducerId || newProducerId != nil else {
+                return result.respond(token, reply: .needsProducerId)
+            }
             let next = known.initialized(
-                timeoutMs: request.transactionTimeoutMs, expected: expected?.epoch, freshId: rotates ? freshId : nil,
+                timeoutMs: request.transactionTimeoutMs, expectedEpoch: expected?.epoch,
+                newProducerId: rotatesProducerId ? newProducerId : nil,
                 time: moment.wallClock)
             result.respond(
                 token,
@@ -66,30 +73,31 @@ extension TransactionCoordinator {
         }
     }
 
-    /// Aborts the transaction that began at `start`, after its timeout. The next request of its producer gets an error.
-    package mutating func abortOverdue(
-        _ id: String, start: Int64, freshId: Int64?, token: ReplyToken<TransactionReply<Void>>, moment: Moment
+    /// Aborts the timed-out transaction that began at `start`. Its producer's next request fails.
+    package mutating func abortTimedOut(
+        _ id: String, start: Int64, newProducerId: Int64?, token: ReplyToken<TransactionReply<Void>>, moment: Moment
     ) -> TransactionResult {
         guard let known = transactions[id], known.state == .ongoing, known.startMs == start else {
             return .responding(token, reply: .decided(()))
         }
         var result = TransactionResult()
-        let isAborted = abortOpenTransaction(id, known: known, freshId: freshId, result: &result, moment: moment)
+        let isAborted = abortOpenTransaction(
+            id, known: known, newProducerId: newProducerId, result: &result, moment: moment)
         result.respond(token, reply: isAborted ? .decided(()) : .needsProducerId)
         return result
     }
 
-    /// Aborts an open transaction in the next epoch. Returns false if that needs a new producer ID, and `freshId` is
-    /// nil.
+    /// Aborts an open transaction and bumps the epoch. Returns false if a new producer ID is required and
+    /// `newProducerId` is nil.
     private mutating func abortOpenTransaction(
-        _ id: String, known: Transaction, freshId: Int64?, result: inout TransactionResult, moment: Moment
+        _ id: String, known: Transaction, newProducerId: Int64?, result: inout TransactionResult, moment: Moment
     ) -> Bool {
         let needsId = settings.version >= 2 && known.isEpochExhausted
-        guard !needsId || freshId != nil else { return false }
+        guard !needsId || newProducerId != nil else { return false }
         emit(
             id,
             transaction: known.fenced(
-                serverVersion: settings.version, freshId: needsId ? freshId : nil, time: moment.wallClock),
+                serverVersion: settings.version, newProducerId: needsId ? newProducerId : nil, time: moment.wallClock),
             result: &result, moment: moment)
         return true
     }
@@ -100,7 +108,7 @@ extension Transaction {
         identity.id == producerId && identity.epoch == epoch
     }
 
-    /// Whether a client with `identity` can be the producer, or was before its ID was replaced.
+    /// Whether `identity` has the current producer ID, or the previous one with an exhausted epoch.
     fileprivate func isValidProducer(_ identity: ProducerIdentity) -> Bool {
         epoch < 0 || identity.id == producerId
             || (identity.id == previousProducerId && identity.epoch >= Transaction.maxEpoch)

@@ -27,7 +27,7 @@ package struct ListedTransaction: Sendable {
 package enum TransactionEffect: Sendable {
     /// Write the markers, then call `markersWritten`.
     case writeMarkers(TransactionMarkers)
-    /// The transaction that began at `start` is overdue: call `abortOverdue`.
+    /// The transaction that began at `start` has timed out: call `abortTimedOut`.
     case abort(transactionalId: String, start: Int64)
 }
 
@@ -54,12 +54,12 @@ package struct ProducerIdentity: Hashable, Sendable {
 }
 
 package struct TransactionCoordinator: CoordinatorCore {
-    /// The maximum number of transactional IDs of one partition.
+    /// The maximum number of transactional IDs per partition.
     static let maxIds = 1_000_000
     /// How long a request waits for the previous transaction's markers. Waiting is faster than returning an error,
     /// after which most clients back off for longer.
     static let markerWait: Duration = .milliseconds(100)
-    /// Time between two attempts to abort an overdue transaction.
+    /// The retry interval for aborting a timed-out transaction.
     static let abortInterval: Duration = .seconds(1)
 
     package private(set) var transactions: [String: Transaction] = [:]
@@ -67,11 +67,11 @@ package struct TransactionCoordinator: CoordinatorCore {
     private(set) var counts: [TransactionState: Int] = [:]
     package var settings: TransactionSettings
     private var deadlines = DeadlineQueue<String>()
-    /// Requests for the next transaction while the markers of the last one are written. The oldest is first.
+    /// Requests parked until the previous transaction's markers are written, oldest first.
     private var waiting: [WaitingRequest] = []
     /// Transactional IDs whose transaction was committed or aborted in the current step.
     private var decided: [String] = []
-    /// Transactional IDs whose decision is not committed in the log, with the batch of its record; the oldest is first.
+    /// Transactional IDs whose prepare record is not committed yet, with its batch number, oldest first.
     private var uncommitted: [(batch: UInt64, transactionalId: String)] = []
     private var effects: [TransactionEffect] = []
     private var nextExpiryCheck: Instant?
@@ -85,16 +85,16 @@ package struct TransactionCoordinator: CoordinatorCore {
     }
 
     private mutating func replace(_ id: String, with transaction: Transaction?) {
-        let former =
+        let previous =
             transaction.map { transactions.updateValue($0, forKey: id) } ?? transactions.removeValue(forKey: id)
-        if let former { counts[former.state, default: 0] -= 1 }
+        if let previous { counts[previous.state, default: 0] -= 1 }
         if let transaction { counts[transaction.state, default: 0] += 1 }
         assert(counts.values.reduce(0, +) == transactions.count, "each transactional id is counted in one state")
     }
 
-    /// Changes a transactional ID, and adds the record of that.
+    /// Applies a state transition and adds its record to the result.
     mutating func emit(_ id: String, transaction: Transaction, result: inout TransactionResult, moment: Moment) {
-        if let former = transactions[id] { transaction.assertValidTransition(former) }
+        if let previous = transactions[id] { transaction.assertValidTransition(previous) }
         replace(id, with: transaction)
         let version = settings.logVersion
         result.records.append(TransactionRecord(id, value: transaction.recordValue(version: version), version: version))
@@ -107,7 +107,7 @@ package struct TransactionCoordinator: CoordinatorCore {
     private mutating func setDeadline(_ id: String, transaction: Transaction, moment: Moment) {
         guard transaction.state == .ongoing, !transaction.hasNoTimeout else { return deadlines.set(id, instant: nil) }
         let timeout = Int64(max(0, transaction.timeoutMs))
-        // Timestamps in the log may come from any clock.
+        // The log may contain arbitrary timestamps, so the subtraction can overflow.
         let (age, didOverflow) = moment.wallClock.milliseconds.subtractingReportingOverflow(transaction.startMs)
         deadlines.set(
             id, instant: moment.now + .milliseconds(didOverflow ? 0 : min(max(0, timeout - max(0, age)), timeout)))
@@ -162,8 +162,8 @@ package struct TransactionCoordinator: CoordinatorCore {
         }
     }
 
-    /// Lets a request wait until the last transaction of `id` has ended.
-    mutating func wait(_ request: WaitingRequest.Request, of id: String, moment: Moment) {
+    /// Parks a request until the previous transaction of `id` completes.
+    mutating func park(_ request: WaitingRequest.Request, of id: String, moment: Moment) {
         waiting.append(
             WaitingRequest(
                 transactionalId: id, deadline: moment.now + TransactionCoordinator.markerWait, request: request))
@@ -175,7 +175,7 @@ package struct TransactionCoordinator: CoordinatorCore {
             let next = waiting.remove(at: index)
             switch next.request {
             case .initProducerId(let request, let token):
-                initialize(request, freshId: nil, token: token, result: &result, moment: moment)
+                initialize(request, newProducerId: nil, token: token, result: &result, moment: moment)
             case .add(let partitions, let producer, let version, let token):
                 add(
                     partitions, to: id, producer: producer, clientVersion: version, token: token, result: &result,
@@ -189,7 +189,7 @@ package struct TransactionCoordinator: CoordinatorCore {
             waiting.removeFirst()
             switch next.request {
             case .initProducerId(_, let token):
-                result.respond(token, reply: .decided(.refused(.concurrentTransactions)))
+                result.respond(token, reply: .decided(.rejected(.concurrentTransactions)))
             case .add(_, _, _, let token): result.respond(token, reply: .concurrentTransactions)
             }
         }
@@ -229,12 +229,13 @@ package struct TransactionCoordinator: CoordinatorCore {
         return result
     }
 
-    /// Deletes transactional IDs that had no transaction for a long time. Their producers must call InitProducerId
-    /// before the next one.
+    /// Deletes transactional IDs that have been idle for `idExpiration`. Their producers must call InitProducerId
+    /// again.
     private mutating func expire(_ result: inout TransactionResult, moment: Moment) {
         let limit = settings.idExpiration.wholeMilliseconds
         for (id, transaction) in transactions.sorted(by: { $0.key < $1.key }) where transaction.state.hasNoTransaction {
-            let (age, didOverflow) = moment.expiryClock.milliseconds.subtractingReportingOverflow(transaction.changedMs)
+            let (age, didOverflow) = moment.expiryClock.milliseconds.subtractingReportingOverflow(
+                transaction.lastUpdateMs)
             guard !didOverflow, age >= limit else { continue }
             replace(id, with: nil)
             result.records.append(TransactionRecord(id, value: nil, version: 0))
@@ -244,7 +245,7 @@ package struct TransactionCoordinator: CoordinatorCore {
 }
 
 extension InitProducerIdResponse {
-    package static func refused(_ code: ErrorCode) -> InitProducerIdResponse {
+    package static func rejected(_ code: ErrorCode) -> InitProducerIdResponse {
         InitProducerIdResponse {
             $0.errorCode = code
             $0.producerEpoch = -1

@@ -11,7 +11,7 @@ package struct TransactionRecord: CoordinatorRecord, Equatable {
     package var transactionalId: String
     /// Nil for a tombstone.
     package var value: TransactionLogValue?
-    /// The version of the value; the feature `transaction.version` decides it.
+    /// The value's schema version, determined by the `transaction.version` feature.
     package var version: Int16
 
     package init(_ transactionalId: String, value: TransactionLogValue?, version: Int16) {

@@ -2,8 +2,8 @@
 
 package struct TransactionSettings: Hashable, Sendable {
     /// The longest timeout that a producer may ask for.
-    package var timeoutMaxMs: Int32 = 900_000
-    /// A transactional ID without a transaction is deleted after this time.
+    package var maxTimeoutMs: Int32 = 900_000
+    /// How long an idle transactional ID is retained.
     package var idExpiration: Duration = .seconds(7 * 24 * 3600)
     package var idExpirationCheckInterval: Duration = .seconds(3600)
     /// The maximum size in bytes of one batch in the log.
@@ -13,6 +13,6 @@ package struct TransactionSettings: Hashable, Sendable {
 
     package init() {}
 
-    /// The version of the records' values.
+    /// The schema version for record values.
     var logVersion: Int16 { version >= 1 ? 1 : 0 }
 }

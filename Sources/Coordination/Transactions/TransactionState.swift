@@ -1,7 +1,7 @@
-// The states of a transactional ID. The numbers are those of the log, the names those that clients see.
+// The states of a transactional ID. Raw values are stored in the log; clients see the names.
 
 package enum TransactionState: Int8, CaseIterable, Sendable {
-    /// There was no transaction since the last InitProducerId.
+    /// No transaction has started since the last InitProducerId.
     case empty = 0
     case ongoing, prepareCommit, prepareAbort, completeCommit, completeAbort
 
@@ -22,7 +22,7 @@ package enum TransactionState: Int8, CaseIterable, Sendable {
         allCases.contains { $0.name == name } || ["Dead", "PrepareEpochFence"].contains(name)
     }
 
-    /// Whether the transaction is committed or aborted, and some partitions may still lack their markers.
+    /// Whether the outcome is decided but markers may still be outstanding.
     package var isEnding: Bool { self == .prepareCommit || self == .prepareAbort }
     /// Whether the next transaction may begin.
     package var hasNoTransaction: Bool { !isEnding && self != .ongoing }

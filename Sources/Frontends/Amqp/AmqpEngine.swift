@@ -55,24 +55,24 @@ final class AmqpEngine {
     /// Handles with something to send.
     private var dueHandles: [QueueHandle] = []
     /// Connections with pending output, oldest first.
-    private var dirty: [AmqpConnectionState] = []
+    private var clientsToFlush: [AmqpConnectionState] = []
     /// Connections whose next command is a publish that an alarm blocks.
-    private var blocked: [AmqpConnectionState] = []
+    private var blockedClients: [AmqpConnectionState] = []
     /// Connections that resume processing commands in the next step.
-    private var postponed: [AmqpConnectionState] = []
+    private var postponedClients: [AmqpConnectionState] = []
     /// Queues whose leaders are out of disk space.
     var diskAlarms: Set<Uuid> = []
     /// A running count of routing work.
     var routingSteps = 0
     /// Management API requests in progress.
-    var runningCalls = 0
+    var activeApiCallCount = 0
     private(set) var meters: [AmqpSample.Event: Meter] = [:]
     /// Holds only the histogram of message body sizes.
     private(set) var sizes = AmqpSample()
     /// Seeded from the wall clock, so that numbers are not reused after a restart.
     private var lastSerial: Int64
     private var isStepScheduled = false
-    /// `hasSession` need not ask the node before this time.
+    /// `hasSession` is cached as true until this time.
     private var sessionCheckedUntil = Instant(nanoseconds: .min)
     private var isAwaitingSession = false
     private(set) var isClosed = false
@@ -87,9 +87,9 @@ final class AmqpEngine {
         logger = context.logger
         producerIds = ProducerIdManager(node, on: loop)
         lastSerial = max(0, node.wallClock.milliseconds) << 16
-        let given = node.configuration[BrokerKeys.amqpQueuesMaxBytes]
+        let configuredBytes = node.configuration[BrokerKeys.amqpQueuesMaxBytes]
         let memory = node.environment.memoryBytes
-        messageMemory = MemoryBudget(max: given > 0 ? given : memory / 8)
+        messageMemory = MemoryBudget(max: configuredBytes > 0 ? configuredBytes : memory / 8)
         definitionMemory = MemoryBudget(max: min(memory / 8, 256 << 20))
         updateView()
     }
@@ -140,19 +140,19 @@ final class AmqpEngine {
     }
 
     private var hasWork: Bool {
-        !dueHandles.isEmpty || peerTransport.hasMessages || leaders.hasWork || !postponed.isEmpty
+        !dueHandles.isEmpty || peerTransport.hasMessages || leaders.hasWork || !postponedClients.isEmpty
     }
 
     private func step() {
         guard !isClosed else { return }
-        for client in exchange(&postponed, with: []) { client.proceed() }
+        for client in exchange(&postponedClients, with: []) { client.proceed() }
         for _ in 0..<AmqpEngine.roundsPerIteration where hasWork {
             for handle in exchange(&dueHandles, with: []) { handle.flush() }
-            for (letter, sender) in peerTransport.takeMessages() { dispatch(letter, from: sender) }
+            for (peerMessage, sender) in peerTransport.takeMessages() { dispatch(peerMessage, from: sender) }
             leaders.process()
         }
-        if !blocked.isEmpty { unblockPublishers() }
-        for client in exchange(&dirty, with: []) { client.flush() }
+        if !blockedClients.isEmpty { unblockPublishers() }
+        for client in exchange(&clientsToFlush, with: []) { client.flush() }
         peerTransport.flush()
         isStepScheduled = false
         if hasWork { wake() }
@@ -166,7 +166,7 @@ final class AmqpEngine {
             return
         }
         guard diskAlarms.isEmpty, messageMemory.used <= messageMemory.max / 10 * 9 else { return }
-        for client in exchange(&blocked, with: []) { client.unblock() }
+        for client in exchange(&blockedClients, with: []) { client.unblock() }
     }
 
     private func dispatch(_ peerMessage: PeerMessage, from sender: NodeId) {
@@ -193,6 +193,7 @@ final class AmqpEngine {
         }
     }
 
+    /// Accounts for a delivery's flow-control credit. If the connection has closed, the credit is returned immediately.
     private func countDelivered(_ memoryBytes: Int, to id: UInt64, by leader: NodeId) {
         guard let client = clients[id] else {
             return peerTransport.send(.credit(client: id, byteCount: memoryBytes), to: leader)
@@ -231,6 +232,7 @@ final class AmqpEngine {
         }
     }
 
+    /// Applies new cluster metadata to the definitions, handles, leaders and connections.
     func updateView() {
         let wasFenced = context.view.image.wasFenced(nodeId, since: table.endOffset)
         let changes = table.apply(context.view)
@@ -241,7 +243,11 @@ final class AmqpEngine {
         }
         peerTransport.updateView()
         for id in changes.queues.sorted() {
-            if table.queues[id] == nil { handles.removeValue(forKey: id)?.end() } else { handles[id]?.updateLeader() }
+            if table.queues[id] == nil {
+                handles.removeValue(forKey: id)?.handleQueueDeleted()
+            } else {
+                handles[id]?.updateLeader()
+            }
             if let queue = table.queues[id], queue.home?.node == nodeId, let owner = queue.home?.owner {
                 adopt(queue, by: owner)
             }
@@ -260,8 +266,8 @@ final class AmqpEngine {
     }
 
     /// Drops all state shared with `node`. The peer does the same.
-    func forget(_ node: NodeId) {
-        leaders.forget(node)
+    func resetPeer(_ node: NodeId) {
+        leaders.removeBroker(node)
         for (_, handle) in handles.sorted(by: { $0.key < $1.key }) { handle.handlePeerReset(node) }
         // Definition changes must not wait for an unreachable broker.
         loop.runNext { [self] in
@@ -276,11 +282,11 @@ final class AmqpEngine {
         for client in allClients { client.end() }
         writer.close()
         clusterQueries.close()
-        linger.finish()
+        linger.flush()
         handles = [:]
         dueHandles = []
-        dirty = []
-        postponed = []
+        clientsToFlush = []
+        postponedClients = []
     }
 
     // MARK: Clients
@@ -300,16 +306,16 @@ final class AmqpEngine {
     func remove(_ client: AmqpConnectionState) {
         clients[client.id] = nil
         if client.parameters.origin != nil { count(.connectionClosed) }
-        blocked.removeAll { $0 === client }
+        blockedClients.removeAll { $0 === client }
     }
 
     func markDirty(_ client: AmqpConnectionState) {
-        dirty.append(client)
+        clientsToFlush.append(client)
         wake()
     }
 
     func postpone(_ client: AmqpConnectionState) {
-        postponed.append(client)
+        postponedClients.append(client)
         wake()
     }
 
@@ -321,7 +327,7 @@ final class AmqpEngine {
     }
 
     func block(_ client: AmqpConnectionState) {
-        blocked.append(client)
+        blockedClients.append(client)
         let reason =
             messageMemory.isExceeded
             ? "consumers take messages: temporary queues are full (martlet.amqp.queues.max.bytes)"
@@ -345,9 +351,9 @@ final class AmqpEngine {
     }
 
     func handle(of queue: QueueDefinition) -> QueueHandle {
-        if let known = handles[queue.id] { return known }
+        if let existing = handles[queue.id] { return existing }
         let created = QueueHandle(queue, engine: self)
-        if table.queues[queue.id] === queue { handles[queue.id] = created } else { created.end() }
+        if table.queues[queue.id] === queue { handles[queue.id] = created } else { created.handleQueueDeleted() }
         return created
     }
 
@@ -390,12 +396,12 @@ final class AmqpEngine {
             worst = max(worst, outcome)
             if remaining == 0 { completion(worst) }
         }
-        for wait in route.delays { delayed.add(message, wait: wait, completion: finish) }
+        for delay in route.delays { delayed.add(message, delay: delay, completion: finish) }
         publish(message, to: route.queues, completion: finish)
     }
 
     func countDeadLetter(in queue: QueueDefinition, reason: DeadLetter.Reason) {
-        count([.expired: .expired, .length: .overflowed, .rejected: .rejected][reason] ?? .returnedTooOften)
+        count([.expired: .expired, .maxLength: .overflowed, .rejected: .rejected][reason] ?? .deliveryLimitExceeded)
         queue.traffic(at: loop.now).deadLetterCount += 1
     }
 

@@ -61,7 +61,7 @@ package final class AmqpServer: Sendable {
         }
     }
 
-    /// Handles a request of the management API. `completion` runs on any thread, unless the node stops.
+    /// Handles a management API request. `completion` runs on any thread, or not at all if the node stops.
     package func manage(
         _ request: ManagementRequest, by caller: ApiUser, completion: @escaping @Sendable (ManagementResponse) -> Void
     ) {
@@ -75,7 +75,7 @@ package final class AmqpServer: Sendable {
         }
     }
 
-    /// Checks a password for the management API. `completion` runs on any thread, and gets nil for a wrong one.
+    /// Authenticates a management API user. `completion` runs on any thread and receives nil on failure.
     package func authenticate(
         _ user: [UInt8], password: [UInt8], from peer: String, isLocal: Bool,
         completion: @escaping @Sendable (ApiUser?) -> Void
@@ -120,9 +120,9 @@ package final class AmqpServer: Sendable {
         return (access, access != .disabled && accounts.hasGuestAccount, false)
     }
 
-    /// Runs `step` on the queue loop. Calls from one thread run in order.
-    func post(_ step: @escaping @Sendable (AmqpEngine) -> Void) {
-        queues.confinement.post { [queues] in (queues.value.queueFrontend as? LazyAmqpEngine).map { step($0.engine) } }
+    /// Runs `task` on the queue loop. Calls from one thread run in order.
+    func post(_ task: @escaping @Sendable (AmqpEngine) -> Void) {
+        queues.confinement.post { [queues] in (queues.value.queueFrontend as? LazyAmqpEngine).map { task($0.engine) } }
     }
 }
 
@@ -139,7 +139,7 @@ private final class LazyAmqpEngine: QueueFrontend {
         self.delays = delays
         delays.router = { [weak self] batch, id, knownAt, completion in
             guard let self else { return completion(.retry) }
-            engine.delayed.route(batch, of: id, knownAt: knownAt, completion: completion)
+            engine.delayed.route(batch, of: id, metadataOffset: knownAt, completion: completion)
         }
         if groups.context.view.image.hasAmqpDefinitions { _ = engine }
     }

@@ -19,7 +19,7 @@ final class AmqpSession: Session {
     private static let closeTimeout = Duration.seconds(3)
     /// Limit on unhandled command bytes. One queue needs a batch in flight plus the next; several queues need more to
     /// fill their batches.
-    private static let maxUnhandledBytes = (user: 448 << 10, spread: 1 << 20)
+    private static let maxUnhandledBytes = (singleQueue: 448 << 10, multipleQueues: 1 << 20)
     /// Sent bytes are reported to the engine once this many have accumulated.
     private static let sentReportBytes = 64 << 10
 
@@ -28,7 +28,7 @@ final class AmqpSession: Session {
         case awaitingHeader([UInt8])
         case handshake
         case open
-        /// The broker has sent connection.close, and drops all but the response.
+        /// The broker has sent connection.close and ignores everything except close and close-ok.
         case closing
         /// Drops all bytes.
         case closed
@@ -39,7 +39,7 @@ final class AmqpSession: Session {
     let transport: any Transport
     private var state = State.awaitingHeader([])
     private var handshake: Handshake
-    private var frames = FrameReader(maxFrame: Handshake.minFrame)
+    private var frames = FrameReader(maxFrameSize: Handshake.minFrameSize)
     private var assembler = CommandAssembler()
     /// Command bytes that the engine has not handled yet. They count against the loop's request memory.
     private var unhandledBytes = 0
@@ -53,7 +53,7 @@ final class AmqpSession: Session {
     private var timer: TimerToken?
     private var hasSent = false
     /// Consecutive half heartbeat intervals without input.
-    private var silentCount = 0
+    private var missedHeartbeatCount = 0
 
     init(_ connection: Connection, server: AmqpServer) {
         self.connection = connection
@@ -78,7 +78,7 @@ final class AmqpSession: Session {
 
     func received(_ bytes: ByteSlice, isInTarget: Bool) {
         connection.countReceived(bytes.count, at: loop.now)
-        silentCount = 0
+        missedHeartbeatCount = 0
         var rest = bytes
         readProtocolHeader(&rest)
         readFrames(&rest)
@@ -156,7 +156,7 @@ final class AmqpSession: Session {
         case .authenticate(let credentials): authenticate(credentials)
         case .nothing: break
         }
-        frames.maxFrame = handshake.parameters.maxFrame
+        frames.maxFrameSize = handshake.parameters.maxFrameSize
         if handshake.isComplete, case .handshake = state { open() }
         return nil
     }
@@ -200,7 +200,7 @@ final class AmqpSession: Session {
             peer: transport.remoteAddress, local: transport.localAddress,
             isEncrypted: connection.listener.name != "AMQP",
             mechanism: handshake.mechanism, heartbeatSeconds: Int(handshake.heartbeat.components.seconds),
-            properties: handshake.properties, time: server.node.wallClock)
+            properties: handshake.properties, connectedAt: server.node.wallClock)
         let id = connection.number
         let session = Confined(self, to: loop)
         server.post { [parameters] engine in
@@ -212,9 +212,9 @@ final class AmqpSession: Session {
         scheduleHeartbeat()
     }
 
-    private func postToEngine(_ step: @escaping @Sendable (AmqpConnectionState) -> Void) {
+    private func postToEngine(_ task: @escaping @Sendable (AmqpConnectionState) -> Void) {
         let id = connection.number
-        server.post { $0.client(id).map(step) }
+        server.post { $0.client(id).map(task) }
     }
 
     /// Forwards complete commands to the engine and reserves memory for partial ones.
@@ -236,7 +236,9 @@ final class AmqpSession: Session {
 
     func resume() {
         connection.admitPartial()
-        let limit = targetsMultipleQueues ? AmqpSession.maxUnhandledBytes.spread : AmqpSession.maxUnhandledBytes.user
+        let limit =
+            targetsMultipleQueues
+            ? AmqpSession.maxUnhandledBytes.multipleQueues : AmqpSession.maxUnhandledBytes.singleQueue
         connection.adjustReading(canTakeMore: unhandledBytes < limit && !isBlocked, isIdle: unhandledBytes == 0)
     }
 
@@ -266,9 +268,9 @@ final class AmqpSession: Session {
     }
 
     func sent() {
-        let count = unreportedBytes - transport.unsentCount
+        let count = unreportedBytes - transport.unsentBytes
         guard count >= AmqpSession.sentReportBytes, case .open = state else { return }
-        connection.countProgress(at: loop.now)
+        connection.recordActivity(at: loop.now)
         unreportedBytes -= count
         postToEngine { $0.countSent(count) }
     }
@@ -290,27 +292,27 @@ final class AmqpSession: Session {
         hasSent = false
         setTimer(handshake.heartbeat > .zero ? handshake.heartbeat / 2 : nil) { session in
             // Don't count missed heartbeats while backpressure has paused reads.
-            if session.connection.isReading { session.silentCount += 1 }
-            guard session.silentCount <= 4 else {
+            if session.connection.isReading { session.missedHeartbeatCount += 1 }
+            guard session.missedHeartbeatCount <= 4 else {
                 return session.connection.close("the AMQP client has sent no heartbeats")
             }
-            if !session.hasSent, session.transport.unsentCount == 0 { session.send([.bytes(Frame.heartbeat)]) }
+            if !session.hasSent, session.transport.unsentBytes == 0 { session.send([.bytes(Frame.heartbeat)]) }
             session.scheduleHeartbeat()
         }
     }
 
     // MARK: Closing
 
-    private func log(_ text: String, pairs: [(String, String)] = []) {
+    private func log(_ text: String, fields: [(String, String)] = []) {
         connection.owner.logger.warning(
-            "connection", message: text, fields: [("peer", "\(transport.remoteAddress)")] + pairs,
+            "connection", message: text, fields: [("peer", "\(transport.remoteAddress)")] + fields,
             atMostEvery: .seconds(10))
     }
 
     private func fail(_ error: AmqpError, awaitsResponse: Bool = true) {
         if case .closing = state { return closeAfterSending() }
         guard readsFrames else { return }
-        log("closed an AMQP connection", pairs: [("reason", handshake.refusalReason ?? error.text)])
+        log("closed an AMQP connection", fields: [("reason", handshake.refusalReason ?? error.text)])
         if handshake.acceptsClose { send([.bytes(Frame.close(error, on: 0))]) }
         guard handshake.acceptsClose, awaitsResponse, !connection.isClosed else { return closeAfterSending() }
         detachFromEngine(.closing)
@@ -347,9 +349,9 @@ final class AmqpSession: Session {
         closeAfterSending()
     }
 
-    func closed(_ reason: CloseReason) { connection.end() }
+    func closed(_ reason: CloseReason) { connection.handleClose() }
 
-    func end() {
+    func handleClose() {
         detachFromEngine(.closed)
         connection.memory.release(exchange(&unhandledBytes, with: 0))
     }

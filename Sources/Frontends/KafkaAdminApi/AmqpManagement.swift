@@ -51,7 +51,7 @@ enum AmqpManagement {
             method: method, target: String(requestLine.dropFirst(method.count + 1)), body: ByteSlice(Array(body.utf8)))
         let confinedCompletion = Confined(completion, to: call.loop)
         AmqpServer(call.shard.replicas, queues: call.shard.server.queueGroups).manage(
-            request, by: ApiUser(mayChange: mayChange)
+            request, by: ApiUser(canModify: mayChange)
         ) {
             response in
             let text = text(response)

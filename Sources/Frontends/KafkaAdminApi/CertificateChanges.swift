@@ -53,8 +53,8 @@ enum CertificateChanges {
             return forward(remaining, failures: failures, call: call) { response, _ in completion(response) }
         }
         let before = call.shard.view.image.configuration(.broker, name: localId)
-        let after = request.settings(ofBroker: localId, before: before).filter { ListenerKey.isStore($0.key) }
-        let isUnchanged = before.filter { ListenerKey.isStore($0.key) } == after
+        let after = request.settings(ofBroker: localId, before: before).filter { ListenerKey.isKeystoreSetting($0.key) }
+        let isUnchanged = before.filter { ListenerKey.isKeystoreSetting($0.key) } == after
         let confined = Confined((call: call, request: remaining, completion: completion), to: call.loop)
         node.environment.pool.run {
             let rejection = security.validationError(of: after)
@@ -97,7 +97,7 @@ extension AlterRequest {
     /// The resource names (broker IDs) whose certificate settings this request changes.
     fileprivate var brokersWithNewCertificates: [String] {
         resources.filter { resource in
-            resource.resourceType == broker && resource.configs.contains { ListenerKey.isStore($0.name) }
+            resource.resourceType == broker && resource.configs.contains { ListenerKey.isKeystoreSetting($0.name) }
         }.map(\.resourceName).filter { !$0.isEmpty }
     }
 

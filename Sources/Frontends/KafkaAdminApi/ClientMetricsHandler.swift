@@ -76,7 +76,7 @@ enum ClientMetricsDiagnostics {
             completion: completion)
     }
 
-    private static func result(of name: String, clients: [TelemetryTable.Listed], maxDecompressedBytes: Int)
+    private static func result(of name: String, clients: [TelemetryTable.ListedClient], maxDecompressedBytes: Int)
         -> DiagnosticQueries.Result
     {
         let selected = name.isEmpty ? clients : clients.filter { $0.client.instance.description == name }

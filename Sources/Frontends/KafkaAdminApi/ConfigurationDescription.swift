@@ -25,7 +25,7 @@ struct ConfigurationDescription {
                 syncsByDefault: image.syncsByDefault(topic: name))
             return KeyTable.topic.keys.filter { !$0.isListedOnlyIfSet || overrides[$0.name] != nil }
                 .map { key in
-                    let sources = layers.all(key.name)
+                    let sources = layers.allValues(key.name)
                     // Omit the default from the synonyms if it comes from a setting in a different unit (hours instead
                     // of milliseconds), or from no broker setting.
                     let synonym = topicSynonyms[key.name]?.first

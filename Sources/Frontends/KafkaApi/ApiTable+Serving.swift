@@ -1,4 +1,4 @@
-// The API table entries for records, groups, transactions and inter-node requests. The `Administration` module adds the
+// The API table entries for records, groups, transactions and inter-node requests. The `KafkaAdminApi` module adds the
 // admin APIs.
 
 import Bytes

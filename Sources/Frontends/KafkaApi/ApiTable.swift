@@ -49,8 +49,8 @@ package final class Api: Sendable {
 
     package let key: ApiKey
     package let versions: ClosedRange<Int16>
-    /// The lowest version that ApiVersions announces. For Produce it is below `versions`: librdkafka compresses nothing
-    /// unless the broker announces version 0.
+    /// The lowest version that ApiVersions advertises. For Produce it is below `versions`, because librdkafka disables
+    /// compression unless the broker advertises version 0.
     let minAdvertisedVersion: Int16
     package let traits: Traits
     let maxBytes: Int
@@ -120,7 +120,7 @@ package final class ApiTable: Sendable {
         return number < byNumber.count ? byNumber[number] : nil
     }
 
-    /// An API that is not served has the defaults.
+    /// Returns default traits for an unsupported API.
     func traits(of key: ApiKey) -> Api.Traits {
         let number = Int(key.rawValue)
         return number < traitsByNumber.count ? traitsByNumber[number] : Api.Traits()
@@ -129,7 +129,7 @@ package final class ApiTable: Sendable {
     /// The APIs that listeners of `kind` serve.
     package func served(on kind: ListenerKinds) -> [Api] { all.filter { $0.key.listeners.contains(kind) } }
 
-    /// The requests of clients that brokers forward to the active controller.
+    /// The client request types that brokers forward to the active controller.
     package var forwarded: [any ControllerRequest.Type] { all.compactMap(\.forwardedType) }
 
     /// Decodes a request and runs its handler. `reader` is positioned after the request header.
@@ -145,7 +145,7 @@ package final class ApiTable: Sendable {
                 ? ApiVersionsHandler.rejectVersion(call) : call.fail("unsupported version \(version) of \(key)")
         }
         guard reader.remaining <= api.maxBytes else {
-            return failAsTooLong(
+            return rejectOversized(
                 call, size: "of \(reader.remaining) bytes, and such requests have at most \(api.maxBytes)")
         }
         reader.elementsLeft = api.maxElements
@@ -156,13 +156,13 @@ package final class ApiTable: Sendable {
             try api.handle(&reader, call)
         } catch {
             guard error.reason != .tooManyElements else {
-                return failAsTooLong(call, size: "with more than \(api.maxElements) parts")
+                return rejectOversized(call, size: "with more than \(api.maxElements) parts")
             }
             call.fail("a malformed request: \(key) version \(version): \(error)")
         }
     }
 
-    private func failAsTooLong(_ call: Call, size: String) {
+    private func rejectOversized(_ call: Call, size: String) {
         call.fail("a \(call.context.apiKey) request \(size): name fewer topics, partitions or other things at once")
     }
 }

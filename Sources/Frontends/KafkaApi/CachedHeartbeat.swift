@@ -5,12 +5,12 @@ import Bytes
 import Groups
 import KafkaProtocol
 
-/// Owner: the loop of one connection.
+/// Owner: the connection's event loop.
 final class CachedHeartbeat {
     /// Larger requests are not cached, because this memory is not charged to any budget.
     static let maxRequestBytes = 1024
-    /// Position of the correlation ID, both in a request without its length and in a response with its length.
-    private static let idPosition = 4
+    /// The byte offset of the correlation ID, both in a request without its length prefix and in a response with one.
+    private static let correlationIdOffset = 4
 
     let key: ApiKey
     /// The request, followed by the response. They share one allocation, because CPU cache misses dominate the cost of
@@ -36,10 +36,10 @@ final class CachedHeartbeat {
     /// still valid; otherwise nil. The previous response must have been sent, because this call overwrites it.
     func response(to frame: ByteSlice, at now: Instant) -> [Outgoing]? {
         guard frame.count == requestByteCount else { return nil }
-        let id = frame.load(Int32.self, at: CachedHeartbeat.idPosition)
-        requestAndResponse.patch(id, at: CachedHeartbeat.idPosition)
+        let id = frame.load(Int32.self, at: CachedHeartbeat.correlationIdOffset)
+        requestAndResponse.patch(id, at: CachedHeartbeat.correlationIdOffset)
         guard frame == requestAndResponse.prefix(requestByteCount), lease.renew(at: now) else { return nil }
-        requestAndResponse.patch(id, at: requestByteCount + CachedHeartbeat.idPosition)
+        requestAndResponse.patch(id, at: requestByteCount + CachedHeartbeat.correlationIdOffset)
         return response
     }
 }

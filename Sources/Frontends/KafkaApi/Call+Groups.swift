@@ -11,7 +11,7 @@ import KafkaProtocol
 import MetadataService
 
 extension Call {
-    /// Returns the client as group coordinators know it. `isNew` gives it a new member ID.
+    /// Returns the client's identity for a group coordinator. `isNew` also generates a member ID.
     func groupClient(isNew: Bool = false) -> GroupClient {
         var client = GroupClient(
             id: context.clientId ?? "", host: context.origin.groupHost, version: version, newMemberId: .zero,
@@ -36,29 +36,30 @@ extension Call {
             }
         }
         shard.groups.submit(
-            groupId, within: postDelay, parking: waitsForMembers ? wait : nil, decide: decide, completion: completion)
+            groupId, within: postDelay, registerCancellation: waitsForMembers ? wait : nil, decide: decide,
+            completion: completion)
     }
 
-    /// Collects each group's description from its coordinator. If `isServed` is false, every group gets
+    /// Collects each group's description from its coordinator. If `isEnabled` is false, every group gets
     /// UNSUPPORTED_VERSION. With `includesErrorMessage`, errors generated here include a message.
     func describeGroups<Described: GroupDescription>(
-        _ groupIds: [String], withOperations: Bool, isServed: Bool = true, includesErrorMessage: Bool = false,
+        _ groupIds: [String], withOperations: Bool, isEnabled: Bool = true, includesErrorMessage: Bool = false,
         decide: @escaping @Sendable (inout GroupCoordinator, String, ReplyToken<Described>, Moment) -> GroupResult,
-        done: @escaping ([Described]) -> Void
+        completion: @escaping ([Described]) -> Void
     ) {
-        let failed = { (groupId: String, code: ErrorCode) in
+        let makeError = { (groupId: String, code: ErrorCode) in
             Described(groupId, code: code, message: includesErrorMessage ? code.message : nil)
         }
         let operations = withOperations ? AuthorizedOperations.group : Int32.min
         GroupResponseCollector.collect(
-            groupIds, call: self, failed: failed,
+            groupIds, call: self, failed: makeError,
             request: { groupId, add in
-                guard isServed else { return add(failed(groupId, .unsupportedVersion)) }
+                guard isEnabled else { return add(makeError(groupId, .unsupportedVersion)) }
                 self.submitToCoordinator(of: groupId, decide: { decide(&$0, groupId, $1, $2) }) { outcome in
-                    var described = outcome.reply { failed(groupId, $0) }
+                    var described = outcome.reply { makeError(groupId, $0) }
                     if !described.errorCode.isError { described.authorizedOperations = operations }
                     add(described)
                 }
-            }, done: done)
+            }, completion: completion)
     }
 }

@@ -41,7 +41,7 @@ extension Call {
         return shard.server.quotas.fetch.record(Double(count), of: client, at: loop.now)
     }
 
-    /// Returns how many bytes of records a consumer can get at once without a delay.
+    /// The most record bytes that the consumer can fetch at once without being throttled.
     var maxFetchBytes: Int {
         guard shard.activeQuotas.fetch, let burst = shard.server.quotas.fetch.burst(of: client) else { return .max }
         return burst < Double(Int32.max) ? Int(burst) : .max
@@ -54,9 +54,9 @@ extension Call {
         return min(delay, shard.server.maxRequestDelay)
     }
 
-    /// Logs and counts that the client is throttled.
+    /// Records a throttled request in the log and in metrics.
     func recordThrottling(_ delay: Duration) {
-        shard.counters.throttled(context.apiKey, for: delay)
+        shard.counters.recordThrottle(context.apiKey, for: delay)
         let client = client
         shard.logger.info(
             "quota", message: "throttled a client",

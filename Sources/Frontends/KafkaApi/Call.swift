@@ -38,7 +38,7 @@ package final class Origin: Sendable {
     package let hasDelegationToken: Bool
     package let remoteAddress: SocketAddress
     let localAddress: SocketAddress
-    /// Address of the client as descriptions of groups show it.
+    /// The client address in the format that group descriptions use.
     let groupHost: String
 
     init(_ transport: any Transport, listener: String, kind: ListenerKinds) {
@@ -53,16 +53,16 @@ package final class Origin: Sendable {
     }
 }
 
-/// A request without a response yet. Owner: the loop of its connection.
+/// An in-flight request. Owner: the connection's event loop.
 ///
-/// `respond`, `completeWithoutResponse` or `fail` completes the call; only the first of these calls has an effect.
+/// `respond`, `completeWithoutResponse` or `fail` completes the call. Only the first completion takes effect.
 package final class Call: Caller {
     package let context: RequestContext
     package let shard: Shard
-    /// Bytes of the request's frame, which count against the limits until the call is complete.
+    /// The request's frame size, charged to the memory budget until the call completes.
     let frameByteCount: Int
     private let session: KafkaSession
-    /// Number of the request on its connection.
+    /// The request's sequence number on its connection.
     let slot: UInt64
     /// The category under which request times are reported in metrics.
     var kind: RequestKind
@@ -71,7 +71,7 @@ package final class Call: Caller {
     private let startedAt: Instant
     /// When the request started waiting for replicas, records or other clients (Kafka's "remote time").
     private var waitingSince: Instant?
-    /// When the handler completed it; nil before.
+    /// When the handler completed the call; nil until then.
     private var completedAt: Instant?
     /// A `ResponseCompletion` that adds authorization errors to the response of a partly authorized request.
     var responseCompletion: AnyObject?
@@ -114,7 +114,7 @@ package final class Call: Caller {
     /// The client's permissions; nil on a node without an authorizer.
     package var access: ClientAccess? { session.access(for: context) }
 
-    /// Returns the endpoints of leaders that a response names, on the listener that the client uses (KIP-951).
+    /// Returns the endpoints of `leaders` on the client's listener (KIP-951).
     func endpoints<Endpoint: CurrentLeaderEndpoint>(of leaders: [Int32]) -> [Endpoint] {
         Set(leaders).sorted().compactMap { id in
             guard let leader = shard.view.image.brokers[NodeId(id)], let endpoint = leader.endpoint(context.listener)
@@ -130,10 +130,10 @@ package final class Call: Caller {
         }
     }
 
-    /// Sends `response` when all earlier requests of the connection have their responses.
+    /// Sends `response` after the responses to all earlier requests on the connection.
     package func respond(_ response: some ResponseMessage) { respond(response, version: context.version) }
 
-    /// Sends `response` in another version than the request has. Only ApiVersions does so.
+    /// Sends `response` in a version other than the request's. Only ApiVersions needs this.
     func respond(_ response: some ResponseMessage, version: Int16) {
         guard complete() else { return }
         if response.throttleTimeMs <= 0, !isTimed {
@@ -170,13 +170,14 @@ package final class Call: Caller {
     }
 
     private func frame(_ response: some ResponseMessage, version: Int16) -> [Outgoing] {
-        let frame = completed(response).frameWithErrors(version: version, correlationId: context.correlationId)
+        let frame = addingAuthorizationErrors(response).frameWithErrors(
+            version: version, correlationId: context.correlationId)
         for code in frame.errorCodes { shard.counters.count(ErrorCode(rawValue: code), of: context.apiKey) }
         return frame.chunks
     }
 
-    /// Sends the response to a heartbeat. The connection repeats it for equal heartbeats as long as `lease` is valid.
-    func respond(_ response: some ResponseMessage, repeatedBy lease: HeartbeatLease?) {
+    /// Sends a heartbeat response. The connection reuses it for identical heartbeats while `lease` is valid.
+    func respond(_ response: some ResponseMessage, cachedUnder lease: HeartbeatLease?) {
         // Do not cache under a request quota, because every heartbeat must be charged.
         guard let lease, !isTimed else { return respond(response) }
         guard complete() else { return }
@@ -185,7 +186,7 @@ package final class Call: Caller {
         session.complete(self, with: frame)
     }
 
-    private func completed<Response: ResponseMessage>(_ response: Response) -> Response {
+    private func addingAuthorizationErrors<Response: ResponseMessage>(_ response: Response) -> Response {
         guard let responseCompletion else { return response }
         guard let completion = responseCompletion as? ResponseCompletion<Response> else {
             preconditionFailure("the response to \(context.apiKey) has another type, and would lack what was refused")
@@ -218,7 +219,7 @@ package final class Call: Caller {
         session.connection.mute(for: delay)
     }
 
-    /// Number of the connection on this node.
+    /// Identifies the connection within this node.
     package var connectionNumber: UInt64 { session.connection.number }
 
     /// Registers `action` to run when the connection closes, replacing any with the same name. Returns false if too
@@ -230,7 +231,7 @@ package final class Call: Caller {
     /// Whether the call still needs a response and the connection can send one.
     package var canRespond: Bool { completedAt == nil && !session.isClosed }
 
-    /// Ends the call; false if it had ended before.
+    /// Marks the call as complete. Returns false if it already was.
     private func complete() -> Bool {
         guard completedAt == nil else { return false }
         completedAt = shard.loop.now
@@ -272,8 +273,8 @@ package final class Call: Caller {
         stopWork()
     }
 
-    /// Runs `work` on the thread pool, then `completion` on the loop. The connection begins no later request before
-    /// that.
+    /// Runs `work` on the thread pool, then `completion` on the event loop. Later requests on the connection wait for
+    /// both.
     package func runOnPoolInOrder<Result: Sendable>(
         _ work: @escaping @Sendable () -> Result, completion: @escaping (Result) -> Void
     ) {
@@ -289,8 +290,7 @@ package final class Call: Caller {
 
     package func resumeConnection() { session.resumeRequests() }
 
-    /// Runs `work` on the thread pool, then `confinedCompletion` on the loop. Later requests of the connection can
-    /// begin meanwhile.
+    /// Runs `work` on the thread pool, then `completion` on the event loop. Does not pause the connection.
     package func runOnPool<Result: Sendable>(
         _ work: @escaping @Sendable () -> Result, completion: @escaping (Result) -> Void
     ) {
@@ -321,7 +321,7 @@ package final class Call: Caller {
     }
 
     /// Wakes the parked request. A disconnect also completes the call.
-    func endWait(_ reason: WakeReason) {
+    func wake(_ reason: WakeReason) {
         guard let onWake else { return }
         self.onWake = nil
         if reason == .disconnected, complete() { recordTimes() }

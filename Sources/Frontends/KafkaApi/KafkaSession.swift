@@ -29,7 +29,7 @@ final class KafkaSession: Session {
     let transport: any Transport
     private let shard: Shard
     private let kind: ListenerKinds
-    /// Made for the first request, when the peer is known.
+    /// Created on the first request, once the peer is known.
     private lazy var origin = Origin(transport, listener: connection.listener.name, kind: kind)
     lazy var software = (transport as? SaslServerTransport)?.software
     private var assembler: FrameAssembler
@@ -44,30 +44,30 @@ final class KafkaSession: Session {
         let byteCount: Int
     }
 
-    /// One response for each request in flight, in the order of the requests; nil until the handler has made it.
+    /// One slot per in-flight request, in request order; nil until the handler responds.
     private var responses: [Response?] = []
-    /// Number of the request that `responses` begins with.
+    /// The sequence number of the first request in `responses`.
     private var firstSlot: UInt64 = 0
-    /// Bytes of the responses in `responses`.
+    /// The total size of `responses`.
     private var responseByteCount = 0
     /// Requests whose responses are queued in the transport but not fully sent. `end` is the value of
-    /// `handedOverByteCount` after the response.
+    /// `writtenByteCount` after the response.
     private var unsent: [(call: Call, end: Int)] = []
     /// The total response bytes passed to the transport.
-    private var handedOverByteCount = 0
+    private var writtenByteCount = 0
     /// Callbacks to run on close, by name; nil for most connections.
     private var closeHandlers: [String: () -> Void]?
     /// Parked requests, such as a fetch that waits for records.
     private var parkedCalls: [Call] = []
     /// The client's permissions; nil until the first request, and on a node without an authorizer.
     private var access: ClientAccess?
-    /// Requests in flight that must finish their work on the thread pool before the next request begins.
+    /// The number of outstanding `pauseRequests` calls. No request starts while it is nonzero.
     private var pauseCount = 0
-    /// Set while `resume` runs, since the requests that it begins can call it again.
+    /// Guards against reentrancy, because a request started by `resume` can call it again.
     private var isResuming = false
     /// Heartbeats since the last request of another kind.
     private var consecutiveHeartbeats = 0
-    /// The last heartbeat, until it has its response.
+    /// The latest heartbeat, while it is in flight.
     private var heartbeat: (slot: UInt64, frame: ByteSlice)?
     private var cachedHeartbeat: CachedHeartbeat?
     /// The client ID of the last request.
@@ -82,22 +82,24 @@ final class KafkaSession: Session {
         receivedAt = shard.loop.now
         assembler = FrameAssembler(maxLength: shard.limits.maxRequestBytes, buffers: shard.loop.buffers)
         let listener = connection.listener.name
-        guard let rules = shard.server.saslRules[listener] else {
+        guard let saslSettings = shard.server.saslSettings[listener] else {
             transport = connection.transport
             return
         }
-        let gate = SaslServerTransport(connection.transport, listener: listener, rules: rules, logger: shard.logger) {
+        let sasl = SaslServerTransport(
+            connection.transport, listener: listener, settings: saslSettings, logger: shard.logger
+        ) {
             reader, header in
             ApiVersionsHandler.frame(&reader, header: header, shard: shard, kind: kind)
         }
-        transport = gate
-        gate.onAuthentication = { mechanism, isAccepted in
+        transport = sasl
+        sasl.onAuthentication = { mechanism, isAccepted in
             shard.counters.count(
                 AuthenticationLabels(listener: listener, mechanism: mechanism?.name ?? "other", isAccepted: isAccepted))
         }
-        gate.onSessionEnd = { [weak self] hasEnded in
+        sasl.onSessionExpiryChange = { [weak self] hasEnded in
             self?.isSaslSessionExpired = hasEnded
-            if hasEnded { shard.counters.countSessionEnd(at: listener) }
+            if hasEnded { shard.counters.countExpiredSession(at: listener) }
         }
     }
 
@@ -147,7 +149,7 @@ final class KafkaSession: Session {
             "connection", message: foreign.explanation,
             fields: [("peer", "\(origin.remoteAddress)"), ("listener", origin.listener)],
             atMostEvery: .seconds(60))
-        connection.end()
+        connection.handleClose()
         if let response = foreign.response { transport.send(response) }
         transport.closeAfterSending()
     }
@@ -158,12 +160,12 @@ final class KafkaSession: Session {
             return close("its login has ended, and the client has not logged in again")
         }
         connection.hold(frame.count)
-        guard !requests.hasWaiting, mayBegin, requests.admits(frame, server: shard.server) else {
+        guard !requests.hasWaiting, canStartRequest, requests.admits(frame, server: shard.server) else {
             requests.append(frame, arrivedAt: receivedAt)
             if connection.isFromBroker { interruptFetches() }
             return adjustReading()
         }
-        if !repeatHeartbeatResponse(to: frame) {
+        if !sendCachedHeartbeatResponse(to: frame) {
             startRequest(frame, arrivedAt: receivedAt, startedAt: receivedAt)
             adjustReading()
         }
@@ -186,9 +188,9 @@ final class KafkaSession: Session {
     /// permissions.
     func invalidateCachedHeartbeat() { cachedHeartbeat = nil }
 
-    /// Responds to a heartbeat without its coordinator, while the coordinator allows it.
-    private func repeatHeartbeatResponse(to frame: ByteSlice) -> Bool {
-        guard responses.isEmpty, transport.unsentCount == 0, let cachedHeartbeat,
+    /// Sends the cached heartbeat response if `frame` matches and its lease is valid. Returns whether it did.
+    private func sendCachedHeartbeatResponse(to frame: ByteSlice) -> Bool {
+        guard responses.isEmpty, transport.unsentBytes == 0, let cachedHeartbeat,
             let response = cachedHeartbeat.response(to: frame, at: shard.loop.now)
         else { return false }
         shard.counters.count(cachedHeartbeat.key)
@@ -196,15 +198,15 @@ final class KafkaSession: Session {
         trackHeartbeats(cachedHeartbeat.key)
         connection.memory.release(frame.count)
         shard.counters.times.finishedImmediately(.group, at: receivedAt)
-        handOver(response.byteCount)
+        recordWrite(response.byteCount)
         transport.send(response)
         return true
     }
 
-    /// Whether the limits of the connection let another request begin.
-    private var mayBegin: Bool {
+    /// Whether the connection's limits allow another request to start.
+    private var canStartRequest: Bool {
         !connection.isMuted && pauseCount == 0 && responses.count < shard.limits.maxRequestsPerConnection
-            && responseByteCount + transport.unsentCount < Connection.maxUnsentBytes
+            && responseByteCount + transport.unsentBytes < Connection.maxUnsentBytes
     }
 
     private func startRequest(_ frame: ByteSlice, arrivedAt: Instant, startedAt: Instant) {
@@ -241,7 +243,7 @@ final class KafkaSession: Session {
         guard !isResuming else { return }
         isResuming = true
         defer { isResuming = false }
-        while mayBegin, let next = requests.next(shard.server) {
+        while canStartRequest, let next = requests.next(shard.server) {
             startRequest(next.frame, arrivedAt: next.arrivedAt, startedAt: shard.loop.now)
         }
         connection.admitPartial()
@@ -251,10 +253,10 @@ final class KafkaSession: Session {
 
     /// Reads only while new requests can start immediately.
     private func adjustReading() {
-        connection.adjustReading(canTakeMore: !requests.hasWaiting && mayBegin, isIdle: requests.isEmpty)
+        connection.adjustReading(canTakeMore: !requests.hasWaiting && canStartRequest, isIdle: requests.isEmpty)
     }
 
-    /// Begins no further request until `resumeRequests`, so that the current one takes effect before later ones.
+    /// Starts no further requests until `resumeRequests`, so that the current one takes effect first.
     func pauseRequests() {
         pauseCount += 1
         adjustReading()
@@ -283,14 +285,14 @@ final class KafkaSession: Session {
 
     // MARK: Responses
 
-    /// Keeps `chunks`, the response to the heartbeat `call`, for the next heartbeats that are equal.
+    /// Caches a heartbeat's response for reuse with identical heartbeats.
     func cacheHeartbeatResponse(_ lease: HeartbeatLease, chunks: [Outgoing], of call: Call) {
         guard !isClosed, let heartbeat, heartbeat.slot == call.slot else { return }
         guard heartbeat.frame.count <= CachedHeartbeat.maxRequestBytes else { return }
         cachedHeartbeat = CachedHeartbeat(chunks, to: heartbeat.frame, key: call.context.apiKey, lease: lease)
     }
 
-    /// Sends the response to `call` as soon as all earlier requests have theirs. Each call completes once.
+    /// Queues the response to `call`, to be sent after all earlier responses. Each call completes once.
     func complete(_ call: Call, with chunks: [Outgoing]) {
         guard !isClosed, call.slot >= firstSlot, call.slot - firstSlot < responses.count else {
             return call.recordTimes()
@@ -303,7 +305,7 @@ final class KafkaSession: Session {
         if call.slot == firstSlot { shard.loop.runNext { self.sendResponses() } }
     }
 
-    /// Sends the responses that no earlier request holds up.
+    /// Sends the completed responses at the head of the queue.
     private func sendResponses() {
         guard !isClosed else { return }
         var ready = 0
@@ -313,11 +315,11 @@ final class KafkaSession: Session {
             byteCount += count
         }
         responseByteCount -= byteCount
-        handOver(byteCount)
+        recordWrite(byteCount)
         if byteCount > 0 { transport.send(chunks(ofFirst: ready)) }
-        // If the connection has closed, `end` has recorded the times of its requests.
+        // If the send closed the connection, `end` has already recorded the request latencies.
         guard !isClosed else { return }
-        var end = handedOverByteCount - byteCount
+        var end = writtenByteCount - byteCount
         for index in 0..<ready {
             guard let response = responses[index] else { continue }
             end += response.byteCount
@@ -335,9 +337,9 @@ final class KafkaSession: Session {
         resume()
     }
 
-    /// Counts the bytes of responses that the transport gets.
-    private func handOver(_ byteCount: Int) {
-        handedOverByteCount += byteCount
+    /// Accounts for response bytes passed to the transport.
+    private func recordWrite(_ byteCount: Int) {
+        writtenByteCount += byteCount
         connection.countSent(byteCount, at: shard.loop.now)
     }
 
@@ -349,16 +351,16 @@ final class KafkaSession: Session {
     /// Records a request's latency once the transport has sent its response. To bound memory when a client does not
     /// read, responses beyond the limit are treated as sent.
     private func recordTimes(of call: Call, end: Int) {
-        if transport.unsentCount == 0 || unsent.count >= shard.limits.maxRequestsPerConnection {
+        if transport.unsentBytes == 0 || unsent.count >= shard.limits.maxRequestsPerConnection {
             return call.recordTimes()
         }
         unsent.append((call, end))
     }
 
     func sent() {
-        connection.countProgress(at: shard.loop.now)
+        connection.recordActivity(at: shard.loop.now)
         if !unsent.isEmpty {
-            let sentByteCount = handedOverByteCount - transport.unsentCount
+            let sentByteCount = writtenByteCount - transport.unsentBytes
             let count = unsent.prefix { $0.end <= sentByteCount }.count
             for (call, _) in unsent.prefix(count) { call.recordTimes() }
             if count == unsent.count { unsent = [] } else { unsent.removeFirst(count) }
@@ -370,7 +372,7 @@ final class KafkaSession: Session {
 
     func parked(_ call: Call) {
         // Parked requests were woken when shutdown began. Parking another would delay the shutdown.
-        guard !isDraining else { return shard.loop.runNext { call.endWait(.nodeStopping) } }
+        guard !isDraining else { return shard.loop.runNext { call.wake(.nodeStopping) } }
         parkedCalls.append(call)
         if requests.hasWaiting, connection.isFromBroker { interruptFetches() }
     }
@@ -381,7 +383,7 @@ final class KafkaSession: Session {
         shard.loop.runNext { [self] in
             let fetches = parkedCalls.filter { $0.context.apiKey == .fetch }
             parkedCalls.removeAll { $0.context.apiKey == .fetch }
-            for call in fetches { call.endWait(.interrupted) }
+            for call in fetches { call.wake(.interrupted) }
         }
     }
 
@@ -390,7 +392,7 @@ final class KafkaSession: Session {
     private func wakeParkedCalls(_ reason: WakeReason) {
         let calls = parkedCalls
         parkedCalls = []
-        for call in calls { call.endWait(reason) }
+        for call in calls { call.wake(reason) }
     }
 
     // MARK: Closing
@@ -414,9 +416,9 @@ final class KafkaSession: Session {
 
     private func close(_ reason: String) { connection.close(reason) }
 
-    func closed(_ reason: CloseReason) { connection.end() }
+    func closed(_ reason: CloseReason) { connection.handleClose() }
 
-    func end() {
+    func handleClose() {
         heartbeat = nil
         cachedHeartbeat = nil
         for call in responses.compactMap({ $0?.call }) + unsent.map(\.call) { call.recordTimes() }
@@ -425,17 +427,17 @@ final class KafkaSession: Session {
         connection.memory.release(requests.waitingByteCount)
         requests = RequestQueue()
         wakeParkedCalls(.disconnected)
-        for ending in (closeHandlers ?? [:]).sorted(by: { $0.key < $1.key }) { ending.value() }
+        for handler in (closeHandlers ?? [:]).sorted(by: { $0.key < $1.key }) { handler.value() }
         closeHandlers = nil
     }
 }
 
 /// A connection's queued and in-flight requests, and the rules for which may run concurrently.
 private struct RequestQueue: ~Copyable {
-    /// Waiting requests in the order in which they arrived; those before `head` have begun.
+    /// Queued requests in arrival order. Those before `head` have started.
     private var frames: [(frame: ByteSlice, arrivedAt: Instant)] = []
     private var head = 0
-    /// Bytes of the waiting requests.
+    /// The total size of the queued requests.
     private(set) var waitingByteCount = 0
     /// Ordered requests in flight. All have the same concurrency; `key` is the API of the last one.
     private var orderedCount = 0
@@ -444,10 +446,10 @@ private struct RequestQueue: ~Copyable {
     private var unorderedCount = 0
 
     var hasWaiting: Bool { head < frames.count }
-    /// Whether no request waits or is in flight.
+    /// Whether no request is queued or in flight.
     var isEmpty: Bool { !hasWaiting && orderedCount == 0 && unorderedCount == 0 }
 
-    /// Adds a request that has to wait.
+    /// Queues a request that cannot start yet.
     mutating func append(_ frame: ByteSlice, arrivedAt: Instant) {
         frames.append((frame, arrivedAt))
         waitingByteCount += frame.count
@@ -457,7 +459,7 @@ private struct RequestQueue: ~Copyable {
     mutating func next(_ server: Server) -> (frame: ByteSlice, arrivedAt: Instant)? {
         guard hasWaiting, admits(frames[head].frame, server: server) else { return nil }
         let (frame, arrivedAt) = frames[head]
-        // The array must not keep the memory of requests that have begun.
+        // Release the frame's memory now instead of when the array is reset.
         frames[head].frame = .empty
         head += 1
         waitingByteCount -= frame.count
@@ -481,18 +483,18 @@ private struct RequestQueue: ~Copyable {
         }
     }
 
-    /// A request of the API `started` is in flight from now on.
-    mutating func start(_ started: ApiKey, concurrency: Api.Concurrency) {
+    /// Records that a request has started.
+    mutating func start(_ apiKey: ApiKey, concurrency: Api.Concurrency) {
         if concurrency == .anything {
             unorderedCount += 1
         } else {
             orderedCount += 1
-            key = started
+            key = apiKey
             self.concurrency = concurrency
         }
     }
 
-    /// A request has its response.
+    /// Records that a request has completed.
     mutating func finish(_ concurrency: Api.Concurrency) {
         if concurrency == .anything { unorderedCount -= 1 } else { orderedCount -= 1 }
     }

@@ -12,7 +12,7 @@ extension Server {
     package func collectMetrics(_ completion: @escaping @Sendable (NodeSample) -> Void) {
         queryShards { shard -> (loop: LoopSample, quorum: QuorumStatus?) in
             let owner = self.node.metadata
-            // The loop of the controller has the state of the quorum, too.
+            // The controller's event loop also reports the quorum status.
             return (shard.sample, owner?.confinement === shard.loop ? owner?.value.status : nil)
         } completion: { parts in
             let loops = parts.map(\.loop).sorted { $0.index < $1.index }

@@ -18,7 +18,7 @@ import ShareGroups
 extension Server {
     /// Completes on the loop of `context` with the JSON documents by object name.
     func savedOffsets(in context: LoopContext, completion: @escaping ([String: String]) -> Void) {
-        let back = Confined(completion, to: context.loop)
+        let confinedCompletion = Confined(completion, to: context.loop)
         let image = context.view.image
         let pool = node.environment.pool
         queryShards { shard in
@@ -36,7 +36,9 @@ extension Server {
                     for store in part.offsets { saved.add(store) }
                     for states in part.states { saved.add(states) }
                 }
-                back.confinement.post { [documents = saved.documents] in back.value(documents) }
+                confinedCompletion.confinement.post { [documents = saved.documents] in
+                    confinedCompletion.value(documents)
+                }
             }
         }
     }

@@ -27,7 +27,7 @@ package final class Server: Sendable {
     package let bucket: any Bucket
     let apis: ApiTable
     /// The SASL configuration by listener name.
-    let saslRules: [String: SaslListenerSettings]
+    let saslSettings: [String: SaslListenerSettings]
     let sampleHistory = SampleHistory()
     /// The metrics that clients push.
     package let telemetry = Mutex(TelemetryTable())
@@ -43,7 +43,7 @@ package final class Server: Sendable {
     private let openAddresses = Mutex([SocketAddress]())
 
     package init(
-        _ replicas: ReplicaService, listeners: Listeners, apis: ApiTable, saslRules: [String: SaslListenerSettings],
+        _ replicas: ReplicaService, listeners: Listeners, apis: ApiTable, saslSettings: [String: SaslListenerSettings],
         bucket: any Bucket
     ) {
         self.bucket = bucket
@@ -51,7 +51,7 @@ package final class Server: Sendable {
         self.replicas = replicas
         self.listeners = listeners
         self.apis = apis
-        self.saslRules = saslRules
+        self.saslSettings = saslSettings
         let count = node.environment.loops.count
         shards = PerLoop(count: count)
         shareLoops = ShareLoops(count: count)
@@ -137,7 +137,7 @@ package final class Server: Sendable {
         return address.port
     }
 
-    /// Addresses of the open listeners, with their real ports.
+    /// The addresses of the open listeners, with the ports actually bound.
     package var addresses: [SocketAddress] { openAddresses.withLock { $0 } }
 
     /// Runs `query` on each event loop, then `completion` on one of them with all results.

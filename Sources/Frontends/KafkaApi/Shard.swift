@@ -55,7 +55,7 @@ package final class Shard {
     private let tiering: BucketService?
     /// Fetchers for the replicas that follow leaders on other brokers.
     private let fetchers: ReplicaFetchers
-    var sessions: FetchSessions
+    var fetchSessions: FetchSessions
     /// The quota types that are configured.
     private(set) var activeQuotas: EnabledQuotaKinds
     var counters = LoopCounters()
@@ -79,7 +79,7 @@ package final class Shard {
                 server.savedOffsets(in: context, completion: $0)
             }
         fetchers = ReplicaFetchers(loop: loop, service: server.replicas)
-        sessions = FetchSessions(max: limits.maxFetchSessions / server.node.environment.loops.count)
+        fetchSessions = FetchSessions(max: limits.maxFetchSessions / server.node.environment.loops.count)
         activeQuotas = EnabledQuotaKinds(context.view.image.quotas)
         if loop.index == 0 { server.quotas.setRules(context.view.image.quotas) }
         loop.observeIterations { [self] start, end in
@@ -93,7 +93,7 @@ package final class Shard {
     package var logger: Logger { context.logger }
     package var view: ClusterView { context.view }
 
-    /// Applies a newer view.
+    /// Propagates a new cluster view to this loop's components.
     func updateView(_ view: ClusterView) {
         if node.access != nil, view.image.acls.revision != self.view.image.acls.revision {
             for case let session as KafkaSession in connections.sessions { session.invalidateCachedHeartbeat() }

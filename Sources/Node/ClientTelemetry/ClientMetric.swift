@@ -5,18 +5,18 @@ package import Bytes
 
 /// One data point from a client.
 package struct ClientMetric: Hashable, Sendable {
-    private static let maxText = 200
+    private static let maxTextBytes = 200
     private static let maxLabels = 8
 
     package var name: String
-    /// `topic="orders", partition="0"`; empty for most.
+    /// Formatted like `topic="orders", partition="0"`. Most metrics have no labels.
     package var labels: String
     package var value: Double
 }
 
 extension ClientMetric {
-    /// Reads the whole of a message, and returns its first `maxCount` values.
-    package static func all(in bytes: ByteSlice, maxCount: Int) throws(DecodeError) -> [ClientMetric] {
+    /// Parses the whole message and returns its first `maxCount` data points.
+    package static func decodeAll(in bytes: ByteSlice, maxCount: Int) throws(DecodeError) -> [ClientMetric] {
         var found: [ClientMetric] = []
         // MetricsData.resource_metrics, ResourceMetrics.scope_metrics, ScopeMetrics.metrics
         try ProtobufFields.each(of: bytes) { (number, resource) throws(DecodeError) in
@@ -107,5 +107,5 @@ extension ClientMetric {
         if labels.count < maxLabels { labels.append("\(key)=\"\(value)\"") }
     }
 
-    private static func text(_ bytes: ByteSlice) -> String { bytes.prefix(maxText).string }
+    private static func text(_ bytes: ByteSlice) -> String { bytes.prefix(maxTextBytes).string }
 }

@@ -11,7 +11,7 @@ extension TelemetryTable.Push {
 
     /// Decodes the metrics.
     package func metrics(maxDecompressedBytes: Int) throws -> [ClientMetric] {
-        try ClientMetric.all(
+        try ClientMetric.decodeAll(
             in: try compression.decompress(bytes, limit: maxDecompressedBytes), maxCount: TelemetryTable.Push.maxValues)
     }
 

@@ -15,7 +15,7 @@ package struct TelemetrySubscriptions: Sendable {
     }
 
     private static let defaultInterval: Int32 = 300_000
-    private static let all = "*"
+    private static let wildcard = "*"
 
     private var subscriptions: [Subscription] = []
     /// The compiled regexes of all subscriptions, by source text. Invalid ones are omitted.
@@ -32,8 +32,8 @@ package struct TelemetrySubscriptions: Sendable {
         else {
             return false
         }
-        let own = image.configurations.filter { $0.key.kind == .clientMetrics }.sorted { $0.key < $1.key }
-        let newest = own.map { _, settings in
+        let matching = image.configurations.filter { $0.key.kind == .clientMetrics }.sorted { $0.key < $1.key }
+        let newest = matching.map { _, settings in
             Subscription(
                 metrics: splitList(settings["metrics"] ?? ""),
                 interval: settings["interval.ms"].flatMap { Int32($0) } ?? TelemetrySubscriptions.defaultInterval,
@@ -54,7 +54,7 @@ package struct TelemetrySubscriptions: Sendable {
     package static func problem(withMatch text: String) -> String? {
         for entry in splitList(text) {
             guard let match = ClientMatch(entry) else { continue }
-            do throws(NamePatternProblem) {
+            do throws(PatternError) {
                 _ = try NamePattern(match.expression)
             } catch {
                 return "'\(match.expression)' is not a regular expression: \(error.reason). "
@@ -67,22 +67,23 @@ package struct TelemetrySubscriptions: Sendable {
     /// The combined subscription of `client`.
     func subscription(for client: TelemetryClient) -> ClientSubscription {
         // An invalid regex matches no client.
-        let own = subscriptions.filter { subscription in
+        let matching = subscriptions.filter { subscription in
             subscription.matches.allSatisfy {
                 patterns[$0.expression]?.matches(client.value(of: $0.attribute)) ?? false
             }
         }
-        let wanted = Set(own.flatMap(\.metrics))
-        let interval = own.map(\.interval).reduce(TelemetrySubscriptions.defaultInterval, min)
+        let wanted = Set(matching.flatMap(\.metrics))
+        let interval = matching.map(\.interval).reduce(TelemetrySubscriptions.defaultInterval, min)
         return ClientSubscription(
-            metrics: wanted.contains(TelemetrySubscriptions.all) ? [TelemetrySubscriptions.all] : wanted.sorted(),
+            metrics: wanted.contains(TelemetrySubscriptions.wildcard)
+                ? [TelemetrySubscriptions.wildcard] : wanted.sorted(),
             interval: interval, client: client)
     }
 }
 
 /// The metrics that one client should push, and the interval.
 struct ClientSubscription: Hashable, Sendable {
-    /// Prefixes of the names of metrics; `*` stands for all.
+    /// Metric name prefixes. `*` matches all metrics.
     var metrics: [String]
     /// In milliseconds.
     var interval: Int32

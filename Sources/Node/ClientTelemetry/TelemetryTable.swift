@@ -20,7 +20,7 @@ package struct TelemetryTable: Sendable {
         package init() {}
     }
 
-    /// The last metrics of a client.
+    /// A client's most recent push.
     package struct Push: Sendable {
         package var time: Timestamp
         package var compression: CompressionType
@@ -34,9 +34,9 @@ package struct TelemetryTable: Sendable {
     }
 
     /// A client's entry in a listing.
-    package struct Listed: Sendable {
+    package struct ListedClient: Sendable {
         package var client: TelemetryClient
-        /// The time between two pushes.
+        /// The push interval.
         package var interval: Duration
         package var push: Push?
     }
@@ -44,7 +44,7 @@ package struct TelemetryTable: Sendable {
     fileprivate struct Entry: Sendable {
         var client: TelemetryClient
         var subscription: ClientSubscription
-        /// The revision of the subscriptions that `subscription` follows.
+        /// The subscriptions revision from which `subscription` was computed.
         var revision: Int
         var subscribedAt: Instant?
         var pushedAt: Instant?
@@ -59,7 +59,7 @@ package struct TelemetryTable: Sendable {
 
         var interval: Duration { .milliseconds(subscription.interval) }
 
-        /// Whether the time between two requests has passed.
+        /// Whether the push interval has elapsed since the client's last request.
         func isDue(at now: Instant) -> Bool {
             guard let last = [subscribedAt, pushedAt].compactMap(\.self).max() else { return true }
             return now - last >= interval
@@ -73,7 +73,7 @@ package struct TelemetryTable: Sendable {
     private let limits: Limits
     private var subscriptions = TelemetrySubscriptions()
     private var revision = 0
-    /// The offset of the metadata that `subscriptions` are from.
+    /// The metadata offset at which `subscriptions` was loaded.
     private var knownOffset = Offset.none
     private var entries: [Uuid: Entry] = [:]
     private var byteCount = 0
@@ -81,10 +81,10 @@ package struct TelemetryTable: Sendable {
 
     package init(_ limits: Limits = Limits()) { self.limits = limits }
 
-    /// The clients that have pushed, or may do so.
-    package var clients: [Listed] {
+    /// The clients whose subscription requests at least one metric.
+    package var clients: [ListedClient] {
         entries.values.filter { !$0.subscription.metrics.isEmpty }.map {
-            Listed(client: $0.client, interval: $0.interval, push: $0.push)
+            ListedClient(client: $0.client, interval: $0.interval, push: $0.push)
         }
     }
 
@@ -108,11 +108,11 @@ package struct TelemetryTable: Sendable {
         entry.subscribedAt = now
         entry.mayResubscribe = false
         entry.mayPushEarly = true
-        if !subscriptions.isEmpty { keep(entry, at: now) }
+        if !subscriptions.isEmpty { upsert(entry, at: now) }
         return GetTelemetrySubscriptionsResponse {
             $0.clientInstanceId = client.instance
             $0.subscriptionId = entry.subscription.id
-            // The first is the one that clients choose.
+            // In order of preference: clients choose the first.
             $0.acceptedCompressionTypes = [CompressionType.zstd, .lz4, .gzip, .snappy].map {
                 Int8(clamping: $0.rawValue)
             }
@@ -140,11 +140,11 @@ package struct TelemetryTable: Sendable {
         }
         entry.mayResubscribe = code == .unknownSubscriptionId || code == .unsupportedCompressionType
         entry.isTerminating = entry.isTerminating || request.terminating
-        keep(entry, at: now)
+        upsert(entry, at: now)
         return code
     }
 
-    /// Keeps the metrics of a push that was admitted and could be read.
+    /// Stores a push that was admitted and decoded successfully.
     package mutating func store(_ push: Push, of instance: Uuid) {
         guard var entry = entries[instance] else { return }
         byteCount += push.bytes.count - (entry.push?.bytes.count ?? 0)
@@ -181,7 +181,7 @@ package struct TelemetryTable: Sendable {
             push: known?.push)
     }
 
-    private mutating func keep(_ entry: Entry, at now: Instant) {
+    private mutating func upsert(_ entry: Entry, at now: Instant) {
         sweep(at: now)
         if entries.count >= limits.clients, entries[entry.client.instance] == nil,
             let oldest = entries.min(by: { $0.value.usedAt < $1.value.usedAt })

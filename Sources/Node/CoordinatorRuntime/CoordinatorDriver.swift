@@ -26,18 +26,18 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
         var request: RequestNumber?
     }
 
-    /// One partition.
+    /// The coordinator of one partition, with its pending requests and writes.
     private final class CoordinatorContext {
         let partition: Int32
         let replica: Partition
         let epoch: LeaderEpoch
         var coordinator: PartitionCoordinator<Core>
         var completions: [RequestNumber: Completion] = [:]
-        /// Batches that wait for the write of an earlier one, since the log must have them in order.
+        /// Queued batches. Only one is written at a time, to preserve their order.
         var batches: [CoordinatorBatch] = []
-        /// Number of the batch in flight to the log.
+        /// The number of the batch being written.
         var batchInFlight: UInt64?
-        /// Loading begins when the writes of earlier coordinators of the partition have ended.
+        /// Whether loading is deferred until the writes of the partition's previous coordinators finish.
         var waitsForWrites = false
         var timer: EarliestTimer?
         /// The coordinator was dropped; events that still arrive for it are ignored.
@@ -51,25 +51,25 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
         }
     }
 
-    /// Delay before a log that could not be read is read again.
+    /// The retry delay after a failed load, and the upper bound of `backoff`.
     private static var maxRetryDelay: Duration { .seconds(5) }
-    /// The delays after failed appends.
+    /// The backoff before reloading after a failed append.
     private static var backoff: Backoff { Backoff(from: .milliseconds(200), to: maxRetryDelay) }
 
     private let loopContext: LoopContext
     private let loop: any EventLoop
     private let replicas: ReplicaService
     private let kind: CoordinatorKind<Core>
-    /// The drivers of this kind in all loops.
+    /// Every event loop's driver for this coordinator kind.
     private let drivers: PerLoop<CoordinatorDriver>
     /// Performs a coordinator's side effects.
-    package var perform: (Core.Effect, CoordinatorTerm) -> Void = { _, _ in }
+    package var effectHandler: (Core.Effect, CoordinatorTerm) -> Void = { _, _ in }
     private var contexts: [Int32: CoordinatorContext] = [:]
     private var lastRequest: UInt64 = 0
     /// Partitions whose coordinators have records for the next `flush`.
     private var unflushed: Set<Int32> = []
-    /// Batches in flight of current and former coordinators, by partition.
-    private var unwritten: [Int32: Int] = [:]
+    /// The number of in-flight batches per partition, including those of unloaded coordinators.
+    private var writesInFlight: [Int32: Int] = [:]
     /// Delay after the next failure, for partitions whose last append failed.
     private var backoffs: [Int32: Backoff] = [:]
     private var isClosed = false
@@ -85,10 +85,10 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
 
     private var view: ClusterView { loopContext.view }
 
-    /// The state of each coordinator that has read its log.
+    /// The state machines of the coordinators that have finished loading.
     package var cores: [Core] { contexts.values.filter(\.coordinator.isActive).map(\.coordinator.core) }
 
-    /// The partitions of those coordinators.
+    /// The partitions whose coordinators have finished loading.
     package var activePartitions: [Int32] { contexts.filter(\.value.coordinator.isActive).map(\.key) }
 
     private var moment: Moment {
@@ -106,15 +106,15 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
         return context.replica.log
     }
 
-    /// The replica of a partition that this node still leads in the same epoch, and whose coordinator has read the log.
+    /// The term's replica, if this node still leads it in that epoch and its coordinator has finished loading.
     package func replica(_ term: CoordinatorTerm) -> Partition? {
         contexts[term.partition].flatMap { $0.epoch == term.epoch && $0.coordinator.isActive ? $0.replica : nil }
     }
 
-    // MARK: Following the cluster
+    // MARK: Metadata updates
 
-    /// Applies the newer view of the loop: creates coordinators for partitions that this node leads now, and drops
-    /// those of others.
+    /// Applies the loop's current cluster view. Loads coordinators for newly led partitions and unloads those whose
+    /// leadership has changed.
     package func updateView() {
         let led = ledPartitions()
         let lost = contexts.values.filter { context in
@@ -126,7 +126,7 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
             if let context = contexts[number] {
                 applyView(context)
             } else {
-                begin(number, replica: leadership.replica, epoch: leadership.epoch)
+                startCoordinator(number, replica: leadership.replica, epoch: leadership.epoch)
             }
         }
     }
@@ -150,8 +150,8 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
         scheduleWork(context)
     }
 
-    /// Drops a coordinator. Its waiting requests get `error`: `.notCoordinator` sends clients to another broker, and
-    /// some of them do not try this one again.
+    /// Unloads a coordinator and fails its pending requests with `error`. The error matters: `.notCoordinator`
+    /// redirects clients to another broker, and some clients never retry this one.
     private func unload(_ context: CoordinatorContext, error: CoordinatorError = .notCoordinator) {
         context.isUnloaded = true
         context.timer.take()?.cancel()
@@ -170,7 +170,9 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
 
     // MARK: Loading
 
-    private func begin(_ number: Int32, replica: Partition, epoch: LeaderEpoch, after delay: Duration = .zero) {
+    private func startCoordinator(
+        _ number: Int32, replica: Partition, epoch: LeaderEpoch, after delay: Duration = .zero
+    ) {
         let coordinator = PartitionCoordinator(kind.makeCore(view), maxBatchBytes: kind.maxBatchBytes(view))
         let context = CoordinatorContext(number, replica: replica, epoch: epoch, coordinator: coordinator)
         context.timer = EarliestTimer(on: loop) { [weak self, weak context] in
@@ -181,10 +183,10 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
         _ = loop.schedule(at: loop.now + delay) { self.loadWhenWritten(context) }
     }
 
-    /// Loads when no write to the log is in flight, so that its end is final.
+    /// Starts loading once no write is in flight, so that the log end offset is final.
     private func loadWhenWritten(_ context: CoordinatorContext) {
         guard !context.isUnloaded else { return }
-        context.waitsForWrites = unwritten[context.partition] != nil
+        context.waitsForWrites = writesInFlight[context.partition] != nil
         if !context.waitsForWrites {
             load(CoordinatorLoader(context.replica.log, topic: kind.topic.name), into: context)
         }
@@ -195,13 +197,13 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
         let logger = replicas.node.logger
         loopContext.runOnPool {
             var rest = loader
-            return (piece: Result { () throws(StorageError) in try rest.next(logger) }, rest: rest)
+            return (chunk: Result { () throws(StorageError) in try rest.next(logger) }, rest: rest)
         } completion: {
-            self.loaded($0.piece, loader: $0.rest, into: context)
+            self.handleLoadedChunk($0.chunk, loader: $0.rest, into: context)
         }
     }
 
-    private func loaded(
+    private func handleLoadedChunk(
         _ chunk: Result<[LoadedRecord<Core.Record>], StorageError>, loader: CoordinatorLoader<Core.Record>,
         into context: CoordinatorContext
     ) {
@@ -234,40 +236,42 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
         applyView(context)
     }
 
-    /// Replaces the coordinator by one that reads the log again after `delay`.
+    /// Replaces the coordinator with a new one that reloads the log after `delay`.
     private func reload(_ context: CoordinatorContext, after delay: Duration, error: CoordinatorError = .loading) {
         unload(context, error: error)
-        begin(context.partition, replica: context.replica, epoch: context.epoch, after: delay)
+        startCoordinator(context.partition, replica: context.replica, epoch: context.epoch, after: delay)
     }
 
     // MARK: Requests
 
     /// Submits a request to the coordinator of `key`, which must be on this node. Each hop between loops may be
-    /// deferred by up to `delay`. `parking` receives a function that cancels the request.
+    /// deferred by up to `delay`. `registerCancellation` receives a function that cancels the request.
     package func submit(
         _ key: String, operation: CoordinatorOperation<Core>, within delay: Duration = .zero,
-        parking: ((@escaping () -> Void) -> Void)? = nil
+        registerCancellation: ((@escaping () -> Void) -> Void)? = nil
     ) {
         guard let partition = kind.topic.partition(of: key, in: view) else {
             return operation.completion(.failure(.notCoordinator))
         }
-        submit(partition: partition, operation: operation, within: delay, parking: parking)
+        submit(partition: partition, operation: operation, within: delay, registerCancellation: registerCancellation)
     }
 
     func submit(
         partition: Int32, operation: CoordinatorOperation<Core>, within delay: Duration = .zero,
-        parking: ((@escaping () -> Void) -> Void)? = nil
+        registerCancellation: ((@escaping () -> Void) -> Void)? = nil
     ) {
         let owner = drivers[Int(partition)]
         let decide = operation.decide
-        let ticket = parking.map { _ in Confined(CancellationHandle(), to: owner.confinement) }
-        if let ticket { parking? { owner.confinement.post { owner.value.cancel(ticket.value, partition: partition) } } }
+        let handle = registerCancellation.map { _ in Confined(CancellationHandle(), to: owner.confinement) }
+        if let handle {
+            registerCancellation? { owner.confinement.post { owner.value.cancel(handle.value, partition: partition) } }
+        }
         if owner.confinement.isInside {
-            return request(partition, ticket: ticket?.value, decide: decide, completion: operation.completion)
+            return request(partition, handle: handle?.value, decide: decide, completion: operation.completion)
         }
         let callback = Confined(operation.completion, to: loop)
         owner.confinement.post(within: delay) {
-            owner.value.request(partition, ticket: ticket?.value, decide: decide) { outcome in
+            owner.value.request(partition, handle: handle?.value, decide: decide) { outcome in
                 callback.confinement.post(within: delay) { callback.value(outcome) }
             }
         }
@@ -307,7 +311,7 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
 
     /// Runs `decide` on a coordinator of this loop; `completion` runs once, unless the request is cancelled.
     private func request(
-        _ partition: Int32, ticket: CancellationHandle?,
+        _ partition: Int32, handle: CancellationHandle?,
         decide: (inout Core, RequestNumber, Moment) -> CoordinatorResult<Core.Record>,
         completion: @escaping Completion
     ) {
@@ -316,7 +320,7 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
         lastRequest += 1
         let request = RequestNumber(lastRequest)
         let moment = moment
-        ticket?.request = request
+        handle?.request = request
         context.completions[request] = completion
         sendReplies(
             context.coordinator.request(request, moment: moment) { core in decide(&core, request, moment) }, of: context
@@ -325,8 +329,8 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
     }
 
     /// Drops the reply of a request whose sender no longer waits.
-    private func cancel(_ ticket: CancellationHandle, partition: Int32) {
-        guard let request = ticket.request, let context = contexts[partition] else { return }
+    private func cancel(_ handle: CancellationHandle, partition: Int32) {
+        guard let request = handle.request, let context = contexts[partition] else { return }
         context.completions[request] = nil
         context.coordinator.cancelReply(request)
     }
@@ -354,7 +358,7 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
         guard !effects.isEmpty else { return }
         let term = CoordinatorTerm(partition: context.partition, epoch: context.epoch)
         // Deferred, because an effect may re-enter the coordinator.
-        for effect in effects { loop.runNext { [weak self] in self?.perform(effect, term) } }
+        for effect in effects { loop.runNext { [weak self] in self?.effectHandler(effect, term) } }
     }
 
     private func flush() {
@@ -371,7 +375,7 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
         guard !context.isUnloaded, context.batchInFlight == nil, !context.batches.isEmpty else { return }
         let batch = context.batches.removeFirst()
         context.batchInFlight = batch.number
-        unwritten[context.partition, default: 0] += 1
+        writesInFlight[context.partition, default: 0] += 1
         let confined = Confined((driver: self, context: context), to: loop)
         let number = batch.number
         context.replica.append(
@@ -410,12 +414,12 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
         appendNext(context)
     }
 
-    /// The write of a batch has succeeded or failed.
+    /// Records that a write has finished, successfully or not, and starts any load that was waiting for it.
     private func finishWrite(_ partition: Int32) {
-        guard let count = unwritten[partition].map({ $0 - 1 }) else {
+        guard let count = writesInFlight[partition].map({ $0 - 1 }) else {
             preconditionFailure("only a write that has begun ends")
         }
-        unwritten[partition] = count > 0 ? count : nil
+        writesInFlight[partition] = count > 0 ? count : nil
         if count <= 0, let context = contexts[partition], context.waitsForWrites { loadWhenWritten(context) }
     }
 
@@ -433,10 +437,10 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
         reload(context, after: delay, error: error == .notLeader ? .notCoordinator : .loading)
     }
 
-    // MARK: Time
+    // MARK: Timers
 
     private func setTimer(_ context: CoordinatorContext, work: PartitionCoordinator<Core>.PendingWork) {
-        let overdue = work.waitsSince.map { $0 + kind.commitTimeout } ?? .distantFuture
+        let overdue = work.oldestPendingSince.map { $0 + kind.commitTimeout } ?? .distantFuture
         let next = min(work.nextDeadline ?? .distantFuture, overdue)
         context.timer?.set(next)
     }
@@ -453,7 +457,7 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
 }
 
 extension PartitionCoordinator {
-    /// Applies a record or the end of a transaction from the log.
+    /// Replays a record or transaction marker from the log.
     fileprivate mutating func load(_ loaded: LoadedRecord<Core.Record>, moment: Moment) {
         switch loaded {
         case .record(let record, let offset, let producerId):
@@ -480,7 +484,7 @@ extension CoordinatorBatchKind {
 
 extension RecordBatch {
     /// The marker that ends a transaction.
-    init(_ ending: TransactionEnding, at time: Timestamp) {
+    init(_ ending: EndTransactionMarker, at time: Timestamp) {
         self.init(
             TransactionMarker(isCommit: ending.isCommitted, coordinatorEpoch: ending.coordinatorEpoch),
             producerId: ending.producerId, epoch: ending.epoch, at: time)

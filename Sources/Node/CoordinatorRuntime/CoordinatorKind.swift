@@ -18,10 +18,10 @@ package struct CoordinatorKind<Core: CoordinatorCore>: Sendable {
     let compression: CompressionType
     /// Returns the maximum size of a batch.
     let maxBatchBytes: @Sendable (ClusterView) -> Int
-    /// Time that a reply waits for its records to be committed.
+    /// How long a reply may wait for its records to be committed.
     let commitTimeout: Duration
     let makeCore: @Sendable (ClusterView) -> Core
-    /// Applies a change of the cluster.
+    /// Applies a cluster metadata change to the state machine.
     let updateView: @Sendable (inout Core, ClusterView, Moment) -> CoordinatorResult<Core.Record>
 
     package init(
@@ -38,7 +38,7 @@ package struct CoordinatorKind<Core: CoordinatorCore>: Sendable {
     }
 }
 
-/// A coordinator's partition while this node leads it in one epoch.
+/// Identifies one leader epoch of a coordinator partition.
 package struct CoordinatorTerm: Hashable, Sendable {
     var partition: Int32
     var epoch: LeaderEpoch
@@ -71,11 +71,11 @@ extension CoordinatorError {
 }
 
 extension Result where Failure == CoordinatorError {
-    /// Returns the reply of the coordinator. If there is none, `failed` makes one with the code of the error.
-    package func reply(or failed: (ErrorCode) -> Success) -> Success {
+    /// Returns the coordinator's reply or, on failure, the reply that `makeErrorReply` builds from the error code.
+    package func reply(or makeErrorReply: (ErrorCode) -> Success) -> Success {
         switch self {
         case .success(let reply): reply
-        case .failure(let error): failed(error.code)
+        case .failure(let error): makeErrorReply(error.code)
         }
     }
 }

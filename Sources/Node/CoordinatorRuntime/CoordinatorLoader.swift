@@ -1,9 +1,9 @@
 // Reads a coordinator partition's log in chunks on the thread pool. The event loop replays each chunk before the next
 // is read, so loading uses little memory and does not stall the loop.
 //
-// Control batches end transactions, so records of transactions come with their producer id. A record that cannot be
-// decoded is skipped and logged, as is the rest of a batch that cannot be read, since one record must not make all
-// groups unavailable. A wrong checksum ends the loading with an error.
+// Transactional records carry their producer ID, so that a later marker can commit or abort them. An undecodable
+// record, or the undecodable remainder of a batch, is logged and skipped, because one bad record must not make all
+// groups unavailable. A checksum mismatch fails the load.
 
 import Basics
 import Bytes
@@ -12,7 +12,7 @@ import Environment
 import Log
 import Records
 
-/// What the loader returns for one record or control batch.
+/// A record or transaction marker read from the log.
 enum LoadedRecord<Record: CoordinatorRecord>: Sendable {
     case record(Record, at: Offset, transaction: Int64?)
     case end(transaction: Int64, isCommitted: Bool)
@@ -22,8 +22,8 @@ enum LoadedRecord<Record: CoordinatorRecord>: Sendable {
 struct CoordinatorLoader<Record: CoordinatorRecord>: Sendable {
     /// The target size of a chunk.
     private static var chunkBytes: Int { 512 << 10 }
-    /// Bytes that one batch may have after decompression.
-    private static var maxExpansion: Int { 64 << 20 }
+    /// The maximum decompressed size of a batch.
+    private static var maxDecompressedBytes: Int { 64 << 20 }
 
     private let log: PartitionLog
     private let topic: String
@@ -31,7 +31,7 @@ struct CoordinatorLoader<Record: CoordinatorRecord>: Sendable {
     private var segment = 0
     private var position = 0
     private var nextOffset: Offset
-    /// Log end offset when the loading began. Only this coordinator appends to the log.
+    /// The log end offset when loading began. Only this coordinator appends to the log.
     let end: Offset
 
     init(_ log: PartitionLog, topic: String) {
@@ -76,10 +76,10 @@ struct CoordinatorLoader<Record: CoordinatorRecord>: Sendable {
         }
         let producerId = header.isTransactional ? header.producerId : nil
         do {
-            var reader = try RecordReader(batch, maxDecompressedBytes: CoordinatorLoader.maxExpansion)
+            var reader = try RecordReader(batch, maxDecompressedBytes: CoordinatorLoader.maxDecompressedBytes)
             while let record = try reader.next() {
                 guard let key = record.key else {
-                    logProblem("it has no key", offset: record.offset, logger: logger)
+                    logSkippedRecord("it has no key", offset: record.offset, logger: logger)
                     continue
                 }
                 decode(key, value: record.value, offset: record.offset, logger: logger).map {
@@ -87,7 +87,8 @@ struct CoordinatorLoader<Record: CoordinatorRecord>: Sendable {
                 }
             }
         } catch {
-            logProblem("the rest of its batch cannot be decoded: \(error)", offset: header.baseOffset, logger: logger)
+            logSkippedRecord(
+                "the rest of its batch cannot be decoded: \(error)", offset: header.baseOffset, logger: logger)
         }
     }
 
@@ -95,12 +96,12 @@ struct CoordinatorLoader<Record: CoordinatorRecord>: Sendable {
         do throws(DecodeError) {
             return try Record(key: key, value: value)
         } catch {
-            logProblem(error.description, offset: offset, logger: logger)
+            logSkippedRecord(error.description, offset: offset, logger: logger)
             return nil
         }
     }
 
-    private func logProblem(_ reason: String, offset: Offset, logger: Logger) {
+    private func logSkippedRecord(_ reason: String, offset: Offset, logger: Logger) {
         logger.error(
             "coordinator", message: "skipped a record of a coordinator: it cannot be read",
             fields: [("partition", "\(log.partition)"), ("offset", "\(offset)"), ("reason", reason)])

@@ -24,7 +24,7 @@ package final class GroupCoordinators {
         driver = CoordinatorDriver(.groups(context.node.configuration), context: context, among: drivers)
     }
 
-    /// The groups of each coordinator of this loop.
+    /// A group metrics sample from each coordinator on this loop.
     package var samples: [GroupSample] { driver.cores.map(\.sample) }
 
     package var activePartitions: [Int32] { driver.activePartitions }
@@ -36,11 +36,13 @@ package final class GroupCoordinators {
     /// Runs `decide` on the coordinator of a group, then `completion` on this loop. `CoordinatorDriver.submit` explains
     /// the other parameters.
     package func submit<Reply>(
-        _ groupId: String, within delay: Duration = .zero, parking: ((@escaping () -> Void) -> Void)? = nil,
+        _ groupId: String, within delay: Duration = .zero,
+        registerCancellation: ((@escaping () -> Void) -> Void)? = nil,
         decide: @escaping Decide<Reply>, completion: @escaping (Result<Reply, CoordinatorError>) -> Void
     ) {
         driver.submit(
-            groupId, operation: CoordinatorOperation(decide, onReply: completion), within: delay, parking: parking)
+            groupId, operation: CoordinatorOperation(decide, onReply: completion), within: delay,
+            registerCancellation: registerCancellation)
     }
 
     package func submitToAll<Reply>(
@@ -51,7 +53,7 @@ package final class GroupCoordinators {
 
     /// Checks whether a transaction may write to a `__consumer_offsets` partition or needs verification first.
     package func admitTransaction(
-        of producer: ProducerIdentity, in partition: Int32, isNewProtocol: Bool,
+        of producer: ProducerIdentity, in partition: Int32, isTransactionV2: Bool,
         completion: @escaping (Result<TransactionAdmission, CoordinatorError>) -> Void
     ) {
         driver.runOnOwner(
@@ -60,14 +62,14 @@ package final class GroupCoordinators {
                 finish(
                     Result { () throws(CoordinatorError) in
                         try owner.activeLog(partition).admitTransaction(
-                            of: producer.id, epoch: producer.epoch, sequence: nil, isTransactionV2: isNewProtocol)
+                            of: producer.id, epoch: producer.epoch, sequence: nil, isTransactionV2: isTransactionV2)
                     })
             }, completion: completion)
     }
 }
 
 extension GroupSettings {
-    /// Returns the settings with the values that can change while the node runs.
+    /// Returns the settings with dynamic configuration applied.
     fileprivate func current(in view: ClusterView, nodeId: Int32) -> GroupSettings {
         var settings = self
         if let topic = view.topic(CoordinatorTopic.groups.name) {

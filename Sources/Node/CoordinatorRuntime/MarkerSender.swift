@@ -20,18 +20,18 @@ import Transactions
 
 /// A transaction whose markers are being written.
 final class PendingMarkers {
-    let end: TransactionMarkers
+    let markers: TransactionMarkers
     let term: CoordinatorTerm
     var remaining: Set<TopicPartition>
 
-    init(_ end: TransactionMarkers, term: CoordinatorTerm) {
-        self.end = end
+    init(_ markers: TransactionMarkers, term: CoordinatorTerm) {
+        self.markers = markers
         self.term = term
-        remaining = Set(end.partitions)
+        remaining = Set(markers.partitions)
     }
 }
 
-/// The markers that wait to be sent, by the broker that leads their partitions.
+/// Queues pending markers by partition leader.
 final class MarkerSender {
     struct Entry {
         let transaction: PendingMarkers
@@ -40,7 +40,7 @@ final class MarkerSender {
 
     /// The maximum number of partitions per request.
     private static let maxPartitionsPerRequest = 5000
-    /// Time before a marker is sent again.
+    /// The delay before a marker is retried.
     private static let backoff = Backoff(fixed: .milliseconds(50))
 
     private let context: LoopContext
@@ -48,7 +48,7 @@ final class MarkerSender {
     private let writer: MarkerWriter
     private var queues: [NodeId: [Entry]] = [:]
     /// Brokers with a request in flight.
-    private var busy: Set<NodeId> = []
+    private var brokersInFlight: Set<NodeId> = []
     /// The transactions with partitions that have no marker yet, by transactional ID.
     private var unfinished: [String: PendingMarkers] = [:]
 
@@ -58,23 +58,23 @@ final class MarkerSender {
         self.writer = writer
     }
 
-    /// Sends the markers of a transaction, unless this coordinator sends them already.
-    func begin(_ end: TransactionMarkers, term: CoordinatorTerm) {
-        if let known = unfinished[end.transactionalId], known.term == term { return }
-        let transaction = PendingMarkers(end, term: term)
-        unfinished[end.transactionalId] = transaction
+    /// Starts sending a transaction's markers, unless they are already being sent in this term.
+    func begin(_ markers: TransactionMarkers, term: CoordinatorTerm) {
+        if let known = unfinished[markers.transactionalId], known.term == term { return }
+        let transaction = PendingMarkers(markers, term: term)
+        unfinished[markers.transactionalId] = transaction
         route(transaction, partitions: transaction.remaining)
     }
 
-    /// Nothing more is sent for `transaction`.
-    private func forget(_ transaction: PendingMarkers) {
-        let id = transaction.end.transactionalId
+    /// Stops tracking `transaction`.
+    private func untrack(_ transaction: PendingMarkers) {
+        let id = transaction.markers.transactionalId
         if unfinished[id] === transaction { unfinished[id] = nil }
     }
 
     /// Queues markers for the current leaders of `partitions`.
     private func route(_ transaction: PendingMarkers, partitions: Set<TopicPartition>) {
-        guard transactions.leads(transaction.term) else { return forget(transaction) }
+        guard transactions.leads(transaction.term) else { return untrack(transaction) }
         var leaders: Set<NodeId> = []
         var leaderless: Set<TopicPartition> = []
         for partition in partitions.sorted() {
@@ -105,16 +105,16 @@ final class MarkerSender {
     private func finishIfComplete(_ transaction: PendingMarkers) {
         // If the epoch has changed, the new coordinator is sending its own markers.
         guard transaction.remaining.isEmpty, transactions.leads(transaction.term) else { return }
-        forget(transaction)
-        let end = transaction.end
+        untrack(transaction)
+        let markers = transaction.markers
         let operation = CoordinatorOperation<TransactionCoordinator>(
-            { $0.markersWritten(end, token: $1, moment: $2) }, onReply: { _ in })
+            { $0.markersWritten(markers, token: $1, moment: $2) }, onReply: { _ in })
         transactions.submit(partition: transaction.term.partition, operation: operation)
     }
 
     /// Sends the next request to `leader`, unless one is in flight.
     private func sendMarkers(to leader: NodeId) {
-        guard !busy.contains(leader), let waiting = queues.removeValue(forKey: leader) else { return }
+        guard !brokersInFlight.contains(leader), let waiting = queues.removeValue(forKey: leader) else { return }
         if waiting.count > MarkerSender.maxPartitionsPerRequest {
             queues[leader] = Array(waiting[MarkerSender.maxPartitionsPerRequest...])
         }
@@ -122,12 +122,12 @@ final class MarkerSender {
             transactions.leads($0.transaction.term)
         }
         guard !entries.isEmpty else { return sendMarkers(to: leader) }
-        busy.insert(leader)
+        brokersInFlight.insert(leader)
         context.peers.send(
             leader, request: WriteTxnMarkersRequest(entries), lane: .transactions, timeout: .seconds(30),
             localHandler: writer.write
         ) {
-            self.busy.remove(leader)
+            self.brokersInFlight.remove(leader)
             self.handle($0, to: entries)
             self.sendMarkers(to: leader)
         }
@@ -147,7 +147,7 @@ final class MarkerSender {
         var touched: [ObjectIdentifier: PendingMarkers] = [:]
         for entry in entries {
             let transaction = entry.transaction
-            let code = results[transaction.end.producerId]?[entry.partition]
+            let code = results[transaction.markers.producerId]?[entry.partition]
             switch code {
             // A partition that does not support markers cannot have accepted transactional records either.
             case .some(.none), .unsupportedForMessageFormat, .unsupportedVersion:
@@ -155,22 +155,22 @@ final class MarkerSender {
                 touched[ObjectIdentifier(transaction)] = transaction
             case .invalidProducerEpoch, .transactionCoordinatorFenced:
                 // A newer coordinator has taken over and will complete the transaction.
-                forget(transaction)
+                untrack(transaction)
                 context.logger.warning(
                     "coordinator", message: "a partition refused the end of a transaction",
                     fields: [
-                        ("transactionalId", transaction.end.transactionalId), ("partition", "\(entry.partition)"),
+                        ("transactionalId", transaction.markers.transactionalId), ("partition", "\(entry.partition)"),
                         ("code", "\(code ?? .none)"),
                     ], atMostEvery: .seconds(10))
             default:
                 retries[ObjectIdentifier(transaction), default: (transaction, [])].partitions.insert(entry.partition)
             }
         }
-        for transaction in touched.values.sorted(by: { $0.end.producerId < $1.end.producerId }) {
+        for transaction in touched.values.sorted(by: { $0.markers.producerId < $1.markers.producerId }) {
             finishIfComplete(transaction)
         }
         for (transaction, partitions) in retries.values.sorted(by: {
-            $0.transaction.end.producerId < $1.transaction.end.producerId
+            $0.transaction.markers.producerId < $1.transaction.markers.producerId
         }) {
             retry(transaction, partitions: partitions)
         }
@@ -184,11 +184,11 @@ extension WriteTxnMarkersRequest {
         markers = grouped.values.compactMap { entries -> WritableTxnMarker? in
             guard let transaction = entries.first?.transaction else { return nil }
             return WritableTxnMarker {
-                $0.producerId = transaction.end.producerId
-                $0.producerEpoch = transaction.end.epoch
-                $0.transactionResult = transaction.end.isCommitted
+                $0.producerId = transaction.markers.producerId
+                $0.producerEpoch = transaction.markers.epoch
+                $0.transactionResult = transaction.markers.isCommitted
                 $0.coordinatorEpoch = transaction.term.epoch.rawValue
-                $0.transactionVersion = Int8(clamping: transaction.end.version)
+                $0.transactionVersion = Int8(clamping: transaction.markers.version)
                 $0.topics = Set(entries.map(\.partition)).byTopic.map { topic, partitions in
                     WritableTxnMarkerTopic {
                         $0.name = topic

@@ -21,7 +21,7 @@ private final class MarkerResults {
     private var response = WriteTxnMarkersResponse()
     private var remaining = 1
     private let completion: (WriteTxnMarkersResponse) -> Void
-    /// Runs when all results are there. It cancels the timer of the request.
+    /// Cancels the request's timeout once all results have arrived.
     var onCompletion: () -> Void = {}
 
     init(_ request: WriteTxnMarkersRequest, completion: @escaping (WriteTxnMarkersResponse) -> Void) {
@@ -36,8 +36,8 @@ private final class MarkerResults {
         finishOne()
     }
 
-    /// Counts a result. One more call follows when all writes have begun, so that the request cannot finish before
-    /// that.
+    /// Counts one result. `remaining` includes one extra count, released after all writes have started, so that the
+    /// request cannot complete early.
     func finishOne() {
         remaining -= 1
         guard remaining == 0 else { return }
@@ -69,7 +69,7 @@ package struct MarkerWriter {
         }
         results.onCompletion = { [loop] in loop.cancel(timer) }
         for (markerIndex, marker) in request.markers.enumerated() {
-            let ending = TransactionEnding(
+            let ending = EndTransactionMarker(
                 producerId: marker.producerId, epoch: marker.producerEpoch, isCommitted: marker.transactionResult,
                 coordinatorEpoch: marker.coordinatorEpoch, version: Int16(clamping: marker.transactionVersion))
             for (topicIndex, topic) in marker.topics.enumerated() {
@@ -84,7 +84,7 @@ package struct MarkerWriter {
     }
 
     private func write(
-        _ ending: TransactionEnding, to partition: TopicPartition, completion: @escaping (ErrorCode) -> Void
+        _ ending: EndTransactionMarker, to partition: TopicPartition, completion: @escaping (ErrorCode) -> Void
     ) {
         let replica: Partition
         do throws(PartitionError) {
@@ -95,19 +95,19 @@ package struct MarkerWriter {
         guard partition.topic != CoordinatorTopic.groups.name else {
             return write(ending, toOffsets: partition.partition, completion: completion)
         }
-        let back = Confined(completion, to: loop)
+        let callback = Confined(completion, to: loop)
         let batch = RecordBatch(ending, at: node.wallClock)
         replica.append(
             AppendRequest(batch, acks: -1, from: .marker(version: ending.version)) { [loop] progress in
                 guard case .done(let result) = progress else { return }
                 let code: ErrorCode = if case .rejected(let error) = result { error.code } else { .none }
-                loop.post { back.value(code) }
+                loop.post { callback.value(code) }
             }, on: loop)
     }
 
     /// Writes through the group coordinator, the only writer of a `__consumer_offsets` partition.
     private func write(
-        _ ending: TransactionEnding, toOffsets partition: Int32, completion: @escaping (ErrorCode) -> Void
+        _ ending: EndTransactionMarker, toOffsets partition: Int32, completion: @escaping (ErrorCode) -> Void
     ) {
         let time = node.wallClock
         groups.runOnOwner(

@@ -20,7 +20,7 @@ package final class TransactionCoordinators {
     private let context: LoopContext
     private let driver: CoordinatorDriver<TransactionCoordinator>
     package let producerIds: ProducerIdManager
-    /// Writes the ends of transactions to the partitions that this node leads.
+    /// Writes transaction markers to the partitions that this node leads.
     package let markerWriter: MarkerWriter
 
     package init(
@@ -32,19 +32,19 @@ package final class TransactionCoordinators {
         producerIds = ProducerIdManager(context.node, on: context.loop)
         markerWriter = MarkerWriter(context: context, groups: groups.driver)
         let markers = MarkerSender(context, transactions: driver, writer: markerWriter)
-        driver.perform = { [unowned self] effect, term in
+        driver.effectHandler = { [unowned self] effect, term in
             switch effect {
             case .writeMarkers(let end): markers.begin(end, term: term)
             case .abort(let id, let start):
                 submitWithProducerId(id) { core, freshId, token, moment in
-                    core.abortOverdue(id, start: start, freshId: freshId, token: token, moment: moment)
+                    core.abortTimedOut(id, start: start, newProducerId: freshId, token: token, moment: moment)
                 } completion: { _ in
                 }
             }
         }
     }
 
-    /// The number of transactional IDs in each state, at the coordinators of this loop.
+    /// The number of transactional IDs in each state, across this loop's coordinators.
     package var states: [String: Int] { driver.cores.reduce(into: [:]) { $0.merge($1.states, uniquingKeysWith: +) } }
 
     package func updateView() { driver.updateView() }
@@ -116,7 +116,8 @@ package final class TransactionCoordinators {
     /// Asks the coordinator of a transaction whether partitions belong to it, or adds them. `completion` receives the
     /// result of each partition.
     package func addOrVerify(
-        _ partitions: Set<TopicPartition>, in transactionalId: String, producer: ProducerIdentity, isNewProtocol: Bool,
+        _ partitions: Set<TopicPartition>, in transactionalId: String, producer: ProducerIdentity,
+        isTransactionV2: Bool,
         completion: @escaping ([TopicPartition: ErrorCode]) -> Void
     ) {
         let completeAll = { (code: ErrorCode) in
@@ -127,7 +128,7 @@ package final class TransactionCoordinators {
         }
         guard coordinator != context.node.nodeId else {
             return addOrVerifyLocally(
-                partitions, in: transactionalId, producer: producer, isNewProtocol: isNewProtocol,
+                partitions, in: transactionalId, producer: producer, isTransactionV2: isTransactionV2,
                 completion: completion)
         }
         let request = AddPartitionsToTxnRequest {
@@ -136,7 +137,7 @@ package final class TransactionCoordinators {
                     $0.transactionalId = transactionalId
                     $0.producerId = producer.id
                     $0.producerEpoch = producer.epoch
-                    $0.verifyOnly = !isNewProtocol
+                    $0.verifyOnly = !isTransactionV2
                     $0.topics = partitions.byTopic.map { topic, partitions in
                         AddPartitionsToTxnRequest.AddPartitionsToTxnTopic {
                             $0.name = topic
@@ -164,13 +165,14 @@ package final class TransactionCoordinators {
     /// Asks a coordinator on this node whether partitions belong to a transaction, or adds them. `completion` receives
     /// the result of each partition.
     package func addOrVerifyLocally(
-        _ partitions: Set<TopicPartition>, in transactionalId: String, producer: ProducerIdentity, isNewProtocol: Bool,
+        _ partitions: Set<TopicPartition>, in transactionalId: String, producer: ProducerIdentity,
+        isTransactionV2: Bool,
         completion: @escaping ([TopicPartition: ErrorCode]) -> Void
     ) {
         let completeAll = { (code: ErrorCode) in
             completion(Dictionary(partitions.map { ($0, code) }) { first, _ in first })
         }
-        guard !isNewProtocol else {
+        guard !isTransactionV2 else {
             return add(partitions, to: transactionalId, producer: producer, clientVersion: 2, completion: completeAll)
         }
         submit(transactionalId) { core, token, _ in
@@ -187,13 +189,13 @@ package final class TransactionCoordinators {
 extension TransactionSettings {
     fileprivate init(_ node: NodeConfiguration) {
         self.init()
-        timeoutMaxMs = Int32(clamping: node[BrokerKeys.transactionMaxTimeoutMs])
+        maxTimeoutMs = Int32(clamping: node[BrokerKeys.transactionMaxTimeoutMs])
         idExpiration = .milliseconds(node[BrokerKeys.transactionalIdExpirationMs])
         idExpirationCheckInterval = .milliseconds(
             node[BrokerKeys.transactionRemoveExpiredTransactionCleanupIntervalMs])
     }
 
-    /// Returns the settings with the values that can change while the node runs.
+    /// Returns the settings with dynamic configuration applied.
     fileprivate func current(in view: ClusterView) -> TransactionSettings {
         var settings = self
         if let topic = view.topic(CoordinatorTopic.transactions.name) {

@@ -15,14 +15,14 @@ import Synchronization
 
 /// Owner: the event loop of the client's connection.
 package final class AppendOperation {
-    /// One partition.
+    /// The state of the append to one partition.
     package struct Part {
         /// Nil if there is no such topic.
         package let topic: TopicView?
         package let partition: Int32
-        /// Nil until it is known.
+        /// Nil while the append is pending.
         package fileprivate(set) var result: AppendOutcome?
-        /// The delayed records are being stored, which has its own timeout.
+        /// Whether delayed records are being stored. That step has its own timeout.
         fileprivate var isDelaying = false
 
         package init(topic: TopicView?, partition: Int32, result: AppendOutcome? = nil) {
@@ -46,12 +46,12 @@ package final class AppendOperation {
     private let allowsZstd: Bool
     private let checkTransaction: TransactionCheck
     private let finish: (AppendOperation) -> Void
-    /// In the order of the calls of `append` and `refuse`.
+    /// One entry per `append` or `reject` call, in call order.
     package private(set) var parts: [Part] = []
-    /// Parts without a result, including those that are not added yet.
+    /// The number of partitions without a result, including those not yet added.
     private var remaining: Int
     private var timer: TimerToken?
-    /// The batches whose delayed records are stored, by part.
+    /// Headers of the batches whose delayed records have been stored, by index in `parts`.
     private var admitted: [Int: BatchHeader]?
     /// Bytes that this operation may still decompress on the event loop.
     private var inlineDecompressionBudget = ProduceBatchValidator.maxInlineBytes
@@ -120,7 +120,7 @@ package final class AppendOperation {
     }
 
     /// Fails the next partition with `reason`.
-    package func refuse(_ index: Int32, of topic: TopicView?, reason: any Error) {
+    package func reject(_ index: Int32, of topic: TopicView?, reason: any Error) {
         parts.append(Part(topic: topic, partition: index))
         fail(parts.count - 1, failure: .refused(reason))
     }
@@ -171,7 +171,7 @@ package final class AppendOperation {
 
     @inline(never)
     private func startDelayedAppend(_ batch: RecordBatch, replica: Partition, part: Int) {
-        // The operation may have timed out while the pool validated.
+        // The operation may have timed out during validation on the thread pool.
         guard let topic = parts[part].topic, parts[part].result == nil else { return }
         parts[part].isDelaying = true
         let delayed = DelayedAppend(

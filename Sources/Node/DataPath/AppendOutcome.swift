@@ -7,8 +7,7 @@ import Records
 package import ReplicaManagement
 
 package enum AppendOutcome {
-    /// The log has the batch, perhaps from an earlier request. `time` is the time of the append if the topic stores
-    /// that.
+    /// The batch was appended, or duplicates one that was. `time` is the append time if the topic uses LogAppendTime.
     case stored(at: Offset, time: Timestamp, logStart: Offset)
     indirect case failed(AppendFailure)
 

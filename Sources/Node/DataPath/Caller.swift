@@ -2,27 +2,28 @@
 
 /// Why a parked request is woken early.
 package enum WakeReason {
-    /// The connection is closed, so nobody can get a response.
+    /// The connection has closed, so no response can be sent.
     case disconnected
     /// The node is shutting down, so respond with what is available.
     case nodeStopping
-    /// A follower wants the response to its fetch now.
+    /// A follower has asked for its parked fetch to complete immediately.
     case interrupted
 }
 
-/// A request in flight. Owner: the loop of its connection.
+/// An in-flight request. Owner: its connection's event loop.
 package protocol Caller: AnyObject {
-    /// Whether the request still needs a result, and the client can get it.
+    /// Whether the request is still pending and its client can receive a response.
     var canRespond: Bool { get }
-    /// From now on the request waits for replicas, for records or for other clients.
+    /// Marks the start of the time spent waiting for replicas, records or other clients.
     func markWaiting()
-    /// The request waits. `onWake` runs if the connection closes or the node stops before it has its result.
+    /// Parks the request. `onWake` runs if the wait is cut short; see `WakeReason`.
     func park(_ onWake: @escaping (WakeReason) -> Void)
     /// Runs `work` now for a resumed request, and charges the time to the client's quota.
     func resumeWork(_ work: () -> Void)
-    /// Runs `work` on the pool, then `completion` in the loop. Later requests of the client can begin meanwhile.
+    /// Runs `work` on the thread pool, then `completion` on the event loop. The client's later requests may start
+    /// meanwhile.
     func runOnPool<Value: Sendable>(_ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void)
-    /// Runs `work` on the pool, then `completion` in the loop. No later request of the client begins before that.
+    /// Like `runOnPool`, but holds back the client's later requests until `completion` runs.
     func runOnPoolInOrder<Value: Sendable>(
         _ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void)
     /// Holds back the client's later requests until a matching `resumeConnection`. Calls nest.

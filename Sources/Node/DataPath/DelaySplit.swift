@@ -25,7 +25,7 @@ struct DelaySplit: Sendable {
         var reservation: DelayedBatchReservation
     }
 
-    private final class Day {
+    private final class DayBatchBuilder {
         var builder = RecordBatchBuilder()
 
         func finish(like header: BatchHeader) -> RecordBatch {
@@ -37,9 +37,9 @@ struct DelaySplit: Sendable {
         }
     }
 
-    /// The parts are nil if there is no memory for them now.
+    /// Splits the batch. Succeeds with nil if the memory budget for delayed records is currently exhausted.
     @Sendable func run() -> Result<Parts?, InvalidBatchError> {
-        var days: [DueDay: Day] = [:]
+        var days: [DueDay: DayBatchBuilder] = [:]
         var byteCount = 0
         var faults: [InvalidBatchError.Fault] = []
         var isTooLarge = false
@@ -48,14 +48,14 @@ struct DelaySplit: Sendable {
         do throws(RecordError) {
             let selection = try batch.selectRecords { record, sent in
                 do throws(InvalidBatchError) {
-                    guard let due = try due(of: record, sent: sent) else { return true }
+                    guard let due = try dueTime(of: record, sent: sent) else { return true }
                     let headers = RecordDelay.deliveryHeaders(of: record, sent: sent)
                     let size = RecordBatchBuilder.maxSize(key: record.key, value: record.value, headers: headers)
                     byteCount += size
                     isTooLarge = isTooLarge || byteCount > DelayedBatch.maxBytes || size + BatchHeader.size > maxSize
                     hasCapacity = hasCapacity && !isTooLarge && reservation.grow(by: size)
                     guard hasCapacity, faults.isEmpty else { return false }
-                    let day = days[DueDay(of: due)] ?? Day()
+                    let day = days[DueDay(of: due)] ?? DayBatchBuilder()
                     days[DueDay(of: due)] = day
                     day.builder.append(timestamp: due, key: record.key, value: record.value, headers: headers)
                 } catch {
@@ -67,7 +67,7 @@ struct DelaySplit: Sendable {
             guard faults.isEmpty else {
                 return .failure(InvalidBatchError(kind: .invalid, message: faults[0].message, faults: faults))
             }
-            guard !isTooLarge else { return .failure(tooLarge) }
+            guard !isTooLarge else { return .failure(tooLargeError) }
             guard hasCapacity else { return .success(nil) }
             let delayed = days.sorted { $0.key < $1.key }.map { $0.value.finish(like: batch.header) }
             let rest = selection.keepsAll ? batch : try batch.filtered(to: selection)
@@ -80,7 +80,7 @@ struct DelaySplit: Sendable {
 
     private var maxSize: Int { min(configuration.maxMessageBytes, configuration.segmentBytes) }
 
-    private var tooLarge: InvalidBatchError {
+    private var tooLargeError: InvalidBatchError {
         InvalidBatchError(
             kind: .tooLarge,
             message:
@@ -89,7 +89,7 @@ struct DelaySplit: Sendable {
     }
 
     /// The record's due time, or nil if it is not delayed.
-    private func due(of record: Record, sent: Timestamp) throws(InvalidBatchError) -> Timestamp? {
+    private func dueTime(of record: Record, sent: Timestamp) throws(InvalidBatchError) -> Timestamp? {
         func invalid(_ message: String) -> InvalidBatchError { InvalidBatchError(kind: .invalid, message: message) }
         let requested: Timestamp?
         do {
@@ -97,7 +97,7 @@ struct DelaySplit: Sendable {
         } catch {
             throw invalid(error.description)
         }
-        guard let requested, requested.milliseconds > max(0, guardedNow.milliseconds - DueDay.maxOverdue) else {
+        guard let requested, requested.milliseconds > max(0, guardedNow.milliseconds - DueDay.maxOverdueMs) else {
             return nil
         }
         guard !batch.header.isTransactional else {

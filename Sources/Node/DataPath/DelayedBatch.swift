@@ -25,26 +25,26 @@ package struct DelayTarget: Hashable, Comparable, Sendable {
 
 /// A UTC day. Records due on the same day share an internal topic.
 package struct DueDay: Hashable, Comparable, Sendable {
-    private static let length: Int64 = 86_400_000
+    private static let lengthMs: Int64 = 86_400_000
     /// A record that arrives overdue by this many milliseconds skips the delay log. A less overdue one may already be
     /// there from an earlier attempt.
-    package static let maxOverdue: Int64 = 3_600_000
+    package static let maxOverdueMs: Int64 = 3_600_000
 
     package let start: Timestamp
 
     package init(of time: Timestamp) {
-        start = Timestamp(milliseconds: max(0, time.milliseconds) / DueDay.length * DueDay.length)
+        start = Timestamp(milliseconds: max(0, time.milliseconds) / DueDay.lengthMs * DueDay.lengthMs)
     }
 
-    package var end: Timestamp { Timestamp(milliseconds: start.milliseconds + DueDay.length) }
-    /// Such as 2026-11-21.
+    package var end: Timestamp { Timestamp(milliseconds: start.milliseconds + DueDay.lengthMs) }
+    /// The date, formatted like 2026-11-21.
     package var text: String { String(TimeExpression.text(start).prefix(10)) }
     package var topic: String { TopicName.delayedPrefix + text }
 
     package static func < (left: DueDay, right: DueDay) -> Bool { left.start < right.start }
 }
 
-/// Records of one sender for one target, which are due on the same day.
+/// Delayed records with the same producer, target and due day.
 package struct DelayedBatch: Sendable {
     /// The limit on uncompressed size.
     package static let maxBytes = 64 << 20
@@ -52,7 +52,7 @@ package struct DelayedBatch: Sendable {
     package let target: DelayTarget
     /// A metadata end offset at which the target is known to exist.
     package let metadataOffset: Offset
-    /// The clock of the sender.
+    /// The send time according to the producer's clock.
     package let sentAt: Timestamp
     /// The timestamps are the due times. The delay log deduplicates by the batch's producer ID, epoch and sequence.
     package let records: RecordBatch

@@ -33,7 +33,7 @@ package final class LoopContext {
     /// A scratch buffer for reading batch headers.
     let headerScratch = Memory(capacity: BatchHeader.size)
     let delayedBatchMemory = DelayedBatchMemory()
-    /// The topic that was looked up last: most clients write to, or read, one topic again and again.
+    /// Caches the last topic lookup, because most clients use the same topic repeatedly.
     private var lastTopic: TopicView?
 
     package init(_ loop: any EventLoop, replicas: ReplicaService) {
@@ -44,14 +44,14 @@ package final class LoopContext {
         view = replicas.view
     }
 
-    /// The topic that a request for records names, by name or by id.
+    /// Looks up the topic of a produce or fetch request by name or ID.
     package func topic(_ name: String, id: Uuid, usesIds: Bool) -> TopicView? {
         if let lastTopic, usesIds ? lastTopic.id == id : lastTopic.name == name { return lastTopic }
         lastTopic = usesIds ? view.topic(id) : view.topic(name)
         return lastTopic
     }
 
-    /// The topic that a request names by `name`, in UTF-8, or by id if there is no name.
+    /// Looks up a topic by its UTF-8 name, or by ID if `name` is nil.
     package func topic(_ name: ByteSlice?, id: Uuid) -> TopicView? {
         guard let name else { return topic("", id: id, usesIds: true) }
         if let lastTopic, name.isText(lastTopic.name) { return lastTopic }
@@ -65,14 +65,14 @@ package final class LoopContext {
         return try topic.replica(index, at: node.nodeId)
     }
 
-    /// Runs `work` on the pool, then `completion` in this loop.
+    /// Runs `work` on the thread pool, then `completion` on this loop.
     package func runOnPool<Value: Sendable>(
         _ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void
     ) {
-        let back = Confined(completion, to: loop)
+        let callback = Confined(completion, to: loop)
         node.environment.pool.run {
             let value = work()
-            back.confinement.post { back.value(value) }
+            callback.confinement.post { callback.value(value) }
         }
     }
 
@@ -101,7 +101,7 @@ package final class LoopContext {
 
 extension Partition {
     /// Returns the leader state. Throws if this node is not the leader or the client's epoch does not match.
-    package func leader(knownIn epoch: LeaderEpoch) throws(PartitionError) -> PartitionLeader {
+    package func leader(expectedEpoch epoch: LeaderEpoch) throws(PartitionError) -> PartitionLeader {
         guard let leader else { throw .notLeader }
         try leader.epoch.check(epoch)
         return leader
@@ -110,8 +110,8 @@ extension Partition {
 
 extension LeaderEpoch {
     /// Throws if the client's leader epoch differs from this one. A negative epoch skips the check.
-    func check(_ known: LeaderEpoch) throws(PartitionError) {
-        guard known.rawValue >= 0, known != self else { return }
-        throw known < self ? .formerLeaderEpoch : .futureLeaderEpoch
+    func check(_ clientEpoch: LeaderEpoch) throws(PartitionError) {
+        guard clientEpoch.rawValue >= 0, clientEpoch != self else { return }
+        throw clientEpoch < self ? .formerLeaderEpoch : .futureLeaderEpoch
     }
 }

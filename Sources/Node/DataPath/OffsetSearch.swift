@@ -18,7 +18,7 @@ package struct OffsetSearch: Sendable {
         case localStart
         /// The offset after the last record that the client may read.
         case end
-        /// The first record with this time or a later one.
+        /// The first record at or after this timestamp.
         case time(Timestamp)
         /// The record with the greatest timestamp (KIP-734).
         case maxTimestamp
@@ -28,31 +28,31 @@ package struct OffsetSearch: Sendable {
         case flushToBucket
         /// Where a follower restarts when its next records exist only in remote storage: the first segment, or the one
         /// with `firstPending`.
-        case beginning(skipsUploaded: Bool)
+        case initialState(skipsUploaded: Bool)
         /// Only checks the partition for errors.
-        case nothing
+        case validateOnly
     }
 
     /// All fields are negative if there is no such record.
-    package struct Found: Sendable {
+    package struct FoundOffset: Sendable {
         package var offset = Offset.none
         package var time = Timestamp.none
         package var epoch = LeaderEpoch.none
         /// An encoded `InitialLogState`.
-        package var beginning = ByteSlice.empty
+        package var initialState = ByteSlice.empty
     }
 
     private struct Part: Sendable {
         var replica: Partition
         var target: Target
-        /// The epoch in which this node leads; nil if the client has asked any replica.
+        /// This node's leader epoch; nil if the request accepts any replica.
         var epoch: LeaderEpoch?
-        /// A new leader cannot know yet whether the records of earlier epochs are committed. Its high watermark could
-        /// be lower than the one that clients have seen (KIP-207).
+        /// False until a new leader's high watermark reaches the start of its epoch. Before that, the high watermark
+        /// could be lower than one that clients have already seen (KIP-207).
         var knowsHighWatermark = true
 
         var readsRecords: Bool {
-            ![.start, .localStart, .end, .lastUploaded, .firstPending, .flushToBucket, .nothing].contains(target)
+            ![.start, .localStart, .end, .lastUploaded, .firstPending, .flushToBucket, .validateOnly].contains(target)
         }
     }
 
@@ -68,7 +68,7 @@ package struct OffsetSearch: Sendable {
         logger = context.logger
     }
 
-    /// Adds a partition that this node must lead in `epoch`; with nil any replica will do.
+    /// Adds a partition that this node must lead in `epoch`. If `epoch` is nil, any replica may respond.
     package mutating func add(
         _ target: Target, in index: Int32, of topic: TopicView?, epoch: LeaderEpoch?, context: LoopContext
     ) {
@@ -79,21 +79,21 @@ package struct OffsetSearch: Sendable {
                     guard !context.replicas.local.isRefillingReplacedLog(replica.id) else { throw .storage }
                     return Part(replica: replica, target: target)
                 }
-                let leader = try replica.leader(knownIn: epoch)
+                let leader = try replica.leader(expectedEpoch: epoch)
                 let isCurrent = replica.highWatermark >= leader.epochStart
                 return Part(replica: replica, target: target, epoch: leader.epoch, knowsHighWatermark: isCurrent)
             })
     }
 
-    /// `completion` gets one result for each partition, in their order. Searches that wait for the bucket are repeated
-    /// until `deadline`.
+    /// Completes with one result per partition, in the order added. Searches that are waiting for remote storage are
+    /// retried until `deadline`.
     package func run(
         for caller: any Caller, on loop: any EventLoop, until deadline: Instant,
-        completion: @escaping ([Result<Found, PartitionError>]) -> Void
+        completion: @escaping ([Result<FoundOffset, PartitionError>]) -> Void
     ) {
         var deadline = deadline
         var backoff = Backoff(from: .milliseconds(10), to: .milliseconds(200))
-        func finish(_ results: [Result<Found, PartitionError>]) {
+        func finish(_ results: [Result<FoundOffset, PartitionError>]) {
             let late = results.indices.filter { if case .failure(.bucketIsLate) = results[$0] { true } else { false } }
             guard !late.isEmpty, loop.now < deadline, caller.canRespond else { return completion(results) }
             caller.park { _ in deadline = loop.now }
@@ -110,15 +110,15 @@ package struct OffsetSearch: Sendable {
         run(for: caller, completion: finish)
     }
 
-    private func run(for caller: any Caller, completion: @escaping ([Result<Found, PartitionError>]) -> Void) {
+    private func run(for caller: any Caller, completion: @escaping ([Result<FoundOffset, PartitionError>]) -> Void) {
         let searchCount = parts.count { (try? $0.get().readsRecords) ?? false }
         if searchCount <= OffsetSearch.maxInlineSearches, let results = run(.memoryOnly) { return completion(results) }
         caller.runOnPool({ self.run(.mayBlock) ?? self.parts.map { _ in .failure(.storage) } }, completion: completion)
     }
 
     /// Returns nil if data is not in memory and `access` does not allow blocking.
-    private func run(_ access: DiskAccess) -> [Result<Found, PartitionError>]? {
-        var results: [Result<Found, PartitionError>] = []
+    private func run(_ access: DiskAccess) -> [Result<FoundOffset, PartitionError>]? {
+        var results: [Result<FoundOffset, PartitionError>] = []
         for part in parts {
             switch part {
             case .failure(let error): results.append(.failure(error))
@@ -130,22 +130,22 @@ package struct OffsetSearch: Sendable {
         return results
     }
 
-    private func result(of part: Part, access: DiskAccess) -> Result<Found, PartitionError>? {
+    private func result(of part: Part, access: DiskAccess) -> Result<FoundOffset, PartitionError>? {
         do {
-            if case .beginning(let skipsUploaded) = part.target {
+            if case .initialState(let skipsUploaded) = part.target {
                 guard access == .mayBlock else { return nil }
-                let beginning = try part.replica.log.initialState(
+                let initialState = try part.replica.log.initialState(
                     near: skipsUploaded ? part.replica.uploadedEnd : .zero)
-                return .success(Found(offset: beginning.offset, beginning: beginning.encoded))
+                return .success(FoundOffset(offset: initialState.offset, initialState: initialState.encoded))
             }
             let found = try find(part.target, replica: part.replica, access: access)
             let dependsOnHighWatermark = part.target == .end || (part.readsRecords && found == nil)
             if dependsOnHighWatermark, !part.knowsHighWatermark, limit != .logEnd {
                 return .failure(.highWatermarkUnknown)
             }
-            guard let found else { return .success(Found()) }
+            guard let found else { return .success(FoundOffset()) }
             let epoch = (part.target == .end ? part.epoch : nil) ?? part.replica.log.epochs.epoch(at: found.offset)
-            return .success(Found(offset: found.offset, time: found.timestamp, epoch: epoch ?? .none))
+            return .success(FoundOffset(offset: found.offset, time: found.timestamp, epoch: epoch ?? .none))
         } catch .file(let error) where error.kind == .wouldBlock {
             return nil
         } catch .notDownloaded {
@@ -181,13 +181,13 @@ package struct OffsetSearch: Sendable {
             let end = replica.uploadedEnd
             let isKnown = replica.log.configuration.remoteId != nil && end >= replica.log.localStartOffset
             return isKnown ? TimestampedOffset(timestamp: .none, offset: end) : nil
-        case .beginning, .nothing: return nil
+        case .initialState, .validateOnly: return nil
         }
     }
 }
 
 extension Partition {
-    /// The first offset of the log that is not known to be in the bucket.
+    /// The first offset that is not known to be in remote storage.
     fileprivate var uploadedEnd: Offset {
         let start = log.startOffset
         return log.remote?.uploadedEnd(from: start) ?? start

@@ -22,7 +22,7 @@ package struct ReadPosition: Sendable {
     package var leaderEpoch = LeaderEpoch.none
     /// The epoch of the record before `offset`.
     package var lastEpoch = LeaderEpoch.none
-    /// The high watermark that a follower knows (KIP-1166); the greatest offset if it does not wait for a higher one.
+    /// The follower's last known high watermark (KIP-1166), or the maximum offset if it does not wait for updates.
     package var highWatermark = Offset(.max)
 
     package init() {}
@@ -38,7 +38,7 @@ package struct PartitionRead: Sendable {
     package var logStart = Offset.none
     /// The record batches.
     package var region: FileRegion?
-    /// Transactions whose records the client must skip; nil unless it reads committed records only.
+    /// Aborted transactions whose records the client must skip. Set only for read_committed fetches.
     package var aborted: [AbortedTransaction]?
     /// The diverging epoch and end offset (KIP-595), or nil if the client's log matches.
     package var divergence: (epoch: LeaderEpoch, end: Offset)?
@@ -46,14 +46,14 @@ package struct PartitionRead: Sendable {
     package var preferredReadReplica: NodeId?
     /// Set if the log was read.
     package var replica: Partition?
-    /// Bytes of the record batches.
-    package var count = 0
+    /// The total size of the record batches.
+    package var byteCount = 0
     /// Bytes that count toward the fetch's minimum; see `LogRead`.
     var availableBytes = 0
     var readAhead: ReadAhead?
     /// The offset being fetched from remote storage.
     var pendingRemoteOffset = Offset.none
-    /// Whether the records come from the bucket, now or later.
+    /// Whether the records come from remote storage, even if they are not downloaded yet.
     var isFromBucket = false
     /// For a follower fetch: its offset and high watermark, and the local log end offset.
     var followerState: (offset: Offset, highWatermark: Offset, logEnd: Offset)?
@@ -62,7 +62,7 @@ package struct PartitionRead: Sendable {
 
     package init(_ error: PartitionError) { self.error = error }
 
-    /// A partition without records in this read, but with the state of its log.
+    /// A result with the log's offsets but no records.
     package init(withoutRecordsOf replica: Partition) {
         highWatermark = replica.highWatermark
         lastStable = replica.lastStableOffset
@@ -70,21 +70,23 @@ package struct PartitionRead: Sendable {
     }
 
     /// Whether to respond without waiting for more records.
-    package var isUrgent: Bool { error != nil || divergence?.epoch.rawValue ?? -1 >= 0 || preferredReadReplica != nil }
+    package var needsImmediateResponse: Bool {
+        error != nil || divergence?.epoch.rawValue ?? -1 >= 0 || preferredReadReplica != nil
+    }
 
     /// Whether the result has only offsets and records.
     package var isPlain: Bool {
         error == nil && divergence == nil && preferredReadReplica == nil && aborted?.isEmpty ?? true
     }
 
-    /// Whether a follower does not know yet that records are committed (KIP-1166).
+    /// Whether the follower's high watermark is behind the leader's (KIP-1166).
     package var hasNewHighWatermark: Bool { followerState.map { $0.highWatermark < highWatermark } ?? false }
 
-    /// Whether a follower will soon learn, or could learn now, that records are committed.
+    /// Whether a high watermark update for the follower is available now or expected soon.
     var awaitsHighWatermark: Bool { hasNewHighWatermark || followerState.map { $0.highWatermark < $0.offset } ?? false }
 }
 
-/// Reads some partitions once.
+/// Performs one read attempt on a list of partitions.
 package struct PartitionReader: Sendable {
     /// The most bytes that one thread pool job reads from disk, because other jobs wait behind it.
     static let maxColdBytes = 8 << 20
@@ -95,7 +97,7 @@ package struct PartitionReader: Sendable {
         case replica(Partition, ReadPosition)
     }
 
-    /// End of the records that the client may read.
+    /// The offset up to which the client may read.
     package enum Limit: Sendable {
         /// For followers.
         case logEnd
@@ -122,7 +124,7 @@ package struct PartitionReader: Sendable {
                     let result = read(
                         replica, position: position, budget: budget, isFirst: isFirst, access: access, scratch: scratch)
                 else { return nil }
-                let count = result.count
+                let count = result.byteCount
                 results.append(result)
                 budget = max(0, budget - count)
                 isFirst = isFirst && count == 0
@@ -138,8 +140,7 @@ package struct PartitionReader: Sendable {
         result.highWatermark = replica.highWatermark
         result.lastStable = replica.lastStableOffset
         result.replica = replica
-        // A consumer can be ahead of the high watermark that a follower knows (KIP-392). It waits, as at the end of the
-        // log.
+        // A consumer can be ahead of a follower's high watermark (KIP-392). It then waits, as it would at the log end.
         let limit =
             switch self.limit {
             case .logEnd: replica.log.endOffset
@@ -162,7 +163,7 @@ package struct PartitionReader: Sendable {
             result.logStart = read.startOffset
             result.region = read.region
             result.readAhead = read.readAhead
-            result.count = read.count
+            result.byteCount = read.count
             result.availableBytes = read.availableBytes
             result.isFromBucket = read.isFromBucket
             if access == .mayBlock { result.readAhead?.prefetch() }
@@ -176,12 +177,12 @@ package struct PartitionReader: Sendable {
                 result.isFromBucket = true
                 return result
             }
-            log(error, replica: replica, position: position)
+            logFailure(error, replica: replica, position: position)
             return PartitionRead(PartitionError(error))
         }
     }
 
-    private func log(_ failure: LogReadError, replica: Partition, position: ReadPosition) {
+    private func logFailure(_ failure: LogReadError, replica: Partition, position: ReadPosition) {
         switch failure {
         case .offsetOutOfRange, .storage(.closed): break
         case .damaged(let damage, let path):
@@ -210,7 +211,7 @@ package struct PartitionReader: Sendable {
     }
 }
 
-// MARK: Finding the replica
+// MARK: Replica selection
 
 extension PartitionReader.Source {
     /// Finds the replica to read. With `mayUseFollower` the client may read from a follower, and is redirected to one

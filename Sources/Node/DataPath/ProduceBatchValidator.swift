@@ -15,20 +15,20 @@ package import ReplicaManagement
 /// Why a batch is rejected.
 package struct InvalidBatchError: Error {
     package enum Kind: Sendable {
-        /// The batch, or a record in it, breaks a rule.
+        /// The batch or one of its records fails validation.
         case invalid
-        /// Its length, its format or its checksum is wrong.
+        /// The batch has a bad length, format or CRC.
         case corrupt
         case timestamp
         case tooLarge
         case largerThanSegment
         /// The client may not use the codec.
         case codecNotAllowed
-        /// The codec is unknown, or fails.
+        /// The codec is unknown, or compression or decompression failed.
         case codec
     }
 
-    /// A record that breaks a rule.
+    /// A record that fails validation.
     package struct Fault: Sendable {
         /// The position of the record in the batch.
         package var index: Int32
@@ -49,7 +49,7 @@ package enum CheckedBatch {
     indirect case deferred(ByteSlice?, ProduceBatchValidator, Partition)
     indirect case failed(AppendFailure)
 
-    /// `budget` is what the request has left of `ProduceBatchValidator.maxInlineBytes`.
+    /// `budget` is the request's remaining share of `ProduceBatchValidator.maxInlineBytes`.
     package init(
         _ bytes: ByteSlice?, for index: Int32, of topic: TopicView, allowsZstd: Bool, budget: inout Int,
         context: LoopContext
@@ -79,10 +79,10 @@ package enum CheckedBatch {
     }
 }
 
-/// Validates batches for one partition. Any thread may call.
+/// Validates batches for one partition. Thread-safe.
 package struct ProduceBatchValidator {
-    /// Lower bound of `expansionLimit`.
-    static let minExpansion = 128 << 20
+    /// Lower bound of `decompressionLimit`.
+    static let minDecompressionLimit = 128 << 20
 
     private let topic: TopicView
     private let index: Int32
@@ -100,9 +100,11 @@ package struct ProduceBatchValidator {
 
     private var partition: TopicPartition { TopicPartition(topic.name, index) }
 
-    /// Bytes that a batch may have after decompression, since a few kilobytes can expand to gigabytes. Topics with
-    /// large batches allow four times their size.
-    private var expansionLimit: Int { max(ProduceBatchValidator.minExpansion, 4 * topic.configuration.maxMessageBytes) }
+    /// The maximum decompressed size of a batch, since a few kilobytes can expand to gigabytes. It is at least four
+    /// times the topic's `max.message.bytes`.
+    private var decompressionLimit: Int {
+        max(ProduceBatchValidator.minDecompressionLimit, 4 * topic.configuration.maxMessageBytes)
+    }
 
     /// Compressing or decompressing a batch of this size would block the event loop too long.
     private static let offloadThresholdBytes = 128 << 10
@@ -111,34 +113,34 @@ package struct ProduceBatchValidator {
     package static let maxInlineBytes = 4 << 20
 
     /// The inline decompression limit for a batch of `count` bytes.
-    private static func inlineExpansionLimit(_ count: Int) -> Int { min(1 << 20, max(16 << 10, 64 * count)) }
+    private static func inlineDecompressionLimit(_ count: Int) -> Int { min(1 << 20, max(16 << 10, 64 * count)) }
 
     /// Validates on the event loop and returns the batch to store. Returns nil if that is too expensive; call
     /// `validate` on the thread pool instead. `budget` is the request's remaining share of `maxInlineBytes`.
     package func validateInline(_ records: ByteSlice?, budget: inout Int) throws(InvalidBatchError) -> RecordBatch? {
         let batch = try singleBatch(records)
-        guard batch.header.compressionId != 0 || target(batch.header) != nil else {
+        guard batch.header.compressionId != 0 || targetCodec(batch.header) != nil else {
             return try validate(batch, limit: nil)?.batch
         }
         guard batch.bytes.count < ProduceBatchValidator.offloadThresholdBytes, budget > 0 else { return nil }
-        let limit = ProduceBatchValidator.inlineExpansionLimit(batch.bytes.count)
+        let limit = ProduceBatchValidator.inlineDecompressionLimit(batch.bytes.count)
         // Charge the full limit first, because a failing batch may have used all of it.
         budget -= limit
-        guard let found = try validate(batch, limit: limit) else { return nil }
-        budget += limit - found.expandedCount
-        return found.batch
+        guard let validated = try validate(batch, limit: limit) else { return nil }
+        budget += limit - validated.expandedCount
+        return validated.batch
     }
 
-    /// Returns the batch as the log stores it.
+    /// Validates the batch and returns it in the form to be stored.
     package func validate(_ records: ByteSlice?) throws(InvalidBatchError) -> RecordBatch {
-        guard let found = try validate(try singleBatch(records), limit: nil) else {
+        guard let validated = try validate(try singleBatch(records), limit: nil) else {
             preconditionFailure("only a brief validation ends early")
         }
-        return found.batch
+        return validated.batch
     }
 
     /// The codec to recompress with, or nil if the batch already uses it.
-    private func target(_ header: BatchHeader) -> CompressionType? {
+    private func targetCodec(_ header: BatchHeader) -> CompressionType? {
         guard let codec = topic.configuration.compression.codec, codec.rawValue != header.compressionId else {
             return nil
         }
@@ -160,32 +162,32 @@ package struct ProduceBatchValidator {
         try checkSize(batch.bytes.count)
         var rules = rules
         if let limit { rules.maxDecompressedBytes = min(rules.maxDecompressedBytes, limit) }
-        let found: ValidatedBatch
+        let validated: ValidatedBatch
         do throws(BatchError) {
-            found = try batch.validate(rules)
+            validated = try batch.validate(rules)
         } catch {
             if isInline, case .unreadable(.compression(.tooLarge)) = error { return nil }
             throw makeError(for: error)
         }
-        try checkTimeType(batch.header)
-        if let target = target(batch.header) {
-            if isInline, found.decompressedBytes >= ProduceBatchValidator.offloadThresholdBytes { return nil }
+        try checkTimestampType(batch.header)
+        if let target = targetCodec(batch.header) {
+            if isInline, validated.decompressedBytes >= ProduceBatchValidator.offloadThresholdBytes { return nil }
             batch = try recompressed(batch, target: target)
             try checkSize(batch.bytes.count)
         }
         if topic.configuration.usesLogAppendTime {
             batch.stampAppendTime(now)
         } else {
-            batch.setTimestamps(isLogAppendTime: false, max: found.maxTimestamp)
+            batch.setTimestamps(isLogAppendTime: false, max: validated.maxTimestamp)
         }
-        batch.hasTtl = found.hasTtl
-        batch.hasDelay = found.hasDelay
-        return (batch, found.decompressedBytes)
+        batch.hasTtl = validated.hasTtl
+        batch.hasDelay = validated.hasDelay
+        return (batch, validated.decompressedBytes)
     }
 
     // MARK: Format
 
-    /// Returns the only batch of the request for the partition.
+    /// Parses a partition's records, which must be exactly one batch.
     private func singleBatch(_ records: ByteSlice?) throws(InvalidBatchError) -> RecordBatch {
         guard let bytes = records, bytes.count >= BatchHeader.logOverhead else {
             throw InvalidBatchError(kind: .invalid)
@@ -219,8 +221,9 @@ package struct ProduceBatchValidator {
         }
     }
 
-    /// Rejects batches with the timestamp type LogAppendTime where Kafka does: the topic decides the type.
-    private func checkTimeType(_ header: BatchHeader) throws(InvalidBatchError) {
+    /// Rejects a producer-set LogAppendTime timestamp type in the same cases as Kafka. Only the topic may choose that
+    /// type.
+    private func checkTimestampType(_ header: BatchHeader) throws(InvalidBatchError) {
         guard header.isLogAppendTime, topic.configuration.usesLogAppendTime || header.maxTimestamp == .none else {
             return
         }
@@ -241,7 +244,7 @@ package struct ProduceBatchValidator {
         var rules = BatchRules()
         guard !isFromDelayLog else { return rules }
         rules.requiresKeys = topic.configuration.isCompacted
-        rules.maxDecompressedBytes = expansionLimit
+        rules.maxDecompressedBytes = decompressionLimit
         if !topic.configuration.usesLogAppendTime {
             // The default `message.timestamp.before.max.ms` gives a very negative lower bound, which still applies.
             let low = now.milliseconds.subtractingReportingOverflow(topic.configuration.maxTimestampBefore)
@@ -270,14 +273,14 @@ package struct ProduceBatchValidator {
 
     /// Builds the batch error with per-record errors (KIP-467). A bad timestamp takes precedence over a missing key.
     private func makeError(for faults: [InvalidRecord], count: Int) -> InvalidBatchError {
-        let isTime = faults.contains { fault in
+        let hasTimestampError = faults.contains { fault in
             if case .timestampOutOfRange = fault.kind { true } else { false }
         }
-        let named = faults.map { InvalidBatchError.Fault(index: $0.batchIndex, message: $0.message(partition)) }
-        guard !isTime else {
+        let recordErrors = faults.map { InvalidBatchError.Fault(index: $0.batchIndex, message: $0.message(partition)) }
+        guard !hasTimestampError else {
             return InvalidBatchError(
                 kind: .timestamp, message: "One or more records have been rejected due to invalid timestamp",
-                faults: named, includesLogStart: true)
+                faults: recordErrors, includesLogStart: true)
         }
         let first = faults.prefix(3).map {
             "RecordError(batchIndex=\($0.batchIndex), message='\($0.message(partition))')"
@@ -286,7 +289,7 @@ package struct ProduceBatchValidator {
             kind: .invalid,
             message: "One or more records have been rejected due to \(count) record errors in"
                 + " total, and only showing the first three errors at most: [\(first.joined(separator: ", "))]",
-            faults: named, includesLogStart: true)
+            faults: recordErrors, includesLogStart: true)
     }
 
     // MARK: Recompression
@@ -295,9 +298,9 @@ package struct ProduceBatchValidator {
         _ batch: RecordBatch, target: CompressionType
     ) throws(InvalidBatchError) -> RecordBatch {
         do {
-            let bytes = try batch.recompressed(target, level: level(target), maxDecompressedBytes: expansionLimit)
-            guard let made = RecordBatch(bytes) else { throw InvalidBatchError(kind: .codec) }
-            return made
+            let bytes = try batch.recompressed(target, level: level(target), maxDecompressedBytes: decompressionLimit)
+            guard let newBatch = RecordBatch(bytes) else { throw InvalidBatchError(kind: .codec) }
+            return newBatch
         } catch {
             throw InvalidBatchError(kind: .codec, message: "\(error)", includesLogStart: true)
         }

@@ -11,16 +11,16 @@ import Partitions
 package protocol ReadClient: AnyObject {
     /// The partitions to read. Called before each attempt, because leaders and permissions change.
     func sources() -> [PartitionReader.Source]
-    /// Gets one result for each source, unless the client has gone.
+    /// Receives one result per source. Not called if the client has disconnected.
     func finish(_ results: [PartitionRead])
 }
 
 /// Owner: the loop of the client's connection.
 package final class ReadOperation {
     private enum State {
-        /// Parked, or in a read on the loop.
+        /// Parked, or reading on the event loop.
         case waiting
-        /// Reading on the thread pool. If `isLast`, the operation finishes regardless of how much is found.
+        /// Reading on the thread pool. On the final attempt, the operation finishes regardless of how much is found.
         case readingOnPool(isLast: Bool)
         case complete
     }
@@ -31,7 +31,9 @@ package final class ReadOperation {
 
     /// When this many partitions await remote storage, the read accumulates their records briefly, unless it has enough
     /// or local records exist. Otherwise each downloaded chunk would cause a read of all partitions and a round trip.
-    private static let remoteBatching = (partitionsMin: 200, delayForEach: Duration.microseconds(30), maxBytes: 1 << 20)
+    private static let remoteBatching = (
+        minPartitions: 200, delayPerPartition: Duration.microseconds(30), maxBytes: 1 << 20
+    )
 
     private let context: LoopContext
     private let caller: any Caller
@@ -39,7 +41,7 @@ package final class ReadOperation {
     private let limit: PartitionReader.Limit
     private let minBytes: Int
     private let maxBytes: Int
-    /// End of the time that the client waits.
+    /// When the fetch's maximum wait expires.
     private let deadline: Instant
     private var timer: TimerToken?
     private var highWatermarkTimer: TimerToken?
@@ -58,7 +60,7 @@ package final class ReadOperation {
         ReadOperation(
             context, caller: caller, client: client, limit: limit, minBytes: minBytes, maxBytes: maxBytes,
             waitMs: waitMs
-        ).read(isLast: waitMs <= 0)
+        ).read(isFinalAttempt: waitMs <= 0)
     }
 
     private init(
@@ -74,14 +76,14 @@ package final class ReadOperation {
         deadline = context.loop.now + .milliseconds(Int64(max(0, waitMs)))
     }
 
-    /// Reads all partitions, on the event loop if the data is in memory and otherwise on the thread pool. If `isLast`,
-    /// the operation finishes regardless of how much is found.
-    private func read(isLast: Bool, afterAppend: Bool = false) {
+    /// Reads all partitions, on the event loop if the data is in memory and otherwise on the thread pool. If
+    /// `isFinalAttempt`, the operation finishes regardless of how much is found.
+    private func read(isFinalAttempt: Bool, afterAppend: Bool = false) {
         guard caller.canRespond else { return stop() }
         switch state {
         case .waiting: break
         case .readingOnPool(let wasLast):
-            state = .readingOnPool(isLast: wasLast || isLast)
+            state = .readingOnPool(isLast: wasLast || isFinalAttempt)
             return
         case .complete: return
         }
@@ -92,26 +94,28 @@ package final class ReadOperation {
             for index in results.indices {
                 if let ahead = results[index].readAhead { context.node.environment.pool.run { ahead.prefetch() } }
             }
-            return finishOrPark(results, isLast: isLast)
+            return finishOrPark(results, isFinalAttempt: isFinalAttempt)
         }
-        state = .readingOnPool(isLast: isLast)
+        state = .readingOnPool(isLast: isFinalAttempt)
         caller.runOnPool({ reader.read(.mayBlock) ?? [] }) { results in
-            guard case .readingOnPool(let isLast) = self.state else { return }
+            guard case .readingOnPool(let isFinalAttempt) = self.state else { return }
             guard self.caller.canRespond else { return self.stop() }
             self.state = .waiting
-            self.finishOrPark(results, isLast: isLast)
+            self.finishOrPark(results, isFinalAttempt: isFinalAttempt)
         }
     }
 
-    private func finishOrPark(_ results: [PartitionRead], isLast: Bool) {
+    private func finishOrPark(_ results: [PartitionRead], isFinalAttempt: Bool) {
         var available = 0
-        var isUrgent = isLast || results.isEmpty
+        var isUrgent = isFinalAttempt || results.isEmpty
         // Iterate by index, because copying a result costs more than the loop body.
         for index in results.indices {
             available += results[index].availableBytes
-            isUrgent = isUrgent || results[index].isUrgent || sendsHighWatermark && results[index].hasNewHighWatermark
+            isUrgent =
+                isUrgent || results[index].needsImmediateResponse
+                || sendsHighWatermark && results[index].hasNewHighWatermark
         }
-        if !isUrgent, !hasWaitedForRemote, results.count >= ReadOperation.remoteBatching.partitionsMin,
+        if !isUrgent, !hasWaitedForRemote, results.count >= ReadOperation.remoteBatching.minPartitions,
             waitsForRemoteRecords(results)
         {
             return park(results, watchesBucket: false)
@@ -124,40 +128,40 @@ package final class ReadOperation {
     /// Returns whether to wait for more remote records, and if so schedules another read.
     private func waitsForRemoteRecords(_ results: [PartitionRead]) -> Bool {
         let awaitedCount = results.indices.count { results[$0].pendingRemoteOffset != .none }
-        guard awaitedCount >= ReadOperation.remoteBatching.partitionsMin,
-            results.indices.reduce(0, { $0 + results[$1].count }) < ReadOperation.remoteBatching.maxBytes,
+        guard awaitedCount >= ReadOperation.remoteBatching.minPartitions,
+            results.indices.reduce(0, { $0 + results[$1].byteCount }) < ReadOperation.remoteBatching.maxBytes,
             results.indices.allSatisfy({ results[$0].isFromBucket || results[$0].availableBytes == 0 })
         else { return false }
         guard remoteBatchingTimer == nil else { return true }
         remoteBatchingTimer = context.loop.schedule(
-            at: context.loop.now + ReadOperation.remoteBatching.delayForEach * awaitedCount
+            at: context.loop.now + ReadOperation.remoteBatching.delayPerPartition * awaitedCount
         ) {
             self.remoteBatchingTimer = nil
             self.hasWaitedForRemote = true
-            self.caller.resumeWork { self.read(isLast: false) }
+            self.caller.resumeWork { self.read(isFinalAttempt: false) }
         }
         return true
     }
 
-    /// Waits until a partition has more than `results` say, or until the deadline.
+    /// Parks the read until a partition advances beyond `results` or the deadline passes.
     private func park(_ results: [PartitionRead], watchesBucket: Bool) {
         let awaitsRecords = !sendsHighWatermark && results.indices.contains { results[$0].awaitsHighWatermark }
         watch(results, awaitsRecords: awaitsRecords, watchesBucket: watchesBucket)
         caller.park { reason in
-            if reason == .disconnected { self.stop() } else { self.read(isLast: true) }
+            if reason == .disconnected { self.stop() } else { self.read(isFinalAttempt: true) }
         }
         let loop = context.loop
         if awaitsRecords, highWatermarkTimer == nil {
             highWatermarkTimer = loop.schedule(at: loop.now + ReadOperation.highWatermarkDelay) {
                 self.highWatermarkTimer = nil
                 self.sendsHighWatermark = true
-                self.read(isLast: false)
+                self.read(isFinalAttempt: false)
             }
         }
         guard timer == nil else { return }
         timer = loop.schedule(at: deadline) {
             self.timer = nil
-            self.read(isLast: true)
+            self.read(isFinalAttempt: true)
         }
     }
 
@@ -167,20 +171,20 @@ package final class ReadOperation {
         let wake: @Sendable () -> Void = {
             operation.confinement.post {
                 let operation = operation.value
-                operation.caller.resumeWork { operation.read(isLast: false, afterAppend: true) }
+                operation.caller.resumeWork { operation.read(isFinalAttempt: false, afterAppend: true) }
             }
         }
         for index in results.indices {
             guard watchesBucket || !results[index].isFromBucket, let replica = results[index].replica else { continue }
             let awaited = results[index].pendingRemoteOffset
             let token =
-                results[index].followerState.map { follows in
+                results[index].followerState.map { follower in
                     replica.watchForReplica(
-                        at: follows.logEnd, knowing: awaitsRecords ? nil : follows.highWatermark, notify: wake)
+                        at: follower.logEnd, knowing: awaitsRecords ? nil : follower.highWatermark, notify: wake)
                 } ?? replica.watch(above: results[index].highWatermark, notify: wake)
             if let token { watches.append((replica, token)) }
             guard token != nil, awaited == .none || !replica.log.isLocallyAvailable(awaited) else {
-                // The partition has grown since it was read, or the bucket has sent its records.
+                // Since the read, the partition has grown or its remote records have been downloaded.
                 stopWatching()
                 return wake()
             }

@@ -11,14 +11,14 @@ import Synchronization
 
 /// Receives the outcome of a `SingleAppend`.
 package protocol SingleAppendCaller: Caller {
-    /// Called once, in the loop of the caller.
+    /// Called once, on the caller's event loop.
     func finish(_ append: SingleAppend, with outcome: AppendOutcome)
 }
 
 package final class SingleAppend: Sendable {
     private enum Stage {
         case queued
-        /// Written. It waits for the in-sync replicas or for a sync, until the timer fires.
+        /// Written, and waiting for replication or fsync. The timer is the request timeout.
         case waiting(TimerToken)
         case finished
     }

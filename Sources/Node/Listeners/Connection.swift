@@ -20,10 +20,10 @@ package protocol Session: TransportHandler {
     var software: ClientSoftware? { get }
     /// Called when throttling or memory pressure may have ended. Continue pending work and call `adjustReading`.
     func resume()
-    /// Reading has stopped for good. Finish pending requests, then close the connection.
+    /// Called when reading has stopped permanently. Finish pending requests, then close the connection.
     func drain()
     /// The connection has closed. Release all held memory.
-    func end()
+    func handleClose()
 }
 
 package final class Connection {
@@ -32,11 +32,12 @@ package final class Connection {
     package static var maxUnsentBytes: Int { (1 << 20) + (64 << 10) }
     /// Larger messages are read only while request memory is available.
     private static let maxSmallMessageBytes = 64 << 10
-    /// The read size while request memory is exhausted: enough for most messages, but little of one that must wait.
+    /// The read size while request memory is exhausted. It fits most messages, yet buffers little of a large one that
+    /// must wait.
     private static let smallReadBytes = 4 << 10
-    /// A message has this time to arrive, and one second more for each `slowestBytesPerSecond` of its length.
-    private static let arrivalTime = Duration.seconds(30)
-    private static let slowestBytesPerSecond = 128 << 10
+    /// The base timeout for receiving a message. One second is added per `minBytesPerSecond` bytes of its length.
+    private static let baseReceiveTimeout = Duration.seconds(30)
+    private static let minBytesPerSecond = 128 << 10
 
     enum State {
         case reading
@@ -44,7 +45,7 @@ package final class Connection {
         case paused
         /// Throttled (KIP-219): no reads and no new requests until a timer fires.
         case muted
-        /// Reading has stopped for good.
+        /// Reading has stopped permanently.
         case draining
         case closed
     }
@@ -54,8 +55,8 @@ package final class Connection {
     package var isDraining: Bool { state == .draining }
     package var isClosed: Bool { state == .closed }
 
-    /// A message whose first part has arrived.
-    private enum Partial {
+    /// The state of a partially received message.
+    private enum PartialMessage {
         case none
         /// There is no memory for the message yet, so the rest is not being read.
         case awaitingCapacity(byteCount: Int)
@@ -70,12 +71,12 @@ package final class Connection {
     package let owner: LoopConnections
     package private(set) var memory: RequestMemory
     private(set) var state = State.reading
-    /// Nil before `start`, and after the end.
+    /// Nil before `start` and after the connection closes.
     private(set) var session: (any Session)?
     let openedAt: Instant
     private(set) var traffic: ConnectionTraffic
-    private var partial = Partial.none
-    /// Set in the state `muted`.
+    private var partial = PartialMessage.none
+    /// The unmute timer and deadline, set while `muted`.
     private(set) var mute: (timer: TimerToken, end: Instant)?
     /// Whether a call to `capacityAvailable` is pending.
     private var isAwaitingCapacity = false
@@ -96,17 +97,17 @@ package final class Connection {
         transport.start(session)
     }
 
-    // MARK: Bytes
+    // MARK: Memory and traffic accounting
 
     package var isFromBroker: Bool { memory === owner.brokerMemory }
 
     /// Moves the connection to the brokers' budget. Call it before its first message is complete, and `expect` that
     /// message again.
     package func markAsFromBroker() {
-        let counted = countedPartialBytes
+        let reservedBytes = reservedPartialBytes
         partial = .none
         isAwaitingCapacity = false
-        exchange(&memory, with: owner.brokerMemory).release(counted)
+        exchange(&memory, with: owner.brokerMemory).release(reservedBytes)
     }
 
     /// A small receive buffer for use while request memory is exhausted.
@@ -118,11 +119,11 @@ package final class Connection {
 
     package func countReceived(_ count: Int, at now: Instant) { traffic.received(count, at: now) }
 
-    /// Counts bytes that the transport gets.
+    /// Counts bytes handed to the transport.
     package func countSent(_ count: Int, at now: Instant) { traffic.sent(count, at: now) }
 
     /// Records activity when the peer has read output.
-    package func countProgress(at now: Instant) { traffic.advance(to: now) }
+    package func recordActivity(at now: Instant) { traffic.advance(to: now) }
 
     /// Announces a partly received message of `byteCount` bytes. Returns false if memory is already reserved for it.
     package func expect(_ byteCount: Int) -> Bool {
@@ -134,7 +135,7 @@ package final class Connection {
 
     /// Accounts for a complete message until the session calls `memory.release`.
     package func hold(_ byteCount: Int) {
-        memory.heldBytes += byteCount - countedPartialBytes
+        memory.heldBytes += byteCount - reservedPartialBytes
         partial = .none
     }
 
@@ -146,19 +147,19 @@ package final class Connection {
         partial = .arriving(byteCount: byteCount, deadline: arrivalDeadline(byteCount))
     }
 
-    private var countedPartialBytes: Int { if case .arriving(let byteCount, _) = partial { byteCount } else { 0 } }
+    private var reservedPartialBytes: Int { if case .arriving(let byteCount, _) = partial { byteCount } else { 0 } }
 
     private func arrivalDeadline(_ byteCount: Int) -> Instant {
-        owner.loop.now + Connection.arrivalTime + .seconds(Int64(byteCount / Connection.slowestBytesPerSecond))
+        owner.loop.now + Connection.baseReceiveTimeout + .seconds(Int64(byteCount / Connection.minBytesPerSecond))
     }
 
-    /// Whether the peer has missed the deadline of a message.
+    /// Whether a partially received message has passed its deadline.
     var isTooSlow: Bool {
         guard state == .reading, case .arriving(_, let deadline) = partial else { return false }
         return owner.loop.now > deadline
     }
 
-    // MARK: Back-pressure
+    // MARK: Backpressure
 
     /// Reads while the session `canTakeMore` and memory is available, and pauses otherwise. Even without memory, the
     /// connection may finish an admitted message, or read a small one if the session `isIdle`.
@@ -177,7 +178,7 @@ package final class Connection {
         let mayRead = canTakeMore && !lacksCapacity
         guard mayRead != (state == .reading) else { return }
         state = mayRead ? .reading : .paused
-        // The pause does not count against the time that the message has to arrive.
+        // Restart the receive timeout, because the pause was not the peer's fault.
         if mayRead, case .arriving(let byteCount, _) = partial {
             partial = .arriving(byteCount: byteCount, deadline: arrivalDeadline(byteCount))
         }
@@ -213,32 +214,32 @@ package final class Connection {
 
     // MARK: Closing
 
-    /// Reads nothing more, and has the session finish what has arrived.
+    /// Stops reading and lets the session finish the requests already received.
     package func drain() {
         guard state != .draining, state != .closed else { return }
         stopReading(.draining)
         session?.drain()
     }
 
-    /// Logs why, and closes the connection at once.
+    /// Logs `reason` and closes the connection immediately.
     package func close(_ reason: String) {
         guard state != .closed else { return }
         owner.logger.info(
             "connection", message: "closed", fields: [("peer", "\(transport.remoteAddress)"), ("reason", reason)])
-        end()
+        handleClose()
         transport.close()
     }
 
-    /// The transport has closed, or is about to.
-    package func end() {
+    /// Releases the connection's resources when the transport has closed or is about to.
+    package func handleClose() {
         guard state != .closed else { return }
         stopReading(.closed)
-        let ended = session
-        let counted = countedPartialBytes
+        let closedSession = session
+        let reservedBytes = reservedPartialBytes
         session = nil
         partial = .none
-        owner.removed(self)
-        memory.release(counted)
-        ended?.end()
+        owner.unregister(self)
+        memory.release(reservedBytes)
+        closedSession?.handleClose()
     }
 }

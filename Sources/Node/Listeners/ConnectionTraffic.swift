@@ -36,19 +36,20 @@ struct ConnectionTraffic {
     /// Records activity and starts a new window if one is due.
     mutating func advance(to now: Instant) {
         lastActive = now
-        let time = now.nanoseconds - windowStart.nanoseconds
-        guard time >= ConnectionTraffic.windowNanoseconds else { return }
-        previous = time < ConnectionTraffic.windowNanoseconds * 2 ? current : Bytes()
+        let elapsed = now.nanoseconds - windowStart.nanoseconds
+        guard elapsed >= ConnectionTraffic.windowNanoseconds else { return }
+        previous = elapsed < ConnectionTraffic.windowNanoseconds * 2 ? current : Bytes()
         current = Bytes()
         windowStart = now
     }
 
-    /// The bytes a second in the last five to ten seconds, or since the connection was opened.
+    /// Bytes per second over the last five to ten seconds, or since the connection opened.
     func rates(at now: Instant, openedAt: Instant) -> (received: Int, sent: Int) {
-        let time = now.nanoseconds - windowStart.nanoseconds
-        guard time < ConnectionTraffic.windowNanoseconds * 2 else { return (0, 0) }
+        let elapsed = now.nanoseconds - windowStart.nanoseconds
+        guard elapsed < ConnectionTraffic.windowNanoseconds * 2 else { return (0, 0) }
         let milliseconds = max(
-            1000, min(now.nanoseconds - openedAt.nanoseconds, time + ConnectionTraffic.windowNanoseconds) / 1_000_000)
+            1000, min(now.nanoseconds - openedAt.nanoseconds, elapsed + ConnectionTraffic.windowNanoseconds) / 1_000_000
+        )
         func rate(_ bytes: Int) -> Int { Int(Double(bytes) * 1000 / Double(milliseconds)) }
         return (rate(current.received + previous.received), rate(current.sent + previous.sent))
     }

@@ -20,11 +20,11 @@ extension Listeners {
             maxHostCount: maxConnections(of: host), rate: rate(replicas.setting(BrokerKeys.maxConnectionCreationRate)),
             listenerRate: rate(limit(BrokerKeys.maxConnectionCreationRate, of: listener.name)),
             hostRate: replicas.image.quotas.connectionRate(of: host),
-            isInterNode: listener.isForNodes)
+            isInterNode: listener.isInterNode)
         return connectionGate.withLock { $0.admit(from: host, on: listener.name, limits: limits, at: now) }
     }
 
-    /// The value of `key` for one listener, or for the node.
+    /// The listener's override of a setting, or else the node-wide value.
     private func limit(_ key: Setting<Int>, of listener: String) -> Int {
         guard let specific = node.configuration.value(key.name, for: listener), specific.name != key.name else {
             return replicas.setting(key)
@@ -35,14 +35,14 @@ extension Listeners {
     /// `Int32.max` means unlimited.
     private func rate(_ limit: Int) -> Double? { limit < Int(Int32.max) ? Double(limit) : nil }
 
-    /// Returns the connection limit of one address: its own, else the limit for every address.
+    /// Returns the connection limit for an address: its override, or else `max.connections.per.ip`.
     private func maxConnections(of host: String) -> Int {
         let specific = clientLimits.limit(of: host, setting: replicas.setting(BrokerKeys.maxConnectionsPerIpOverrides))
         return specific ?? replicas.setting(BrokerKeys.maxConnectionsPerIp)
     }
 
-    /// Whether the process may open files for another client; if not, logs it.
-    func hasFilesForClients() -> Bool {
+    /// Whether enough file descriptors remain for another client. Logs a warning if not.
+    func hasFileDescriptorsForClients() -> Bool {
         guard let files = node.environment.fileSystem.openFiles, !files.hasCapacityForClients else { return true }
         node.logger.warning(
             "connection",
@@ -52,8 +52,8 @@ extension Listeners {
         return false
     }
 
-    /// Logs a connection that is closed since it is beyond a limit.
-    func logExcess(of host: String, on listener: ListenerDescriptor, beyond limit: ConnectionGate.Limit) {
+    /// Logs that a new connection was closed for exceeding `limit`.
+    func logLimitExceeded(of host: String, on listener: ListenerDescriptor, beyond limit: ConnectionGate.Limit) {
         node.logger.warning(
             "connection", message: "closed a new connection beyond \(limit.rawValue)",
             fields: [("address", host), ("listener", listener.name)], atMostEvery: .seconds(10))
@@ -73,7 +73,7 @@ extension Listeners {
         guard loopsLeft > 0 else { return }
         let next = all[index % all.count]
         next.confinement.post {
-            if !next.value.closeIdlest() { self.evictIdleConnection(from: index + 1, loopsLeft: loopsLeft - 1) }
+            if !next.value.closeLongestIdle() { self.evictIdleConnection(from: index + 1, loopsLeft: loopsLeft - 1) }
         }
     }
 }

@@ -35,28 +35,28 @@ package final class ListenerDescriptor: Sendable {
         self.makeSession = makeSession
     }
 
-    var isForNodes: Bool { peers != .clients }
+    var isInterNode: Bool { peers != .clients }
 }
 
 /// Thread-safe.
 package final class Listeners: Sendable {
-    /// Time between two calls of `closeIdle`.
+    /// The interval between `closeIdle` calls.
     package static let idleCheckInterval: Duration = .seconds(10)
 
     let node: NodeContext
     let replicas: ReplicaService
     let loops: PerLoop<LoopConnections>
     let connectionGate: Mutex<ConnectionGate>
-    let clientLimits: ClientLimits
-    /// The senders with a message under way that is larger than a loop's budget.
-    private let hugeMessages = Mutex<Set<RequestMemory.Sender>>([])
+    let clientLimits: PerAddressConnectionLimits
+    /// The sender kinds for which a message larger than a loop's memory budget is currently being read.
+    private let oversizedMessageSenders = Mutex<Set<RequestMemory.Sender>>([])
     private let state = Mutex(State())
 
     private struct State: Sendable {
         var sockets: [any ListeningSocket] = []
         var ports: [OpenPort] = []
-        /// Connections that were accepted before the node serves them. They are not read yet.
-        var early: [(transport: Confined<any Transport>, listener: ListenerDescriptor)] = []
+        /// Connections accepted before the node started serving their listener. They are not read yet.
+        var pendingConnections: [(transport: Confined<any Transport>, listener: ListenerDescriptor)] = []
         var servesAll = false
         var servesControllers = false
 
@@ -70,7 +70,7 @@ package final class Listeners: Sendable {
         node = replicas.node
         loops = PerLoop(count: node.environment.loops.count)
         connectionGate = Mutex(ConnectionGate(node.configuration.quotaWindow))
-        clientLimits = ClientLimits(
+        clientLimits = PerAddressConnectionLimits(
             node.environment.network, pool: node.environment.background, clock: node.environment.clock,
             logger: node.logger)
     }
@@ -78,7 +78,7 @@ package final class Listeners: Sendable {
     /// Whether clients are served.
     package var isServing: Bool { state.withLock { $0.servesAll } }
 
-    /// Opens a listener, and returns its address with the real port. Each loop must have its `LoopConnections`.
+    /// Opens a listener and returns its bound address. Every loop's `LoopConnections` must already exist.
     package func open(
         _ descriptor: ListenerDescriptor, as service: OpenPort.Service, for listener: Listener,
         at address: SocketAddress, on network: any Network
@@ -103,44 +103,44 @@ package final class Listeners: Sendable {
     private func accept(_ transport: any Transport, listener: ListenerDescriptor) {
         let confined = Confined(transport, to: transport.loop)
         let isServed = state.withLock { state in
-            if !state.serves(listener) { state.early.append((confined, listener)) }
+            if !state.serves(listener) { state.pendingConnections.append((confined, listener)) }
             return state.serves(listener)
         }
         if isServed { loops[transport.loop.index].value.accept(transport, listener: listener) }
     }
 
-    /// Serves other controllers and, if `clients` is set, everybody.
+    /// Starts serving controller listeners and, if `clients` is set, all other listeners.
     package func serve(clients: Bool) {
-        let due = state.withLock { state in
+        let ready = state.withLock { state in
             state.servesControllers = true
             state.servesAll = state.servesAll || clients
-            let early = state.early
-            state.early = early.filter { !state.serves($0.listener) }
-            return early.filter { state.serves($0.listener) }
+            let pendingConnections = state.pendingConnections
+            state.pendingConnections = pendingConnections.filter { !state.serves($0.listener) }
+            return pendingConnections.filter { state.serves($0.listener) }
         }
-        for (transport, listener) in due {
+        for (transport, listener) in ready {
             transport.confinement.post { self.accept(transport.value, listener: listener) }
         }
     }
 
-    /// Closes connections without requests for `connections.max.idle.ms`, and those that send a message too slowly.
+    /// Closes connections that have been idle for `connections.max.idle.ms` or are sending a message too slowly.
     package func closeIdle() {
         for loop in loops.all { loop.confinement.post { loop.value.closeIdle() } }
     }
 
-    /// Accepts no further connection.
+    /// Closes the listening sockets.
     package func close() {
         for socket in state.withLock({ $0.sockets }) { socket.close() }
     }
 
-    /// Returns false if another huge message is being read. `LoopConnections.admitWaiting` is called when that one
-    /// ends.
-    func beginHugeMessage(from sender: RequestMemory.Sender) -> Bool {
-        hugeMessages.withLock { $0.insert(sender).inserted }
+    /// Claims the node's slot for reading an oversized message. Returns false if it is taken;
+    /// `LoopConnections.admitWaiting` is called when it is released.
+    func beginOversizedMessage(from sender: RequestMemory.Sender) -> Bool {
+        oversizedMessageSenders.withLock { $0.insert(sender).inserted }
     }
 
-    func endHugeMessage(from sender: RequestMemory.Sender) {
-        hugeMessages.withLock { _ = $0.remove(sender) }
+    func endOversizedMessage(from sender: RequestMemory.Sender) {
+        oversizedMessageSenders.withLock { _ = $0.remove(sender) }
         for loop in loops.all { loop.confinement.post { loop.value.admitWaiting() } }
     }
 }
@@ -154,7 +154,7 @@ extension NodeConfiguration {
     /// Returns the address that `listener` binds.
     package func address(of listener: Listener) -> SocketAddress {
         var address = SocketAddress(host: listener.host, port: listener.port)
-        address.isOnlyIPv6 = sharesPortWithIPv4(listener)
+        address.isIPv6Only = sharesPortWithIPv4(listener)
         return address
     }
 }

@@ -12,7 +12,7 @@ package import Monitoring
 import Quotas
 
 package final class LoopConnections {
-    /// Time that peers have to read the last bytes when the node stops.
+    /// How long peers may take to read their remaining responses at shutdown.
     private static let drainTimeout: Duration = .seconds(5)
 
     package let loop: any EventLoop
@@ -30,10 +30,10 @@ package final class LoopConnections {
     package private(set) var acceptedCount = 0
     /// Connections delayed by a creation rate limit.
     package private(set) var delayedCount = 0
-    /// Connections that were closed at once, by the limit that they exceeded.
+    /// Rejected connections, by the limit that they exceeded.
     package private(set) var refusedCounts: [String: Int] = [:]
 
-    /// Call it inside `loop`.
+    /// Must be called on `loop`.
     package init(_ loop: any EventLoop, listeners: Listeners) {
         let node = listeners.node
         self.loop = loop
@@ -71,12 +71,12 @@ package final class LoopConnections {
     // MARK: Admission
 
     func accept(_ transport: any Transport, listener: ListenerDescriptor) {
-        guard !isDraining, listeners.hasFilesForClients() else { return transport.close() }
+        guard !isDraining, listeners.hasFileDescriptorsForClients() else { return transport.close() }
         let host = transport.remoteAddress.host
         switch listeners.admitConnection(from: host, on: listener, at: loop.now) {
         case .closed(let delay, let limit):
             refusedCounts[limit.rawValue, default: 0] += 1
-            listeners.logExcess(of: host, on: listener, beyond: limit)
+            listeners.logLimitExceeded(of: host, on: listener, beyond: limit)
             after(delay) { transport.close() }
         case .admittedInPlaceOfOther(let delay):
             listeners.evictIdleConnection(from: loop.index)
@@ -85,7 +85,7 @@ package final class LoopConnections {
         }
     }
 
-    /// Runs `action` at once, or when a new connection has waited for `delay`.
+    /// Runs `action` after a new connection's throttle delay, or immediately if it is zero.
     private func after(_ delay: Duration, action: @escaping () -> Void) {
         guard delay > .zero else { return action() }
         delayedCount += 1
@@ -95,7 +95,7 @@ package final class LoopConnections {
         }
     }
 
-    /// Begins to read an admitted connection.
+    /// Starts reading from an admitted connection.
     private func open(_ transport: any Transport, host: String, listener: ListenerDescriptor) {
         guard !isDraining else {
             listeners.releaseConnection(from: host, on: listener)
@@ -109,7 +109,7 @@ package final class LoopConnections {
         connection.start(listener.makeSession(connection))
     }
 
-    func removed(_ connection: Connection) {
+    func unregister(_ connection: Connection) {
         guard connections.removeValue(forKey: ObjectIdentifier(connection)) != nil else { return }
         counts[connection.listener.name, default: 0] -= 1
         listeners.releaseConnection(from: connection.transport.remoteAddress.host, on: connection.listener)
@@ -144,25 +144,28 @@ package final class LoopConnections {
         for connection in idle.sorted(by: { $0.number < $1.number }) { connection.close("idle") }
     }
 
-    /// Closes the connection of a client that has been silent for longest; returns false if there is none.
-    func closeIdlest() -> Bool {
-        let clients = connections.values.filter { !$0.listener.isForNodes }
-        guard let idlest = clients.min(by: { ($0.traffic.lastActive, $0.number) < ($1.traffic.lastActive, $1.number) })
+    /// Closes the longest-idle client connection. Returns false if there is none.
+    func closeLongestIdle() -> Bool {
+        let clients = connections.values.filter { !$0.listener.isInterNode }
+        guard
+            let longestIdle = clients.min(by: {
+                ($0.traffic.lastActive, $0.number) < ($1.traffic.lastActive, $1.number)
+            })
         else {
             return false
         }
-        idlest.close("a node needs its place (max.connections)")
+        longestIdle.close("a node needs its place (max.connections)")
         return true
     }
 
-    /// Closes the connections with these numbers, and returns how many there were. The clients may connect again.
+    /// Closes the connections with these numbers and returns how many were found. The clients may reconnect.
     package func close(_ numbers: Set<UInt64>) -> Int {
-        let named = sortedConnections.filter { numbers.contains($0.number) }
-        for connection in named { connection.close("somebody has closed it by the console or a command") }
-        return named.count
+        let matching = sortedConnections.filter { numbers.contains($0.number) }
+        for connection in matching { connection.close("somebody has closed it by the console or a command") }
+        return matching.count
     }
 
-    /// Lets all sessions finish what they have, closes all connections, then calls `completion`.
+    /// Lets all sessions finish their pending requests, closes all connections, then calls `completion`.
     package func drain(_ completion: @escaping () -> Void) {
         isDraining = true
         onDrained = completion

@@ -11,16 +11,16 @@ package final class RequestMemory {
         case brokers
     }
 
-    /// Shorter messages never count as huge.
-    private static let minHugeBytes = 1 << 20
+    /// Smaller messages are never treated as oversized.
+    private static let minOversizedBytes = 1 << 20
 
     private let sender: Sender
     private let listeners: Listeners
     private let maxHeldBytes: Int
-    /// Bytes of messages that are not handled, including those that have arrived in part. Never negative.
+    /// Bytes reserved for unhandled messages, including partially received ones. Never negative.
     var heldBytes = 0
-    /// One of those messages is larger than the whole budget.
-    private var hasHugeMessage = false
+    /// Whether a reserved message is larger than the whole budget.
+    private var hasOversizedMessage = false
     /// Connections waiting for memory, in FIFO order.
     private var waiters: [() -> Void] = []
 
@@ -37,17 +37,17 @@ package final class RequestMemory {
     func admits(_ count: Int) -> Bool {
         guard hasCapacity else { return false }
         // Exempt smaller messages, which can arrive in one read and bypass this check anyway.
-        guard count > max(maxHeldBytes, RequestMemory.minHugeBytes) else { return true }
-        hasHugeMessage = hasHugeMessage || listeners.beginHugeMessage(from: sender)
-        return hasHugeMessage
+        guard count > max(maxHeldBytes, RequestMemory.minOversizedBytes) else { return true }
+        hasOversizedMessage = hasOversizedMessage || listeners.beginOversizedMessage(from: sender)
+        return hasOversizedMessage
     }
 
     package func release(_ count: Int) {
         precondition(count <= heldBytes, "only bytes that were held are released")
         heldBytes -= count
-        if hasHugeMessage, hasCapacity {
-            hasHugeMessage = false
-            listeners.endHugeMessage(from: sender)
+        if hasOversizedMessage, hasCapacity {
+            hasOversizedMessage = false
+            listeners.endOversizedMessage(from: sender)
         }
         admitWaiting()
     }

@@ -13,10 +13,10 @@ import Synchronization
 struct GroupLag: Sendable {
     var group: String
     var partition: TopicPartition
-    /// Nil where the group has committed nothing.
+    /// Nil if the group has no committed offset.
     var committed: Offset?
     var records: Int
-    /// Nil if the time of the first record is not known yet.
+    /// The age of the oldest uncommitted record; nil if its timestamp is not known yet.
     var age: Duration?
     /// How long the group has made no commit progress despite having lag. Tracked while the group has members and for
     /// an hour after the last one leaves.
@@ -56,7 +56,7 @@ package final class GroupLagCache: Sendable {
 
     package init() {}
 
-    /// Returns the partitions that groups read, in the order of groups and partitions.
+    /// Returns the partitions that groups consume, ordered by group and partition.
     static func consumedPartitions(_ groups: [GroupSample], image: ClusterImage) -> [ConsumedPartition] {
         var found: [ConsumedPartition] = []
         for sample in groups {
@@ -66,8 +66,8 @@ package final class GroupLagCache: Sendable {
                 for topic in whole.union(committed.keys).sorted() {
                     let offsets = committed[topic] ?? [:]
                     let all = whole.contains(topic) ? image.topic(named: topic)?.partitions.keys : nil
-                    let until = sample.readersUntil(group, topic: topic)
-                    let since = offsets.isEmpty ? sample.readingSince(group) : nil
+                    let until = sample.consumingUntil(group, topic: topic)
+                    let since = offsets.isEmpty ? sample.consumingSince(group) : nil
                     for index in (all.map { Set($0).union(offsets.keys) } ?? Set(offsets.keys)).sorted() {
                         guard found.count < maxConsumedPartitions else { return found }
                         found.append(
@@ -86,7 +86,7 @@ package final class GroupLagCache: Sendable {
         of consumedPartitions: [ConsumedPartition], view: ClusterView, remote: [TopicPartition: RemoteLogEnds.Bounds],
         now: Instant, wallClock: Timestamp
     ) -> [GroupLag] {
-        // The logs are read without the lock: another sample may be made meanwhile.
+        // Logs are read without holding the lock, so another sample may run concurrently.
         let known = state.withLock { state in
             state.observe(remote, among: Set(consumedPartitions.map(\.partition)), at: now)
             return state

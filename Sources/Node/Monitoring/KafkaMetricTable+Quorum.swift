@@ -9,15 +9,15 @@ extension KafkaMetricTable {
     static let quorum: [Metric] = [
         .gauge("kafka_server_raftmetrics_current_state", by: "current_state", help: "1 for the role of this node.") {
             sample in
-            sample.quorum.map { [LabeledValue(name(of: $0), value: 1)] } ?? []
+            sample.quorum.map { [LabeledValue(stateName(of: $0), value: 1)] } ?? []
         },
-        number("current_leader", help: "Id of the leader; -1 if it is not known.") { Int($0.leader.rawValue) },
-        number("current_vote", help: "Id of the node that this one has voted for in the epoch; -1 for none.") {
+        raftGauge("current_leader", help: "Id of the leader; -1 if it is not known.") { Int($0.leader.rawValue) },
+        raftGauge("current_vote", help: "Id of the node that this one has voted for in the epoch; -1 for none.") {
             Int($0.votedFor.rawValue)
         },
-        number("current_epoch", help: "Epoch of the quorum.") { Int($0.epoch.rawValue) },
-        number("high_watermark", help: "High watermark.") { Int($0.highWatermark.rawValue) },
-        number("log_end_offset", help: "End of the log on this node.") { Int($0.endOffset.rawValue) },
+        raftGauge("current_epoch", help: "Epoch of the quorum.") { Int($0.epoch.rawValue) },
+        raftGauge("high_watermark", help: "High watermark.") { Int($0.highWatermark.rawValue) },
+        raftGauge("log_end_offset", help: "End of the log on this node.") { Int($0.endOffset.rawValue) },
         .gauge("kafka_server_raftmetrics_append_records_rate", help: "Records per second, on the leader.") {
             $0.quorum?.role == .leader ? $0.recent.metadataRate : 0
         },
@@ -33,18 +33,19 @@ extension KafkaMetricTable {
         ) {
             $0.recent.commitMilliseconds
         },
-        channel("incoming_byte", help: "Bytes from other nodes of the quorum.") { $0.receivedBytes },
-        channel("outgoing_byte", help: "Bytes to other nodes of the quorum.") { $0.sentBytes },
-        channel("request", help: "Requests to other nodes of the quorum.") { $0.requestCount },
-        channel("response", help: "Responses of other nodes of the quorum.") { $0.responseCount },
+        channelCounter("incoming_byte", help: "Bytes from other nodes of the quorum.") { $0.receivedBytes },
+        channelCounter("outgoing_byte", help: "Bytes to other nodes of the quorum.") { $0.sentBytes },
+        channelCounter("request", help: "Requests to other nodes of the quorum.") { $0.requestCount },
+        channelCounter("response", help: "Responses of other nodes of the quorum.") { $0.responseCount },
     ]
 
-    private static func number(_ name: String, help: String, read: @escaping @Sendable (QuorumStatus) -> Int) -> Metric
+    private static func raftGauge(_ name: String, help: String, read: @escaping @Sendable (QuorumStatus) -> Int)
+        -> Metric
     {
         .gauge("kafka_server_raftmetrics_\(name)", help: help) { $0.quorum.map(read) }
     }
 
-    private static func channel(_ name: String, help: String, read: @escaping @Sendable (ChannelTraffic) -> Int)
+    private static func channelCounter(_ name: String, help: String, read: @escaping @Sendable (ChannelTraffic) -> Int)
         -> Metric
     {
         .counter("kafka_server_raftchannelmetrics_\(name)_total", help: help) { sample in
@@ -52,7 +53,7 @@ extension KafkaMetricTable {
         }
     }
 
-    private static func name(of status: QuorumStatus) -> String {
+    private static func stateName(of status: QuorumStatus) -> String {
         status.role == .follower && !status.isVoter ? "observer" : "\(status.role)"
     }
 }

@@ -30,15 +30,15 @@ package enum KafkaMetricTable {
     // MARK: Traffic
 
     private static let traffic: [Metric] = [
-        topic("bytesin", help: "Bytes of records from producers.") { $0.receivedBytes },
-        topic("bytesout", help: "Bytes of records that consumers have fetched.") { $0.sentBytes },
-        topic("messagesin", help: "Records from producers.") { $0.receivedRecords },
-        topic("totalproducerequests", help: "Partitions in requests of producers.") { $0.appends },
-        topic("failedproducerequests", help: "Partitions in requests of producers that got an error.") {
+        topicCounter("bytesin", help: "Bytes of records from producers.") { $0.receivedBytes },
+        topicCounter("bytesout", help: "Bytes of records that consumers have fetched.") { $0.sentBytes },
+        topicCounter("messagesin", help: "Records from producers.") { $0.receivedRecords },
+        topicCounter("totalproducerequests", help: "Partitions in requests of producers.") { $0.appends },
+        topicCounter("failedproducerequests", help: "Partitions in requests of producers that got an error.") {
             $0.failedAppends
         },
-        topic("totalfetchrequests", help: "Partitions in requests of consumers.") { $0.fetches },
-        topic("failedfetchrequests", help: "Partitions in requests of consumers that got an error.") {
+        topicCounter("totalfetchrequests", help: "Partitions in requests of consumers.") { $0.fetches },
+        topicCounter("failedfetchrequests", help: "Partitions in requests of consumers that got an error.") {
             $0.failedFetches
         },
         .counter("kafka_network_requestmetrics_requests_total", by: "request", help: "Requests by API.") { sample in
@@ -48,7 +48,7 @@ package enum KafkaMetricTable {
             "kafka_network_requestmetrics_totaltimems", by: "request", "quantile",
             help: "Milliseconds from the arrival of a request to its response, since the last scrape."
         ) { sample in
-            timed.flatMap { kind, name in
+            timedRequests.flatMap { kind, name in
                 [0.5, 0.75, 0.95, 0.98, 0.99, 0.999].map { quantile in
                     let seconds = sample.recent.times.histogram(kind).seconds(ofQuantile: quantile) ?? 0
                     return LabeledValue(name, "\(quantile)", value: seconds * 1000)
@@ -57,15 +57,15 @@ package enum KafkaMetricTable {
         },
         .counter("kafka_network_requestmetrics_totaltimems_count", by: "request", help: "Requests with a response.") {
             sample in
-            timed.map { LabeledValue($0.name, value: sample.counters.times.histogram($0.kind).count) }
+            timedRequests.map { LabeledValue($0.name, value: sample.counters.times.histogram($0.kind).count) }
         },
     ]
 
-    private static let timed: [(kind: RequestKind, name: String)] = [
+    private static let timedRequests: [(kind: RequestKind, name: String)] = [
         (.produce, "Produce"), (.fetch, "FetchConsumer"), (.replication, "FetchFollower"),
     ]
 
-    private static func topic(
+    private static func topicCounter(
         _ name: String, help: String, read: @escaping @Sendable (TopicTraffic.Counts) -> Int
     ) -> Metric {
         .counter("kafka_server_brokertopicmetrics_\(name)_total", by: "topic", help: help) { sample in
@@ -73,7 +73,7 @@ package enum KafkaMetricTable {
         }
     }
 
-    // MARK: The node
+    // MARK: Node
 
     private static let server: [Metric] = [
         .gauge("kafka_server_replicamanager_partitioncount", help: "Replicas on this node.") {
@@ -91,13 +91,13 @@ package enum KafkaMetricTable {
             "kafka_server_replicamanager_underminisrpartitioncount",
             help: "Led partitions with too few replicas in sync."
         ) {
-            $0.partitions.underMinimumCount
+            $0.partitions.underMinIsrCount
         },
         .gauge(
             "kafka_server_replicamanager_atminisrpartitioncount",
             help: "Led partitions with just enough replicas in sync."
         ) {
-            $0.partitions.atMinimumCount
+            $0.partitions.atMinIsrCount
         },
         .counter("kafka_server_replicamanager_isrshrinks_total", help: "Replicas that left an in-sync set.") {
             $0.replicas.inSyncChanges.shrinkCount
@@ -144,10 +144,10 @@ package enum KafkaMetricTable {
         replicaGauge("kafka_log_log_size", help: "Bytes of the log.") { $0.size },
         leaderGauge("kafka_cluster_partition_replicascount", help: "Replicas of the partition.") { $1.replicaCount },
         leaderGauge("kafka_cluster_partition_underminisr", help: "1 with too few replicas in sync.") {
-            $1.isUnderMinimum ? 1 : 0
+            $1.isUnderMinIsr ? 1 : 0
         },
         leaderGauge("kafka_cluster_partition_atminisr", help: "1 with just enough replicas in sync.") {
-            $1.isAtMinimum ? 1 : 0
+            $1.isAtMinIsr ? 1 : 0
         },
     ]
 

@@ -3,7 +3,7 @@
 package import Groups
 package import KafkaProtocol
 
-/// Events since the start of the node.
+/// Cumulative counters since startup.
 package struct LoopCounters: Sendable {
     /// Request counts indexed by API key.
     package private(set) var requests = [Int](repeating: 0, count: 128)
@@ -11,12 +11,12 @@ package struct LoopCounters: Sendable {
     package var connectionsAccepted = 0
     /// Connections delayed by the connection creation rate limit.
     package var delayedConnections = 0
-    /// Connections that were closed at once, by the limit that they exceeded.
+    /// Rejected connections, by the limit that they exceeded.
     package var refusedConnections: [String: Int] = [:]
-    /// Requests after which the client was muted, and for how long, by API.
+    /// The number of throttled requests and their total throttle time, by API.
     package private(set) var throttled: [ApiKey: (count: Int, time: Duration)] = [:]
     package var times = RequestTimes()
-    /// Time in which the loop did not wait.
+    /// Time that the loop spent working rather than waiting for events.
     package var busyNanoseconds: Int64 = 0
     /// Bytes of records that followers have fetched.
     package var replicatedBytes = 0
@@ -33,14 +33,14 @@ package struct LoopCounters: Sendable {
         errors[ApiError(api: key, code: code), default: 0] += 1
     }
 
-    package mutating func throttled(_ key: ApiKey, for delay: Duration) {
-        let former = throttled[key] ?? (0, .zero)
-        throttled[key] = (former.count + 1, former.time + delay)
+    package mutating func recordThrottle(_ key: ApiKey, for delay: Duration) {
+        let previous = throttled[key] ?? (0, .zero)
+        throttled[key] = (previous.count + 1, previous.time + delay)
     }
 
-    package mutating func count(_ login: AuthenticationLabels) { authentications[login, default: 0] += 1 }
+    package mutating func count(_ labels: AuthenticationLabels) { authentications[labels, default: 0] += 1 }
 
-    package mutating func countSessionEnd(at listener: String) { expiredSessions[listener, default: 0] += 1 }
+    package mutating func countExpiredSession(at listener: String) { expiredSessions[listener, default: 0] += 1 }
 
     package mutating func count(_ key: ApiKey) {
         guard Int(key.rawValue) < requests.count else { return }
@@ -66,7 +66,7 @@ package struct LoopCounters: Sendable {
 /// The labels of an authentication counter. Cardinality is bounded by the configured listeners and mechanisms.
 package struct AuthenticationLabels: Hashable, Sendable {
     package var listener: String
-    /// `other` for those that the listener does not offer.
+    /// "other" if the listener does not offer the requested mechanism.
     package var mechanism: String
     package var isAccepted: Bool
 
@@ -77,7 +77,7 @@ package struct AuthenticationLabels: Hashable, Sendable {
     }
 }
 
-/// An error in the responses of an API.
+/// The labels of a response error counter.
 package struct ApiError: Hashable, Sendable {
     package var api: ApiKey
     package var code: ErrorCode
@@ -91,14 +91,15 @@ package struct LoopSample: Sendable {
     package var connections: [String: Int]
     /// Bytes of in-flight requests.
     package var requestBytes: Int
-    /// The groups of each coordinator of the loop.
+    /// A sample from each group coordinator on the loop.
     package var groups: [GroupSample]
-    /// The number of transactional ids in each state.
+    /// The number of transactional IDs in each state.
     package var transactions: [String: Int]
     /// The share groups whose partitions the node leads.
     package var shares: LoopShares
     package var delays: DelaySample
-    /// Only in the first loop of a broker with a bucket, or with topics that need one.
+    /// Tiered storage metrics. Set only for the first loop, and only if the broker has a bucket or topics that need
+    /// one.
     package var bucket: BucketSample?
 
     package init(

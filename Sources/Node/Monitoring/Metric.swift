@@ -49,7 +49,7 @@ package struct Metric: Sendable {
         Metric(name, kind: .gauge, help: help) { sample in read(sample).map { $0.sample(labels) } }
     }
 
-    /// A value for each of the first `max` partitions that have one.
+    /// A per-partition gauge with at most `max` series. Nil values are omitted.
     static func partitionGauge(
         _ name: String, help: String, max: Int, read: @escaping @Sendable (PartitionSample) -> Int?
     ) -> Metric {
@@ -79,7 +79,7 @@ package struct Metric: Sendable {
     }
 }
 
-/// A histogram with the values of its labels.
+/// A histogram and its label values.
 struct LabeledHistogram {
     var labels: [String]
     var value: Histogram
@@ -104,7 +104,7 @@ struct LabeledHistogram {
     }
 }
 
-/// A value with the values of its labels, in the order of their names.
+/// A value and its label values, in the order of the metric's label names.
 struct LabeledValue<Value: MetricValue> {
     var labels: [String]
     var value: Value
@@ -119,7 +119,7 @@ struct LabeledValue<Value: MetricValue> {
     }
 }
 
-/// One line of a metric.
+/// One line of the Prometheus exposition format.
 package struct MetricSample: Sendable {
     /// The metric name suffix, such as `_bucket`.
     package var suffix: String
@@ -200,7 +200,7 @@ extension Bool: MetricValue {
     package var metricText: String { self ? "1" : "0" }
 }
 
-/// Seconds with milliseconds.
+/// Formatted as seconds with three decimal places.
 extension Duration: MetricValue {
     package var metricText: String {
         let milliseconds = max(0, wholeMilliseconds)

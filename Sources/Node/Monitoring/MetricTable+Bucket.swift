@@ -23,11 +23,11 @@ package struct BucketSample: Sendable {
         /// Objects awaiting deletion.
         package var deletedBytes = 0
         package var deletedObjects = 0
-        /// Offsets that neither the disk nor the bucket has.
+        /// The number of offsets that are neither on disk nor in the bucket.
         package var missing = 0
-        /// Offsets that are not uploaded, because the leader's copy is damaged.
+        /// The number of offsets not uploaded because the leader's copy is damaged.
         package var unreadable = 0
-        /// Writers from another history that have objects among this topic's.
+        /// The number of writers from a copy of this cluster whose objects are mixed with this topic's.
         package var foreignWriters = 0
         /// How long the oldest pending upload has been overdue.
         package var lateness = Duration.zero

@@ -17,7 +17,7 @@ extension MetricTable {
             "martlet_partitions_under_min_isr",
             help: "Partitions that this node leads and that refuse writes with acks=all."
         ) {
-            $0.partitions.underMinimumCount
+            $0.partitions.underMinIsrCount
         },
         .gauge(
             "martlet_replica_lag_records", help: "Records that the slowest follower of a partition of this node lacks."
@@ -150,7 +150,7 @@ extension MetricTable {
         .gauge("process_max_fds", help: "Files that the system lets the process open.") { $0.openFiles?.limit },
         .gauge("process_resident_memory_bytes", help: "Memory of the process.") { $0.usage?.residentBytes },
         .counter("process_cpu_seconds_total", help: "Time of processors that the process has used.") {
-            $0.usage?.processorTime
+            $0.usage?.cpuTime
         },
         .gauge("process_start_time_seconds", help: "Start of the process, in seconds since 1970.") {
             $0.usage.map { Double($0.startedAt.milliseconds) / 1000 }

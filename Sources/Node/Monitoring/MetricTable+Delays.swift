@@ -5,7 +5,7 @@ import Partitions
 /// A snapshot of the delay logs that a node leads.
 package struct DelaySample: Sendable {
     package var waitingCount = 0
-    /// Since the start of the node.
+    /// Records released since startup.
     package var releasedCount = 0
     /// How long the earliest undelivered record has been overdue.
     package var lateness = Duration.zero

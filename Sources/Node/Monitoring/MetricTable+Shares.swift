@@ -1,4 +1,4 @@
-// Metrics of share groups, on the nodes that lead their partitions.
+// Share group metrics, reported by the partition leaders.
 
 import Basics
 

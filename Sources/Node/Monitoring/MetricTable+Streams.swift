@@ -1,4 +1,4 @@
-// Metrics of streams groups, on the node of their coordinator.
+// Streams group metrics, reported by the group coordinator.
 
 import Basics
 import Groups

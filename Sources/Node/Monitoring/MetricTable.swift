@@ -21,7 +21,7 @@ package enum MetricTable {
     ]
     .flatMap(\.self)
 
-    /// Returns all metrics of `sample`, sorted by name. One without values is left out.
+    /// Returns all metrics of `sample`, sorted by name. Metrics without values are omitted.
     package static func families(_ sample: NodeSample) -> [MetricFamily] { families(all, sample: sample) }
 
     static func families(_ metrics: [Metric], sample: NodeSample) -> [MetricFamily] {

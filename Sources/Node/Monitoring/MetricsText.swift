@@ -30,15 +30,15 @@ package enum MetricsText {
         }
     }
 
-    package static func page(_ families: [MetricFamily], format: Format) -> String {
+    package static func render(_ families: [MetricFamily], format: Format) -> String {
         var text = ""
         text.reserveCapacity(families.reduce(0) { $0 + $1.samples.count } * 96)
         for family in families {
             // OpenMetrics omits `_total` from a counter's family name but requires it on the samples.
             let isCounter = format == .openMetrics && family.kind == .counter
-            let isBare = isCounter && family.name.hasSuffix("_total")
-            let name = isBare ? String(family.name.dropLast("_total".count)) : family.name
-            let kind = isCounter && !isBare ? "unknown" : family.kind.rawValue
+            let dropsTotalSuffix = isCounter && family.name.hasSuffix("_total")
+            let name = dropsTotalSuffix ? String(family.name.dropLast("_total".count)) : family.name
+            let kind = isCounter && !dropsTotalSuffix ? "unknown" : family.kind.rawValue
             text += "# HELP \(name) \(family.help)\n# TYPE \(name) \(kind)\n"
             let nameAndBrace = family.name + "{"
             for sample in family.samples {

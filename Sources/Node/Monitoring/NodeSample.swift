@@ -15,7 +15,7 @@ package struct NodeSample: Sendable {
     let node: NodeContext
     let replicas: ReplicaService
     let loops: [LoopSample]
-    /// The sums of all loops.
+    /// Counters summed over all loops.
     let counters: LoopCounters
     /// Nil until the node has joined the quorum.
     let quorum: QuorumStatus?
@@ -28,7 +28,7 @@ package struct NodeSample: Sendable {
     /// Changes since the previous sample.
     let recent: RecentChanges
 
-    /// Makes a sample from those of all loops, and calls `completion` with it on the pool.
+    /// Builds a node sample from the loop samples, and calls `completion` on the thread pool.
     package static func make(
         _ replicas: ReplicaService, loops: [LoopSample], quorum: QuorumStatus?, history: SampleHistory,
         completion: @escaping @Sendable (NodeSample) -> Void
@@ -79,7 +79,7 @@ package struct NodeSample: Sendable {
 /// Cluster-wide totals derived from the metadata image.
 struct ClusterTotals: Sendable {
     private(set) var partitionsWithoutLeader = 0
-    /// The number of partitions whose replica on a broker is not in sync.
+    /// The number of out-of-sync replicas, by broker.
     private(set) var missingReplicas: [NodeId: Int] = [:]
     private(set) var brokers = ["active": 0, "fenced": 0, "stopping": 0]
 

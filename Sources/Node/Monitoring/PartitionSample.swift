@@ -6,15 +6,15 @@ import Log
 import Partitions
 import ReplicaManagement
 
-/// A replica at one moment.
+/// A snapshot of one replica.
 struct PartitionSample: Sendable {
     var id: TopicPartition
     var size: Int
     var startOffset: Offset
     var highWatermark: Offset
-    /// Nil on a replica that does not lead.
+    /// Nil unless the replica is the leader.
     var leadership: Leadership?
-    /// The partition as labels of a metric. Set by `PartitionTotals.addLabels`.
+    /// The formatted topic and partition labels. Set by `PartitionTotals.addLabels`.
     fileprivate(set) var labels = ""
 
     struct Leadership: Sendable {
@@ -23,7 +23,7 @@ struct PartitionSample: Sendable {
         var minimumInSync: Int
         /// The slowest follower's lag in records.
         var followerLag: Int
-        /// The first replica of the assignment leads.
+        /// Whether the preferred replica is the leader.
         var isPreferred: Bool
     }
 
@@ -44,8 +44,8 @@ struct PartitionSample: Sendable {
 
 extension PartitionSample.Leadership {
     var isUnderReplicated: Bool { inSyncCount < replicaCount }
-    var isUnderMinimum: Bool { inSyncCount < minimumInSync }
-    var isAtMinimum: Bool { inSyncCount == minimumInSync }
+    var isUnderMinIsr: Bool { inSyncCount < minimumInSync }
+    var isAtMinIsr: Bool { inSyncCount == minimumInSync }
 }
 
 struct PartitionTotals: Sendable {
@@ -55,8 +55,8 @@ struct PartitionTotals: Sendable {
     private(set) var unsyncedSince: Instant?
     private(set) var leaderCount = 0
     private(set) var underReplicatedCount = 0
-    private(set) var underMinimumCount = 0
-    private(set) var atMinimumCount = 0
+    private(set) var underMinIsrCount = 0
+    private(set) var atMinIsrCount = 0
     private(set) var maxFollowerLag = 0
     /// Partitions that the node leads, with a transaction whose last record is older than `lateAfter`.
     private(set) var lateTransactionCount = 0
@@ -80,13 +80,13 @@ struct PartitionTotals: Sendable {
             guard let leadership = partition.leadership else { continue }
             leaderCount += 1
             underReplicatedCount += leadership.isUnderReplicated ? 1 : 0
-            underMinimumCount += leadership.isUnderMinimum ? 1 : 0
-            atMinimumCount += leadership.isAtMinimum ? 1 : 0
+            underMinIsrCount += leadership.isUnderMinIsr ? 1 : 0
+            atMinIsrCount += leadership.isAtMinIsr ? 1 : 0
             maxFollowerLag = max(maxFollowerLag, leadership.followerLag)
         }
     }
 
-    /// Makes the labels that the metrics of partitions share.
+    /// Formats each partition's labels once, for reuse by all per-partition metrics.
     mutating func addLabels() {
         for index in all.indices {
             all[index].labels = MetricSample.text(

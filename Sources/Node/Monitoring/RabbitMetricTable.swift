@@ -94,7 +94,7 @@ package enum RabbitMetricTable {
             .counter(
                 "rabbitmq_global_messages_delivered_total", by: "protocol", help: "Messages that clients have got."
             ) {
-                [amqp($0.amqpOrIdle[.delivered, .deliveredAsDone, .got, .gotAsDone])]
+                [amqp($0.amqpOrIdle[.delivered, .deliveredAutoAck, .getManualAck, .getAutoAck])]
             },
             .counter("rabbitmq_channel_messages_unroutable_dropped_total", help: "Messages that no queue has got.") {
                 $0.amqpOrIdle[.dropped]

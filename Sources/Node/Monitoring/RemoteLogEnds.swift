@@ -11,7 +11,7 @@ enum RemoteLogEnds {
         var end: Offset
     }
 
-    /// A leader that responds later is left out of this sample.
+    /// Leaders that do not respond within this time are omitted from the sample.
     private static let timeout: Duration = .seconds(2)
 
     /// Calls `completion`, on any thread, with the bounds of those partitions whose leader has responded.

@@ -22,7 +22,7 @@ package enum RequestPhase: Int, CaseIterable, Sendable {
     case send
 }
 
-/// The times of the requests of one loop.
+/// One event loop's request latencies.
 package struct RequestTimes: Sendable {
     /// Per `RequestKind`, the number of requests completed in the iteration in which they arrived.
     private var immediateCounts = InlineArray<8, Int>(repeating: 0)
@@ -100,7 +100,7 @@ package struct RequestTimes: Sendable {
         }
     }
 
-    /// The times of the requests of one kind, as a whole or in one phase.
+    /// The latency histogram for one request kind, in total or for one phase.
     package func histogram(_ kind: RequestKind, phase: RequestPhase? = nil) -> Histogram {
         var histogram = histograms[RequestTimes.index(kind) + (phase.map { $0.rawValue + 1 } ?? 0)]
         histogram.add(.zero, count: immediateCounts[kind.rawValue])

@@ -5,7 +5,7 @@ import Environment
 import MetadataService
 import Synchronization
 
-/// Any thread may call.
+/// Thread-safe.
 package final class SampleHistory: Sendable {
     /// Samples taken sooner than this reuse the previous deltas.
     private static let minInterval: Duration = .seconds(1)
@@ -52,9 +52,9 @@ package final class SampleHistory: Sendable {
 struct RecentChanges: Sendable {
     /// The fraction of time the event loops were idle.
     var idleRatio = 1.0
-    /// Records of the metadata log per second.
+    /// Metadata log records per second.
     var metadataRate = 0.0
-    /// Average time until a record of the metadata log was committed.
+    /// The metadata log's average commit latency.
     var commitMilliseconds = 0.0
     var times: RequestTimes
 }

@@ -4,7 +4,7 @@
 package struct ShareSample: Hashable, Sendable {
     package var group: String
     package var topic: String
-    /// The number of records in each state, by its name.
+    /// Record counts by state name.
     package var records: [String: Int] = [:]
     /// The longest remaining time for which any partition can deliver nothing because its whole in-flight window is in
     /// retry backoff.
@@ -30,7 +30,7 @@ package struct ShareCounters: Hashable, Sendable {
     /// Records whose acquisition lock expired without an acknowledgement.
     package var expired = 0
     package var deadLetters = 0
-    /// Attempts to write dead letters that failed.
+    /// Failed attempts to write dead letters.
     package var failedDeadLetters = 0
     /// Records discarded without being dead-lettered, by cause.
     package var discarded: [String: Int] = [:]
@@ -50,7 +50,7 @@ package struct ShareCounters: Hashable, Sendable {
     }
 }
 
-/// An operation of a queue or share group that makes no progress.
+/// A stalled operation on an AMQP queue or share group.
 package struct QueueStall: Hashable, Sendable {
     package enum Operation: String, Sendable {
         case state = "load or store acknowledgements"
@@ -72,7 +72,7 @@ package struct QueueStall: Hashable, Sendable {
     }
 }
 
-/// The share groups of one loop.
+/// One event loop's share group and AMQP metrics.
 package struct LoopShares: Hashable, Sendable {
     package var samples: [ShareSample]
     package var counters: ShareCounters

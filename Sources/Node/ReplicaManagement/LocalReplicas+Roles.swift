@@ -50,7 +50,7 @@ extension LocalReplicas {
     ) {
         precondition(partition.replicas.contains(localId), "only an assigned replica gets a role")
         replica.log.configuration = LogConfiguration(configuration, of: replica.id, topicId: replica.topicId)
-        let window = configuration.dedupMilliseconds
+        let window = configuration.dedupWindowMilliseconds
         replica.setDeduplicationRules(
             window > 0 ? DeduplicationRules(window: window, environment: environment, time: maintenance.time) : nil)
         replica.setSyncPolicy(SyncPolicy(configuration))
@@ -79,7 +79,8 @@ extension LocalReplicas {
                 image: LeaderState(
                     partitionEpoch: partition.partitionEpoch, replicas: partition.replicas, inSync: partition.inSync,
                     isRecovering: partition.isRecovering),
-                minimumInSync: min(configuration.minimumInSync, partition.replicas.count), at: environment.clock.now,
+                minimumInSync: min(configuration.minInSyncReplicas, partition.replicas.count),
+                at: environment.clock.now,
                 on: loop, onDeferred: { self.onDelayedLeadership.withLock { $0 }?() })
         } else if partition.leader != .none {
             replica.becomeFollower(partition.leader, epoch: partition.leaderEpoch, on: loop)

@@ -48,12 +48,12 @@ extension LogConfiguration {
         fileDeleteDelay = .milliseconds(topic.fileDeleteDelayMilliseconds)
         deleteRetentionMilliseconds = topic.deleteRetentionMilliseconds
         cleanableRatio = topic.cleanableRatio
-        compactionLagMilliseconds = topic.compactionLagMilliseconds
-        compactionLagMaxMilliseconds = topic.compactionLagMaxMilliseconds
+        compactionLagMilliseconds = topic.minCompactionLagMilliseconds
+        compactionLagMaxMilliseconds = topic.maxCompactionLagMilliseconds
         segmentBytes = topic.segmentBytes
         // Compaction skips the active segment, so the segment must roll before its records reach the maximum compaction
         // lag (KIP-354).
-        let maxAge = topic.isCompacted ? topic.compactionLagMaxMilliseconds : .max
+        let maxAge = topic.isCompacted ? topic.maxCompactionLagMilliseconds : .max
         segmentAge = .milliseconds(min(topic.segmentMilliseconds, maxAge))
         segmentJitter = .milliseconds(topic.segmentJitterMilliseconds)
         segmentIndexBytes = topic.segmentIndexBytes

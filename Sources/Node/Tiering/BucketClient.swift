@@ -18,7 +18,7 @@ final class BucketClient {
 
     private static let maxConcurrency = 16
     /// Kept short, because consumers wait during this backoff.
-    private static let maxReadPause = Duration.seconds(2)
+    private static let maxReadBackoff = Duration.seconds(2)
 
     private struct FailureState {
         var error: BucketError
@@ -26,14 +26,14 @@ final class BucketClient {
         var last: Instant
         var backoff: Backoff
         var retryAt: Instant
-        var isOfUpload = false
+        var isUploadFailure = false
     }
 
     let context: LoopContext
     let store: any Bucket
     let prefix: String
     private var failures: [Operation: FailureState] = [:]
-    let delays: ClosedRange<Duration>
+    let backoffRange: ClosedRange<Duration>
     /// By topic. Cluster-wide requests use the empty name.
     var traffic: [String: BucketSample.Traffic] = [:]
     /// How many requests of one kind may be in flight. It is halved when the store is busy.
@@ -49,7 +49,7 @@ final class BucketClient {
                 Duration.milliseconds(
                     Int64(min(context.node.configuration[$0], 300_000)))
             }
-        delays = min(limits[0], limits[1])...limits[1]
+        backoffRange = min(limits[0], limits[1])...limits[1]
     }
 
     private var now: Instant { context.loop.now }
@@ -58,45 +58,46 @@ final class BucketClient {
 
     func isReady(_ operation: Operation) -> Bool { failures[operation].map { $0.retryAt <= now } ?? true }
 
-    /// `read` decodes the response off the event loop. Errors in `expected` are passed on, but cause no backoff.
+    /// `decode` decodes the response off the event loop. Errors in `expected` are passed on, but cause no backoff.
     func send<Value: Sendable>(
         _ request: BucketRequest, for topic: String = "", expecting expected: Set<BucketError.Kind> = [],
-        read: @escaping @Sendable (BucketResponse) -> Value, completion: @escaping (Result<Value, BucketError>) -> Void
+        decode: @escaping @Sendable (BucketResponse) -> Value,
+        completion: @escaping (Result<Value, BucketError>) -> Void
     ) {
         let finish = { [self] (result: Result<Value, BucketError>) in
             guard !isClosed else { return }
             if case .failure(let error) = result, !expected.contains(error.kind) {
                 traffic[topic, default: BucketSample.Traffic()].errors[request.operation, default: 0] += 1
-                record(error, of: request.operation, topic: topic)
-                if case .upload = request, error.kind != .localFailure { failures[.write]?.isOfUpload = true }
+                recordFailure(error, of: request.operation, topic: topic)
+                if case .upload = request, error.kind != .localFailure { failures[.write]?.isUploadFailure = true }
             } else {
                 recordSuccess(of: request, topic: topic)
             }
             completion(result)
         }
         traffic[topic, default: BucketSample.Traffic()].requests[request.operation, default: 0] += 1
-        let back = Confined(finish, to: context.loop)
+        let callback = Confined(finish, to: context.loop)
         store.send(request.prefixed(prefix)) { result in
-            let value = result.map(read)
-            back.confinement.post { back.value(value) }
+            let value = result.map(decode)
+            callback.confinement.post { callback.value(value) }
         }
     }
 
     /// Reports whether the request succeeded.
     func send(_ request: BucketRequest, for topic: String = "", completion: @escaping (Bool) -> Void) {
-        send(request, for: topic, read: { _ in }, completion: { completion((try? $0.get()) != nil) })
+        send(request, for: topic, decode: { _ in }, completion: { completion((try? $0.get()) != nil) })
     }
 
-    /// Lists a prefix page by page, up to about `maxCount` names. `read` gets each name without the prefix. Reports nil
-    /// on failure.
+    /// Lists a prefix page by page, up to about `maxCount` names. `decode` gets each name without the prefix. Reports
+    /// nil on failure.
     func list<Value: Sendable>(
         _ directory: String, for topic: String = "", maxCount: Int = .max, after: String = "", existing: [Value] = [],
-        read: @escaping @Sendable (_ name: Substring, _ size: Int) -> Value?, completion: @escaping ([Value]?) -> Void
+        decode: @escaping @Sendable (_ name: Substring, _ size: Int) -> Value?, completion: @escaping ([Value]?) -> Void
     ) {
         let skipped = (prefix + directory).count
         send(.list(prefix: directory, after: after), for: topic) { page in
             (
-                values: page.listed.compactMap { read($0.name.dropFirst(skipped), $0.size) },
+                values: page.listed.compactMap { decode($0.name.dropFirst(skipped), $0.size) },
                 last: page.hasMore ? page.listed.last?.name : nil
             )
         } completion: { [self] result in
@@ -109,7 +110,8 @@ final class BucketClient {
             // Pagination that does not advance would loop forever.
             guard after.utf8.lexicographicallyPrecedes(last.utf8) else { return completion(nil) }
             list(
-                directory, for: topic, maxCount: maxCount, after: last, existing: existing + page.values, read: read,
+                directory, for: topic, maxCount: maxCount, after: last, existing: existing + page.values,
+                decode: decode,
                 completion: completion)
         }
     }
@@ -132,19 +134,21 @@ final class BucketClient {
         default: break
         }
         concurrency = min(concurrency + 1, BucketClient.maxConcurrency)
-        // A store that is full, or a proxy with a limit, may still take small objects.
-        if case .put = request, failures[.write]?.isOfUpload == true { return }
+        // A successful small PUT does not clear an upload failure: a full store, or a proxy with a size limit, may
+        // still accept small objects.
+        if case .put = request, failures[.write]?.isUploadFailure == true { return }
         guard failures.removeValue(forKey: request.operation) != nil else { return }
         context.logger.info(
             "bucket", message: "the bucket works again", fields: [("operation", request.operation.rawValue)],
             atMostEvery: .seconds(10))
     }
 
-    func record(_ error: BucketError, of operation: Operation, topic: String) {
+    func recordFailure(_ error: BucketError, of operation: Operation, topic: String) {
         var failure =
             failures[operation]
             ?? FailureState(
-                error: error, since: now, last: now, backoff: Backoff(from: delays.lowerBound, to: delays.upperBound),
+                error: error, since: now, last: now,
+                backoff: Backoff(from: backoffRange.lowerBound, to: backoffRange.upperBound),
                 retryAt: now)
         failure.error = error
         failure.last = now
@@ -153,7 +157,7 @@ final class BucketClient {
         if failure.retryAt <= now, ![.notFound, .frozen, .localFailure].contains(error.kind) {
             let delay = failure.backoff.next()
             failure.retryAt =
-                now + (operation == .read || operation == .list ? min(delay, BucketClient.maxReadPause) : delay)
+                now + (operation == .read || operation == .list ? min(delay, BucketClient.maxReadBackoff) : delay)
         }
         failures[operation] = failure
         let fields = [
@@ -166,7 +170,7 @@ final class BucketClient {
 
     /// Recent failures by cause. The age spans the first to the last failure, so it is zero for a single one.
     var problems: [(cause: String, remedy: String, age: Duration)] {
-        let recent = failures.values.filter { now - $0.last < delays.upperBound + .seconds(90) }
+        let recent = failures.values.filter { now - $0.last < backoffRange.upperBound + .seconds(90) }
         return BucketError.Kind.allCases.compactMap { kind in
             let age = recent.filter { $0.error.kind == kind }.map { $0.last - $0.since }.max()
             return age.map { (BucketError(kind).cause, BucketError(kind).remedy, $0) }

@@ -40,7 +40,7 @@ package final class BucketService {
     private(set) lazy var downloads = Downloads(self)
     private(set) lazy var writers = Writers(self)
     private lazy var uploads = Uploads(self)
-    private lazy var localCopies = TieredRetention(self)
+    private lazy var retention = TieredRetention(self)
     private lazy var deletions = Deletions(self)
     private lazy var catalog = Catalog(self)
     let savedOffsets: OffsetSource
@@ -48,7 +48,7 @@ package final class BucketService {
     private var topics: [Uuid: [Int32: TieredReplica]] = [:]
     /// The topics of the cluster that have `remote.storage.enable`.
     private(set) var tieredTopics: Set<Uuid> = []
-    /// The replicas that this round of visits has not reached.
+    /// The replicas not yet visited in the current pass.
     private var unvisited: [TopicIdPartition] = []
     private var isTicking = false
     private var hasView = false
@@ -65,8 +65,8 @@ package final class BucketService {
     func duration(_ key: Setting<Int>) -> Duration { .milliseconds(context.replicas.setting(key)) }
 
     /// A bounded fraction of `martlet.remote.roll.ms`, which paces all periodic backup work.
-    func interval(part: Int, atMost limit: Duration) -> Duration {
-        min(max(duration(BrokerKeys.remoteRollMs) / part, .milliseconds(500)), limit)
+    func interval(divisor: Int, atMost limit: Duration) -> Duration {
+        min(max(duration(BrokerKeys.remoteRollMs) / divisor, .milliseconds(500)), limit)
     }
 
     /// Applies new cluster metadata.
@@ -78,8 +78,8 @@ package final class BucketService {
             if topic == nil { tieredTopics.remove(id) } else { tieredTopics.insert(id) }
             for index in Set(topics[id]?.keys.map(\.self) ?? []).union(topic?.replicas.keys.map(\.self) ?? []).sorted()
             {
-                // Its retention may have changed.
-                replica(TopicIdPartition(id, partition: index))?.trimming.next = now
+                // Recheck retention, because its settings may have changed.
+                replica(TopicIdPartition(id, partition: index))?.retentionTask.next = now
             }
         }
         hasView = true
@@ -108,7 +108,7 @@ package final class BucketService {
         let remote = RemoteLog(
             key, directory: ObjectPrefix(role.id, partition: key.partition), truncationCount: role.truncationCount,
             clock: context.node.environment.clock,
-            request: downloads.receiver)
+            request: downloads.requestHandler)
         let created = TieredReplica(replica, role: role, remote: remote, configuration: configuration, at: now)
         topics[key.topicId, default: [:]][key.partition] = created
         replica.log.remote = remote
@@ -135,10 +135,10 @@ package final class BucketService {
             guard let key = unvisited.popLast() else { break }
             if let entry = replica(key) { visit(entry) }
         }
-        listings.begin()
-        uploads.begin()
-        localCopies.begin()
-        deletions.begin()
+        listings.startPending()
+        uploads.startPending()
+        retention.startPending()
+        deletions.startPending()
         downloads.tick()
     }
 
@@ -148,11 +148,11 @@ package final class BucketService {
             uploads.visit(entry)
             deletions.visit(entry)
         }
-        localCopies.visit(entry)
+        retention.visit(entry)
     }
 
-    /// The bucket has lost its contents, so nothing that this broker remembers about it is true.
-    func forgetContents() {
+    /// Discards cached knowledge of the bucket after it has lost its contents.
+    func invalidateBucketState() {
         writers.reset()
         catalog.reset()
         for entry in topics.values.lazy.flatMap(\.values) { entry.listExpiry = now }
@@ -172,7 +172,7 @@ package final class BucketService {
         sample.problems = bucket.problems + [ownership.problem, uploads.problem].compactMap(\.self)
         sample.cacheBytes = downloads.cache.byteCount
         sample.waitingReads = downloads.waitingCount
-        sample.unknownTopics = catalog.unknownCount
+        sample.unknownTopics = catalog.unknownTopicCount
         for entry in topics.values.lazy.flatMap(\.values) where entry.role.isLeader {
             let start = entry.log.startOffset
             entry.sizes.foreignWriters =

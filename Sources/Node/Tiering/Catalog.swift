@@ -21,70 +21,73 @@ import ReplicaManagement
 final class Catalog {
     private typealias Removal = TieringConfiguration.Removal
 
-    private static let clustersKept = 24
+    private static let retainedDescriptionCount = 24
 
     private unowned let service: BucketService
-    private var describing = TieredReplica.TaskSlot()
-    private var saving = TieredReplica.TaskSlot()
-    /// Digests of what this process has written, by name.
-    private var written: [String: UInt64] = [:]
+    private var descriptionTask = TieredReplica.TaskSlot()
+    private var offsetsTask = TieredReplica.TaskSlot()
+    /// Hashes of the objects that this process has written, by object name.
+    private var writtenHashes: [String: UInt64] = [:]
     /// The deletion time in each topic description; nil if it has none.
     private var deletionTimes: [Uuid: Timestamp?] = [:]
     /// The time in the name of the latest cluster description that this process has written or seen.
     private var latestDescription = Timestamp.none
     private var lastRound = Instant(nanoseconds: .min)
-    private(set) var unknownCount = 0
+    private(set) var unknownTopicCount = 0
 
     init(_ service: BucketService) { self.service = service }
 
     private var bucket: BucketClient { service.bucket }
     private var image: ClusterImage { service.context.view.image }
-    private var interval: Duration { service.interval(part: 12, atMost: .seconds(300)) }
+    private var interval: Duration { service.interval(divisor: 12, atMost: .seconds(300)) }
 
     func updateView() {
         let view = service.context.view
         guard !view.changedTopicIds.isEmpty || !view.changes.groups.isEmpty || view.changes.clusterSettingsChanged
         else { return }
-        describing.next = min(describing.next, lastRound + min(interval, .seconds(5)))
+        descriptionTask.next = min(descriptionTask.next, lastRound + min(interval, .seconds(5)))
     }
 
     func reset() {
-        written = [:]
-        describing.next = service.now
-        saving.next = service.now
+        writtenHashes = [:]
+        descriptionTask.next = service.now
+        offsetsTask.next = service.now
     }
 
     func check() {
-        guard service.ownership.state == .own, bucket.isReady(.write) || bucket.isReady(.delete) else { return }
-        if !service.tieredTopics.isEmpty, bucket.isReady(.write), saving.take(at: service.now) {
-            saveOffsets { [self] in saving.end(next: service.now + ($0 ? interval : .seconds(1))) }
+        guard service.ownership.state == .owned, bucket.isReady(.write) || bucket.isReady(.delete) else { return }
+        if !service.tieredTopics.isEmpty, bucket.isReady(.write), offsetsTask.acquire(at: service.now) {
+            saveOffsets { [self] in offsetsTask.release(next: service.now + ($0 ? interval : .seconds(1))) }
         }
         guard service.ownership.isKeeper else {
-            // Another broker writes them meanwhile.
-            if !deletionTimes.isEmpty || written["cluster"] != nil {
-                written = [:]
+            // Another broker is now the keeper (see `Ownership`) and rewrites these objects, so the cached state is
+            // stale.
+            if !deletionTimes.isEmpty || writtenHashes["cluster"] != nil {
+                writtenHashes = [:]
                 deletionTimes = [:]
-                unknownCount = 0
+                unknownTopicCount = 0
             }
             return
         }
-        guard describing.take(at: service.now) else { return }
+        guard descriptionTask.acquire(at: service.now) else { return }
         lastRound = service.now
-        describing.next = service.now + interval
-        describe { [self] isWritten in
+        descriptionTask.next = service.now + interval
+        writeDescriptions { [self] isWritten in
             purgeDeletedTopics { [self] isDone in
-                describing.end(
-                    next: isWritten && isDone ? describing.next : min(describing.next, service.now + .seconds(1)))
+                descriptionTask.release(
+                    next: isWritten && isDone
+                        ? descriptionTask.next : min(descriptionTask.next, service.now + .seconds(1)))
             }
         }
     }
 
-    /// A coordinator without offsets needs an object only to replace an earlier one.
+    /// Uploads this broker's committed offsets. A coordinator with no offsets writes an object only to overwrite an
+    /// earlier one.
     private func saveOffsets(completion: @escaping (Bool) -> Void) {
-        bucket.list("offsets/", read: { name, _ in "offsets/" + name }) { [self] listed in
+        bucket.list("offsets/", decode: { name, _ in "offsets/" + name }) { [self] listed in
             guard let existing = listed.map(Set.init) else { return completion(false) }
             service.savedOffsets { [self] texts in
-                written = written.filter {
+                writtenHashes = writtenHashes.filter {
                     !$0.key.hasPrefix("offsets/") || existing.contains($0.key) && texts[$0.key] != nil
                 }
                 write(texts.filter { $0.value != "[]" || existing.contains($0.key) }) { [self] isWritten in
@@ -97,16 +100,17 @@ final class Catalog {
         }
     }
 
-    /// A restored cluster may have fewer coordinator partitions than the lost one, whose offsets would stay for ever.
+    /// Whether an offsets object belongs to a nonexistent coordinator partition. A restored cluster may have fewer
+    /// partitions than the original, and the extra objects would otherwise remain forever.
     private func hasNoCoordinator(_ name: String) -> Bool {
         let topic = name.hasPrefix("offsets/groups-") ? CoordinatorTopic.groups : .shares
         guard let index = name.split(separator: "-").last.flatMap({ Int($0) }) else { return false }
         return index >= image.topic(named: topic.name)?.partitions.count ?? .max
     }
 
-    /// Writes the texts that differ from the last ones of their names.
+    /// Writes the objects whose contents have changed since they were last written.
     private func write(_ texts: [String: String], completion: @escaping (Bool) -> Void) {
-        let existing = written
+        let existing = writtenHashes
         service.context.runOnPool {
             texts.map { (name: $0.key, body: ByteSlice(Array($0.value.utf8)), digest: stableHash($0.value.utf8)) }
                 .filter { existing[$0.name] != $0.digest }.sorted { $0.name < $1.name }
@@ -120,7 +124,7 @@ final class Catalog {
                 }
                 let key = name == "cluster" ? ObjectPrefix.cluster(at: latestDescription) : name
                 bucket.send(.put(key, body)) { [self] isWritten in
-                    written[name] = isWritten ? digest : nil
+                    writtenHashes[name] = isWritten ? digest : nil
                     if isWritten { next(index + 1) } else { completion(false) }
                 }
             }
@@ -128,25 +132,26 @@ final class Catalog {
         }
     }
 
-    private func describe(completion: @escaping (Bool) -> Void) {
+    private func writeDescriptions(completion: @escaping (Bool) -> Void) {
         guard bucket.isReady(.write) else { return completion(false) }
         bucket.list(
-            "cluster/", read: { name, _ in Int64(name).flatMap { $0 < 1 << 60 ? Timestamp(milliseconds: $0) : nil } }
+            "cluster/", decode: { name, _ in Int64(name).flatMap { $0 < 1 << 60 ? Timestamp(milliseconds: $0) : nil } }
         ) {
             [self] times in
             guard let times else { return completion(false) }
             // Another broker or a copy of the cluster has written since, or the description is lost.
-            if times.last != latestDescription { written["cluster"] = nil }
+            if times.last != latestDescription { writtenHashes["cluster"] = nil }
             if let last = times.last, last > latestDescription {
-                written = [:]
+                writtenHashes = [:]
                 latestDescription = last
             }
-            service.context.runOnPool({ [description = ClusterDescription(service)] in description.texts }) {
+            service.context.runOnPool({ [description = ClusterDescription(service)] in description.documents }) {
                 [self] texts in
-                written = written.filter { texts[$0.key] != nil || !$0.key.hasPrefix("topics/") }
+                writtenHashes = writtenHashes.filter { texts[$0.key] != nil || !$0.key.hasPrefix("topics/") }
                 write(texts) { [self] isWritten in
                     guard isWritten else { return completion(false) }
-                    let outdated = times.dropLast(Catalog.clustersKept - (times.last == latestDescription ? 0 : 1))
+                    let outdated = times.dropLast(
+                        Catalog.retainedDescriptionCount - (times.last == latestDescription ? 0 : 1))
                     bucket.send(
                         all: outdated.map { BucketRequest.delete(ObjectPrefix.cluster(at: $0)) }[...],
                         completion: completion)
@@ -164,10 +169,10 @@ final class Catalog {
     /// Reports whether no work remains for now.
     private func purgeDeletedTopics(completion: @escaping (Bool) -> Void) {
         guard bucket.isReady(.list), bucket.isReady(.delete) else { return completion(false) }
-        bucket.list("topics/", read: { name, _ in Uuid(String(name)) }) { [self] listed in
+        bucket.list("topics/", decode: { name, _ in Uuid(String(name)) }) { [self] listed in
             guard let listed else { return completion(false) }
             let names = Set(listed.map { "topics/\($0)" })
-            written = written.filter { !$0.key.hasPrefix("topics/") || names.contains($0.key) }
+            writtenHashes = writtenHashes.filter { !$0.key.hasPrefix("topics/") || names.contains($0.key) }
             let image = image
             let prefix = TieringConfiguration.removalPrefix
             let used = service.tieredTopics.compactMap { id in
@@ -184,7 +189,7 @@ final class Catalog {
             var isDone = true
             func next() {
                 guard let id = rest.popLast() else {
-                    unknownCount = deletionTimes.count { $0.value == nil && removal(of: $0.key) == nil }
+                    unknownTopicCount = deletionTimes.count { $0.value == nil && removal(of: $0.key) == nil }
                     return completion(isDone)
                 }
                 advancePurge(id) { [self] in
@@ -203,21 +208,21 @@ final class Catalog {
             return purge(id, completion: completion)
         }
         guard let existing = deletionTimes[id], existing != nil || removal(of: id) == nil else {
-            return mark(id, completion: completion)
+            return markDeleted(id, completion: completion)
         }
         let delay = service.duration(BrokerKeys.remotePurgeDelayMs).wholeMilliseconds
         guard let time = existing, service.local.maintenance.time().milliseconds - delay >= time.milliseconds else {
             return completion(true)
         }
-        // The controller refuses this if a restore has taken the objects.
+        // The controller rejects this change if a restore has adopted the objects.
         service.alterClusterSetting(
             TieringConfiguration.removalPrefix + "\(id)", operation: .set, value: Removal.purging.rawValue
         ) { _ in completion(false) }
     }
 
     /// Reads a topic's deletion time, and sets it to now if the metadata has an unmarked deletion.
-    private func mark(_ id: Uuid, completion: @escaping (Bool) -> Void) {
-        bucket.send(.get("topics/\(id)"), expecting: [.notFound], read: \.body) { [self] result in
+    private func markDeleted(_ id: Uuid, completion: @escaping (Bool) -> Void) {
+        bucket.send(.get("topics/\(id)"), expecting: [.notFound], decode: \.body) { [self] result in
             if case .failure(let error) = result, error.kind != .notFound { return completion(false) }
             let description = (try? result.get()).flatMap { try? JsonReader.read($0) }
             let time = description?["deleted"]?.integer.map { Timestamp(milliseconds: $0) }
@@ -248,7 +253,7 @@ final class Catalog {
                 )
             }
         }
-        bucket.list(directory, maxCount: 1, read: { name, _ in BucketRequest.delete(directory + name) }) {
+        bucket.list(directory, maxCount: 1, decode: { name, _ in BucketRequest.delete(directory + name) }) {
             [self] found in
             guard let found else { return completion(false) }
             guard !found.isEmpty else { return purge(id, directories: directories.dropFirst(), completion: completion) }

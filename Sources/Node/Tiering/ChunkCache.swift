@@ -22,7 +22,7 @@ final class ChunkCache {
     private static let consumedShareDivisor = 8
     private static let maxMetadataBytes = 16 << 20
     /// Guards the temporary file name between creation and unlinking.
-    private static let naming = Mutex(())
+    private static let tempFileLock = Mutex(())
 
     private unowned let service: BucketService
     private var chunks: [(cached: ChunkCacheEntry, owner: RemoteLog)] = []
@@ -52,17 +52,17 @@ final class ChunkCache {
         let free = directory.health.freeBytes.load(ordering: .relaxed) - directory.health.limits.throttle
         let limit = min(service.context.replicas.setting(BrokerKeys.remoteCacheBytes), free / 2 + byteCount / 2)
         while count > 0, byteCount + size > limit || count >= maxCount {
-            let spare = chunks.indices.first {
+            let evictable = chunks.indices.first {
                 chunks[$0].cached.chunk.isConsumed.load(ordering: .relaxed) || age($0) >= ChunkCache.protectionTime
             }
-            guard let spare else { return nil }
-            remove(spare)
+            guard let evictable else { return nil }
+            remove(evictable)
         }
         guard
             directory.health.limits.status(free: directory.health.freeBytes.load(ordering: .relaxed) - size)
                 != .refused
         else {
-            service.bucket.record(
+            service.bucket.recordFailure(
                 BucketError(.localFailure, detail: "\(directory.path) has no room for records from the bucket"),
                 of: .read, topic: "")
             return nil
@@ -73,7 +73,7 @@ final class ChunkCache {
     }
 
     /// Replaces a reservation with the downloaded chunk, or releases it after a failure.
-    func fill(_ size: Int, with chunk: ChunkCacheEntry?, of owner: RemoteLog) {
+    func completeReservation(_ size: Int, with chunk: ChunkCacheEntry?, of owner: RemoteLog) {
         byteCount -= size
         count -= 1
         guard let chunk else { return }
@@ -84,8 +84,8 @@ final class ChunkCache {
         evictConsumed(of: owner)
     }
 
-    /// Without this, a long scan would fill the cache with consumed chunks, and the kernel would write them all to
-    /// disk.
+    /// Evicts a replica's fully read chunks beyond its share of the cache. Otherwise a long scan would fill the cache
+    /// with them, and the kernel would write them all to disk.
     private func evictConsumed(of owner: RemoteLog) {
         var consumed = owner.state.withLock { $0.chunks.filter { $0.chunk.isConsumed.load(ordering: .relaxed) } }
         consumed.sort { $0.lastUse.load(ordering: .relaxed) > $1.lastUse.load(ordering: .relaxed) }
@@ -134,7 +134,7 @@ final class ChunkCache {
 
     /// Creates an unlinked file. Runs on the pool.
     static func makeFile(in directory: String, fileSystem: any FileSystem) -> Result<any File, FileError> {
-        naming.withLock { _ in
+        tempFileLock.withLock { _ in
             Result { () throws(FileError) in
                 let file = try fileSystem.open(directory + "/bucket-piece.tmp", mode: .replace)
                 try fileSystem.remove(directory + "/bucket-piece.tmp")

@@ -23,18 +23,18 @@ struct ClusterDescription {
     }
 
     /// Each tiered topic's description by object name, and the cluster's under `cluster`.
-    var texts: [String: String] {
-        var texts: [String: String] = [:]
+    var documents: [String: String] {
+        var documents: [String: String] = [:]
         var others: [Json] = []
         for topic in image.topics.values.sorted(by: { $0.name < $1.name }) where !TopicName.isInternal(topic.name) {
             if let id = TieringConfiguration.id(image.configuration(.topic, name: topic.name), topicId: topic.id) {
-                texts["topics/\(id)"] = describe(topic).encoded
+                documents["topics/\(id)"] = describe(topic).encoded
             } else {
                 others.append(describe(topic))
             }
         }
-        texts["cluster"] = cluster(others).encoded
-        return texts
+        documents["cluster"] = cluster(others).encoded
+        return documents
     }
 
     func describe(_ topic: TopicImage) -> Json {
@@ -46,15 +46,16 @@ struct ClusterDescription {
         ])
     }
 
-    /// The broker defaults that decide whether records are kept. The nodes of a restored cluster may have others.
+    /// The retention settings that a topic inherits from broker defaults. They are saved because a restored cluster may
+    /// have different defaults.
     private func inheritedSettings(of topic: TopicImage) -> Json {
-        let own = image.configuration(.topic, name: topic.name)
-        guard TieringConfiguration.isEnabled(own) else { return .object([]) }
+        let overrides = image.configuration(.topic, name: topic.name)
+        guard TieringConfiguration.isEnabled(overrides) else { return .object([]) }
         let layers = TopicLayers(
-            topic: own, brokerDynamic: image.configuration(.broker, name: String(node.nodeId)),
+            topic: overrides, brokerDynamic: image.configuration(.broker, name: String(node.nodeId)),
             clusterDynamic: image.configuration(.broker, name: ""), node: node)
         let keys = ["local.retention.bytes", "local.retention.ms", "retention.bytes", "retention.ms"]
-        return .object(keys.filter { own[$0] == nil }.map { ($0, .optional(layers[$0])) })
+        return .object(keys.filter { overrides[$0] == nil }.map { ($0, .optional(layers[$0])) })
     }
 
     /// Tells a restore which topics and writers in the bucket are this cluster's, and not those of a copy.
@@ -73,7 +74,7 @@ struct ClusterDescription {
     }
 
     private func settings(_ kind: ConfigurationResource.Kind, name: String) -> Json {
-        // Throttles name brokers, and belong to moves that a restored cluster does not have.
+        // Omit replication throttles, which refer to brokers and reassignments that a restored cluster does not have.
         let kept = image.configuration(kind, name: name).filter { key, _ in
             !TieringConfiguration.isInternalState(key) && !key.hasSuffix(".throttled.replicas")
                 && !(kind == .broker && KeyTable.broker.isSecret(key))
@@ -84,13 +85,13 @@ struct ClusterDescription {
     private func cluster(_ topics: [Json]) -> Json {
         let groups = image.configurations.keys.filter { $0.kind == .group }.map(\.name)
             .filter { !MetadataKeyValueStore.isReserved($0) }.sorted()
-        let rules = image.securityRecords.sorted { $0.key < $1.key }.compactMap { _, record -> Json? in
-            guard case .accessControlEntry(let rule) = record else { return nil }
+        let acls = image.securityRecords.sorted { $0.key < $1.key }.compactMap { _, record -> Json? in
+            guard case .accessControlEntry(let acl) = record else { return nil }
             return .object([
-                ("resourceType", .int(rule.resourceType)), ("resourceName", .string(rule.resourceName)),
-                ("patternType", .int(rule.patternType)), ("principal", .string(rule.principal)),
-                ("host", .string(rule.host)),
-                ("operation", .int(rule.operation)), ("permissionType", .int(rule.permissionType)),
+                ("resourceType", .int(acl.resourceType)), ("resourceName", .string(acl.resourceName)),
+                ("patternType", .int(acl.patternType)), ("principal", .string(acl.principal)),
+                ("host", .string(acl.host)),
+                ("operation", .int(acl.operation)), ("permissionType", .int(acl.permissionType)),
             ])
         }
         let quotas = image.quotas.sorted.map { entity, values in
@@ -103,7 +104,7 @@ struct ClusterDescription {
             [
                 ("topics", .array(topics)), ("settings", settings(.broker, name: "")),
                 ("groups", .object(groups.map { ($0, settings(.group, name: $0)) })),
-                ("acls", .array(rules)), ("quotas", .array(quotas)),
+                ("acls", .array(acls)), ("quotas", .array(quotas)),
                 ("users", .array(Set(image.scramCredentials.map(\.name)).sorted().map { .string($0) })),
                 ("hasAmqp", .bool(!image.definitionShards.isEmpty)), ("nextProducerId", .int(image.nextProducerId)),
             ] + identity)

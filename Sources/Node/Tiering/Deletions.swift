@@ -1,8 +1,8 @@
 // Deletes the objects below the log start offset once all in-sync replicas know that offset. Otherwise the next leader
 // could expect records that are gone.
 //
-// It first writes a start mark, by which a restore tells deleted records from lost ones. It then deletes the data
-// objects, and finally their metadata objects, including those left by failed uploads.
+// The leader first writes a start offset marker, which lets a restore distinguish deleted records from lost ones. It
+// then deletes the data objects, and finally their metadata objects, including those left by failed uploads.
 //
 // Owner: loop 0.
 
@@ -17,7 +17,7 @@ import Synchronization
 
 final class Deletions {
     private static let maxRunning = 4
-    private static let objectsAtOnce = 100
+    private static let maxObjectsPerPass = 100
 
     private unowned let service: BucketService
     private var due = Deque<TieredReplica>()
@@ -42,56 +42,58 @@ final class Deletions {
         entry.sizes.unreadable = count(unreadable)
         guard !mayBeInferred(start, list: list, entry: entry) else { return }
         let hasWork = !deleted.isEmpty && service.ownership.isConfirmed
-        if needsMark(start, entry: entry) {
-            guard hasWork || entry.nextStartMark <= service.now,
+        if needsStartMarker(start, entry: entry) {
+            guard hasWork || entry.nextStartMarkerAt <= service.now,
                 service.writers.isReady(for: entry) || bucket.isFailing(.write)
             else { return }
         } else if !hasWork {
             return
         }
-        if entry.deleting.take(at: service.now) { due.append(entry) }
+        if entry.deleteTask.acquire(at: service.now) { due.append(entry) }
     }
 
-    /// A log that was restored from the objects of an older release starts at the first one that was listed. Earlier
-    /// ones that show up later stay, until retention or an operator moves the start.
+    /// Whether the log start offset may merely have been inferred: a log restored from an older release's objects
+    /// starts at the first object listed. Earlier objects that appear later are kept until retention or an operator
+    /// advances the start offset.
     private func mayBeInferred(_ start: Offset, list: ObjectList, entry: TieredReplica) -> Bool {
-        guard start == entry.initialStart, start > entry.startMarks.last?.offset ?? .zero,
+        guard start == entry.initialStart, start > entry.startMarkers.last?.offset ?? .zero,
             let first = list.object(holding: start)?.name
         else { return false }
         return first.writer == nil && first.base == start
     }
 
-    private func needsMark(_ start: Offset, entry: TieredReplica) -> Bool {
-        let mark = entry.startMarks.last ?? StartOffsetMarker(.zero, epoch: .none)
-        // Also replace a mark from an abandoned log history.
+    private func needsStartMarker(_ start: Offset, entry: TieredReplica) -> Bool {
+        let mark = entry.startMarkers.last ?? StartOffsetMarker(.zero, epoch: .none)
+        // Also replace a marker from an abandoned log history.
         guard start >= mark.offset else { return mark.offset(in: entry.log.epochs) < mark.offset }
         return start > mark.offset
     }
 
-    func begin() {
+    func startPending() {
         while runningCount < Deletions.maxRunning, bucket.isReady(.delete), due.count > 0,
-            service.ownership.isFreshlyOwn(), let entry = due.popFirst()
+            service.ownership.hasFreshOwnership(), let entry = due.popFirst()
         {
             guard entry.isCurrent, let list = entry.remote.list, let leader = entry.replica.leader else { continue }
             let start = leader.confirmedStart(localStart: entry.log.startOffset)
             runningCount += 1
             mark(start, entry: entry) { [self] in
                 guard service.ownership.isConfirmed else { return finish(entry) }
-                delete(Array(list.objects(below: start).prefix(Deletions.objectsAtOnce)), entry: entry)
+                delete(Array(list.objects(below: start).prefix(Deletions.maxObjectsPerPass)), entry: entry)
             }
         }
     }
 
-    /// Deletion continues if the mark cannot be written, because the store may be full.
+    /// Writes a start offset marker if needed. Deletion continues even if the write fails, because the store may be
+    /// full.
     private func mark(_ start: Offset, entry: TieredReplica, completion: @escaping () -> Void) {
-        guard needsMark(start, entry: entry), bucket.isReady(.write), service.writers.isReady(for: entry),
-            let epoch = entry.role.epoch, epoch >= entry.startMarks.last?.epoch ?? epoch
+        guard needsStartMarker(start, entry: entry), bucket.isReady(.write), service.writers.isReady(for: entry),
+            let epoch = entry.role.epoch, epoch >= entry.startMarkers.last?.epoch ?? epoch
         else { return completion() }
         var mark = StartOffsetMarker(start, epoch: epoch)
         mark.writer = service.writers.id
-        entry.nextStartMark = service.now + service.interval(part: 60, atMost: .seconds(60))
+        entry.nextStartMarkerAt = service.now + service.interval(divisor: 60, atMost: .seconds(60))
         bucket.send(.put(entry.remote.directory.start(mark), .empty), for: entry.topic) { isWritten in
-            if isWritten { entry.startMarks.append(mark) }
+            if isWritten { entry.startMarkers.append(mark) }
             completion()
         }
     }
@@ -99,18 +101,19 @@ final class Deletions {
     private func delete(_ objects: [ObjectList.Object], entry: TieredReplica) {
         let directory = entry.remote.directory
         let names = objects.map(\.name)
-        let marks = entry.startMarks.dropLast()
+        let markers = entry.startMarkers.dropLast()
         let requests =
-            names.map { BucketRequest.delete(directory.log($0)) } + marks.map { .delete(directory.start($0)) }
+            names.map { BucketRequest.delete(directory.log($0)) } + markers.map { .delete(directory.start($0)) }
         bucket.send(all: requests[...], for: entry.topic) { [self] isDone in
             guard isDone else { return finish(entry) }
-            entry.startMarks.removeAll(where: marks.contains)
+            entry.startMarkers.removeAll(where: markers.contains)
             guard let end = names.map(\.end).max() else { return finish(entry) }
-            bucket.list(directory.metadata, for: entry.topic, maxCount: 1, read: { name, _ in ObjectName(name) }) {
+            bucket.list(directory.metadata, for: entry.topic, maxCount: 1, decode: { name, _ in ObjectName(name) }) {
                 [self] metadata in
-                let requests = (metadata ?? []).filter { $0.end <= end && service.writers.filter($0.writer) }.map {
-                    BucketRequest.delete(directory.metadata($0))
-                }
+                let requests = (metadata ?? []).filter { $0.end <= end && service.writers.trustPredicate($0.writer) }
+                    .map {
+                        BucketRequest.delete(directory.metadata($0))
+                    }
                 bucket.send(all: requests[...], for: entry.topic) { [self] isDone in
                     if isDone, metadata != nil { entry.remote.state.withLock { $0.list?.remove(Set(names)) } }
                     finish(entry)
@@ -121,7 +124,7 @@ final class Deletions {
 
     private func finish(_ entry: TieredReplica) {
         runningCount -= 1
-        entry.deleting.end(next: service.now + .milliseconds(500))
-        if due.count > 0 { service.context.loop.runNext { [weak self] in self?.begin() } }
+        entry.deleteTask.release(next: service.now + .milliseconds(500))
+        if due.count > 0 { service.context.loop.runNext { [weak self] in self?.startPending() } }
     }
 }

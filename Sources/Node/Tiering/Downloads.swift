@@ -21,12 +21,12 @@ final class Downloads {
     struct Request {
         let entry: TieredReplica
         var item: RemoteItem
-        var ahead: Int
+        var readAheadCount: Int
         var isReadAhead: Bool
     }
 
     /// A chunk of an object, or its metadata if `index` is nil.
-    private struct Part: Hashable {
+    private struct DownloadKey: Hashable {
         var owner: ObjectIdentifier
         var name: ObjectName
         var index: Int?
@@ -40,10 +40,10 @@ final class Downloads {
     private(set) lazy var cache = ChunkCache(service)
     private var requests: [Uuid: Deque<Request>] = [:]
     private var topicRotation = Deque<Uuid>()
-    /// Requests that have finished one step. They go first.
+    /// Requests that have finished one step. They take priority.
     private var resumed = Deque<Request>()
     private var readAheads = Deque<Request>()
-    private var running: [Part: [Request]] = [:]
+    private var running: [DownloadKey: [Request]] = [:]
     private var quota = ByteRateLimiter()
     private var hasTimer = false
 
@@ -56,21 +56,23 @@ final class Downloads {
     }
 
     /// Accepts requests from any thread.
-    private(set) lazy var receiver: RemoteLog.RequestHandler = {
-        [here = Confined(self, to: service.context.loop)] remote, item, ahead, isReadAhead in
-        here.confinement.post { here.value.receive(remote, item: item, ahead: ahead, isReadAhead: isReadAhead) }
+    private(set) lazy var requestHandler: RemoteLog.RequestHandler = {
+        [confined = Confined(self, to: service.context.loop)] remote, item, readAheadCount, isReadAhead in
+        confined.confinement.post {
+            confined.value.receive(remote, item: item, readAheadCount: readAheadCount, isReadAhead: isReadAhead)
+        }
     }
 
-    private func receive(_ remote: RemoteLog, item: RemoteItem, ahead: Int, isReadAhead: Bool) {
+    private func receive(_ remote: RemoteLog, item: RemoteItem, readAheadCount: Int, isReadAhead: Bool) {
         guard !bucket.isClosed, let entry = service.replica(remote.key), entry.remote === remote else { return }
-        let request = Request(entry: entry, item: item, ahead: ahead, isReadAhead: isReadAhead)
+        let request = Request(entry: entry, item: item, readAheadCount: readAheadCount, isReadAhead: isReadAhead)
         if isReadAhead {
             enqueueReadAhead(request)
         } else {
             if requests[remote.key.topicId] == nil { topicRotation.append(remote.key.topicId) }
             requests[remote.key.topicId, default: Deque()].append(request)
         }
-        begin()
+        startPending()
     }
 
     private func enqueueReadAhead(_ request: Request) {
@@ -83,12 +85,12 @@ final class Downloads {
         for request in exchange(&entry.requests, with: []) {
             if list?.object(holding: request.item.offset) != nil { resumed.append(request) } else { finish(request) }
         }
-        begin()
+        startPending()
     }
 
     func tick() {
         cache.removeUnused()
-        begin()
+        startPending()
     }
 
     func close() { cache.removeAll() }
@@ -101,9 +103,9 @@ final class Downloads {
         return request
     }
 
-    private func begin() {
+    private func startPending() {
         while running.count < bucket.concurrency, bucket.isReady(.read), isWithinQuota, let request = next() {
-            guard !begin(request), !request.isReadAhead else { continue }
+            guard !startNextStep(request), !request.isReadAhead else { continue }
             return resumed.prepend(request)
         }
     }
@@ -116,18 +118,18 @@ final class Downloads {
         if !exchange(&hasTimer, with: true) {
             _ = service.context.loop.schedule(at: min(next, service.now + .seconds(1))) { [weak self] in
                 self?.hasTimer = false
-                self?.begin()
+                self?.startPending()
             }
         }
         return false
     }
 
     /// Starts a request's next step. Returns false if the cache is full.
-    private func begin(_ request: Request) -> Bool {
+    private func startNextStep(_ request: Request) -> Bool {
         let entry = request.entry
         let offset = request.item.offset
         let (requestedAt, object) = entry.remote.state.withLock {
-            ($0.wanted[request.item], $0.list?.object(holding: offset))
+            ($0.pendingRequests[request.item], $0.list?.object(holding: offset))
         }
         let isWanted = request.isReadAhead || requestedAt.map { service.now - $0 < Downloads.requestLifetime } ?? false
         let view = entry.log.view
@@ -145,11 +147,11 @@ final class Downloads {
         }
         if request.item.kind == .chunk, let cached = entry.remote.cached(holding: offset) {
             readAhead(request, at: cached.chunk.offsets.upperBound)
-            finish(request, wakes: true)
+            finish(request, wakesReaders: true)
             return true
         }
         switch (request.item.kind, entry.remote.state.withLock { $0.metadata[object.name] }) {
-        case (.list, _), (.metadata, .some): finish(request, wakes: true)
+        case (.list, _), (.metadata, .some): finish(request, wakesReaders: true)
         case (_, nil): fetchMetadata(of: object, request: request)
         case (.chunk, let metadata?): return fetchChunk(of: object, metadata: metadata, request: request)
         }
@@ -157,29 +159,31 @@ final class Downloads {
     }
 
     private func readAhead(_ request: Request, at offset: Offset) {
-        guard request.ahead > 0 else { return }
+        guard request.readAheadCount > 0 else { return }
         enqueueReadAhead(
             Request(
-                entry: request.entry, item: RemoteItem(kind: .chunk, offset: offset), ahead: request.ahead - 1,
+                entry: request.entry, item: RemoteItem(kind: .chunk, offset: offset),
+                readAheadCount: request.readAheadCount - 1,
                 isReadAhead: true))
     }
 
-    /// A failure wakes no fetch; the next one repeats the request.
-    private func finish(_ request: Request, wakes: Bool = false) {
+    /// Ends a request. Parked fetches are not woken after a failure; the next fetch repeats the request.
+    private func finish(_ request: Request, wakesReaders: Bool = false) {
         guard !request.isReadAhead else { return }
-        request.entry.remote.state.withLock { $0.wanted[request.item] = nil }
-        if wakes { request.entry.replica.wakeReaders() }
+        request.entry.remote.state.withLock { $0.pendingRequests[request.item] = nil }
+        if wakesReaders { request.entry.replica.wakeReaders() }
     }
 
-    /// Returns whether `part` is already being downloaded. If not, the caller must start that.
-    private func join(_ request: Request, part: Part) -> Bool {
+    /// Attaches the request to the download of `part`. Returns false if none is running, in which case the caller must
+    /// start it.
+    private func join(_ request: Request, part: DownloadKey) -> Bool {
         running[part, default: []].append(request)
         return running[part]?.count != 1
     }
 
     private func fetchMetadata(of object: ObjectList.Object, request: Request) {
         let entry = request.entry
-        let part = Part(owner: ObjectIdentifier(entry), name: object.name, index: nil)
+        let part = DownloadKey(owner: ObjectIdentifier(entry), name: object.name, index: nil)
         guard !join(request, part: part) else { return }
         bucket.send(.get(entry.remote.directory.metadata(object.name)), for: entry.topic) { response in
             Result { () throws(DecodeError) in try RemoteSegmentMetadata(decoding: response.body) }
@@ -188,11 +192,11 @@ final class Downloads {
             case .success(.success(let metadata)):
                 cache.insert(metadata, of: object.name, owner: entry.remote)
                 for request in running.removeValue(forKey: part) ?? [] { resumed.append(request) }
-                begin()
+                startPending()
             case .success(.failure(let error)):
                 failDamaged(part, object: object, entry: entry, reason: "its facts are damaged: \(error)")
             case .failure(let error):
-                // The list that follows the first failure shows whether the whole object is gone.
+                // The listing triggered by the first failure shows whether the whole object is gone.
                 let isLost = error.kind == .notFound && exchange(&entry.damaged, with: object.name) == object.name
                 if isLost {
                     failDamaged(part, object: object, entry: entry, reason: "its facts are missing")
@@ -205,7 +209,7 @@ final class Downloads {
 
     private func fetchChunk(of object: ObjectList.Object, metadata: RemoteSegmentMetadata, request: Request) -> Bool {
         let index = metadata.chunk(holding: request.item.offset)
-        let part = Part(owner: ObjectIdentifier(request.entry), name: object.name, index: index)
+        let part = DownloadKey(owner: ObjectIdentifier(request.entry), name: object.name, index: index)
         let range = metadata.range(of: index, in: object)
         guard range.upperBound <= object.size else {
             if !join(request, part: part) {
@@ -225,20 +229,21 @@ final class Downloads {
         guard !join(request, part: part) else { return true }
         quota.spend(range.count, at: service.now)
         download(index, of: object, metadata: metadata, entry: request.entry, to: directory) { [self] result in
-            let triggersReadAhead = running[part]?.contains { $0.isReadAhead || $0.ahead > 0 } ?? false
+            let triggersReadAhead = running[part]?.contains { $0.isReadAhead || $0.readAheadCount > 0 } ?? false
             let chunk = (try? result.get()).flatMap { try? $0.get() }.map {
                 ChunkCacheEntry($0, at: service.now, triggersReadAhead: triggersReadAhead)
             }
-            cache.fill(range.count, with: chunk, of: request.entry.remote)
+            cache.completeReservation(range.count, with: chunk, of: request.entry.remote)
             switch result {
             case .success(.success):
                 for request in running.removeValue(forKey: part) ?? [] { finish(request) }
                 request.entry.replica.wakeReaders()
-                begin()
+                startPending()
             case .success(.failure(.corrupt(_, let position, let reason))):
                 failDamaged(part, object: object, entry: request.entry, reason: "at byte \(position): \(reason)")
             case .success(.failure(let error)):
-                bucket.record(BucketError(.localFailure, detail: "\(error)"), of: .read, topic: request.entry.topic)
+                bucket.recordFailure(
+                    BucketError(.localFailure, detail: "\(error)"), of: .read, topic: request.entry.topic)
                 fail(part, entry: request.entry, error: BucketError(.localFailure))
             case .failure(let error): fail(part, entry: request.entry, error: error)
             }
@@ -273,19 +278,19 @@ final class Downloads {
         }
     }
 
-    private func fail(_ part: Part, entry: TieredReplica, error: BucketError) {
+    private func fail(_ part: DownloadKey, entry: TieredReplica, error: BucketError) {
         for request in running.removeValue(forKey: part) ?? [] { finish(request) }
         if [.notFound, .frozen, .localFailure].contains(error.kind) { entry.nextRead = service.now + .seconds(1) }
-        // A response of the wrong length may mean that the object was cut after the last listing.
+        // A response of the wrong length may mean that the object was truncated after the last listing.
         if error.kind == .notFound || error.kind == .other { service.listings.request(entry) }
-        begin()
+        startPending()
     }
 
     /// If the same object is damaged twice in a row, consumers get an error there until the next listing.
-    private func failDamaged(_ part: Part, object: ObjectList.Object, entry: TieredReplica, reason: String) {
+    private func failDamaged(_ part: DownloadKey, object: ObjectList.Object, entry: TieredReplica, reason: String) {
         let fields = [("object", entry.remote.directory.log(object.name)), ("reason", reason)]
         service.context.logger.error(
-            "bucket", message: "an object is damaged: readers get an error there", fields: entry.fields + fields)
+            "bucket", message: "an object is damaged: readers get an error there", fields: entry.logFields + fields)
         if entry.damaged == part.name {
             let offsets = running[part]?.map(\.item.offset).min() ?? object.name.base
             entry.remote.state.withLock { $0.missing.append(offsets..<object.usableEnd) }

@@ -23,17 +23,18 @@ final class Listings {
         case foreign(WriterId, end: Offset)
     }
 
-    /// Listings are eventually consistent in some stores.
-    private static let holeDelay = Duration.seconds(5)
+    /// How long a gap must persist before it is reported, because some stores have eventually consistent listings.
+    private static let gapConfirmationDelay = Duration.seconds(5)
     /// A periodic listing finds late uploads by former leaders.
     private static let lifetime = Duration.seconds(86_400)
-    /// An unclean election puts availability first.
+    /// How long an uncleanly elected leader waits for the bucket. It is bounded because unclean elections favor
+    /// availability.
     private static let maxUncleanWait = Duration.seconds(20)
 
     private unowned let service: BucketService
-    /// Listings that a consumer or election waits for. They go first.
+    /// Listings that a consumer or election is waiting for. They take priority.
     private var urgent = Deque<TieredReplica>()
-    private var others = Deque<TieredReplica>()
+    private var background = Deque<TieredReplica>()
     private var running: Set<ObjectIdentifier> = []
 
     init(_ service: BucketService) { self.service = service }
@@ -47,34 +48,34 @@ final class Listings {
             entry.awaitsBucketSince = nil
             service.context.logger.warning(
                 "bucket", message: "an unclean leader starts without the records that only the bucket may have",
-                fields: entry.fields)
-            restart(entry, beginning: nil) {}
+                fields: entry.logFields)
+            restart(entry, initialState: nil) {}
         } else if !entry.requests.isEmpty || awaitsBucket {
             request(entry)
-        } else if entry.role.isLeader, entry.listExpiry <= service.now, entry.listing.take(at: service.now) {
-            others.append(entry)
+        } else if entry.role.isLeader, entry.listExpiry <= service.now, entry.listTask.acquire(at: service.now) {
+            background.append(entry)
         }
     }
 
     /// Requests an urgent listing.
     func request(_ entry: TieredReplica) {
         guard !running.contains(ObjectIdentifier(entry)), !entry.isUrgent,
-            entry.listing.isTaken || entry.listing.take(at: service.now)
+            entry.listTask.isTaken || entry.listTask.acquire(at: service.now)
         else {
             return
         }
         entry.isUrgent = true
         urgent.append(entry)
-        begin()
+        startPending()
     }
 
-    func begin() {
+    func startPending() {
         while running.count < bucket.concurrency, bucket.isReady(.list),
-            let entry = urgent.popFirst() ?? others.popFirst()
+            let entry = urgent.popFirst() ?? background.popFirst()
         {
             entry.isUrgent = false
             // A replica may be in both queues.
-            guard entry.listing.isTaken, entry.isCurrent, running.insert(ObjectIdentifier(entry)).inserted else {
+            guard entry.listTask.isTaken, entry.isCurrent, running.insert(ObjectIdentifier(entry)).inserted else {
                 continue
             }
             list(entry)
@@ -84,8 +85,8 @@ final class Listings {
     private func list(_ entry: TieredReplica) {
         entry.unlisted = []
         let localStart = entry.log.localStartOffset
-        let isOwn = service.ownership.state == .own || service.ownership.isReadOnly
-        let isTrusted = service.writers.filter
+        let ownsBucket = service.ownership.state == .owned || service.ownership.isReadOnly
+        let isTrusted = service.writers.trustPredicate
         bucket.list(entry.remote.directory.logs, for: entry.topic) { name, size -> Listed? in
             if let start = StartOffsetMarker(name) { return isTrusted(start.writer) ? .start(start) : nil }
             guard name.hasSuffix(".log"), size > 0, let object = ObjectName(name) else { return nil }
@@ -98,12 +99,12 @@ final class Listings {
             let objects = listed.compactMap {
                 if case .object(let object) = $0, !entry.incomplete.contains(object.name) { object } else { nil }
             }
-            entry.startMarks = listed.compactMap { if case .start(let mark) = $0 { mark } else { nil } }
+            entry.startMarkers = listed.compactMap { if case .start(let marker) = $0 { marker } else { nil } }
             recordForeignWriters(in: listed, entry: entry)
             guard !entry.log.needsBucketCheck else { return resumeAfterObjects(objects, entry: entry) }
-            compare(objects, entry: entry) { [self] objects in
+            matchAgainstLog(objects, entry: entry) { [self] objects in
                 service.context.runOnPool({ ObjectList(objects) }) { [self] list in
-                    if entry.isCurrent { accept(list, below: localStart, isOwn: isOwn, entry: entry) }
+                    if entry.isCurrent { applyListing(list, below: localStart, ownsBucket: ownsBucket, entry: entry) }
                     finish(entry)
                 }
             }
@@ -119,19 +120,19 @@ final class Listings {
         let patterns = entry.foreignEnds.keys.map { "\(entry.remote.directory.logs)*-\($0)*" }.sorted().prefix(10)
         service.context.logger.warning(
             "bucket", message: "ignoring objects that a copy of this cluster has written",
-            fields: entry.fields + [("objects", patterns.joined(separator: " "))],
+            fields: entry.logFields + [("objects", patterns.joined(separator: " "))],
             atMostEvery: .seconds(60))
     }
 
     private func finish(_ entry: TieredReplica) {
         running.remove(ObjectIdentifier(entry))
-        entry.listing.end(next: service.now + .seconds(1))
-        begin()
+        entry.listTask.release(next: service.now + .seconds(1))
+        startPending()
     }
 
-    /// Finds how much of each object matches this log. All of it does if the epoch at its last offset matches;
-    /// otherwise its metadata decides.
-    private func compare(
+    /// Finds how much of each object matches this log. The whole object matches if the epoch at its last offset does;
+    /// otherwise the epochs in its metadata are compared.
+    private func matchAgainstLog(
         _ listed: [ObjectList.Object], entry: TieredReplica, completion: @escaping ([ObjectList.Object]) -> Void
     ) {
         let view = entry.log.view
@@ -147,10 +148,10 @@ final class Listings {
             guard let index = mismatched.popLast() else { return completion(objects) }
             let name = objects[index].name
             metadata(of: name, entry: entry) { metadata in
-                let agreed = metadata.map {
+                let commonEnd = metadata.map {
                     epochs.commonPrefixEnd(with: $0.epochs, in: name.base..<min(name.end, view.end))
                 }
-                objects[index].usableEnd = agreed ?? name.base
+                objects[index].usableEnd = commonEnd ?? name.base
                 next()
             }
         }
@@ -169,25 +170,27 @@ final class Listings {
         }
     }
 
-    private func accept(_ listed: ObjectList, below localStart: Offset, isOwn: Bool, entry: TieredReplica) {
+    private func applyListing(_ listed: ObjectList, below localStart: Offset, ownsBucket: Bool, entry: TieredReplica) {
         let log = entry.log
         let now = service.now
         var list = listed
         for object in entry.unlisted { list.insert(object) }
-        if entry.role.isLeader, isOwn, let mark = entry.startMarks.last?.offset(in: log.epochs), mark > log.startOffset
+        if entry.role.isLeader, ownsBucket, let marker = entry.startMarkers.last?.offset(in: log.epochs),
+            marker > log.startOffset
         {
-            service.local.advanceStart(of: entry.replica, to: min(mark, localStart))
+            service.local.advanceStart(of: entry.replica, to: min(marker, localStart))
         }
-        let holes = list.gaps(in: min(log.startOffset, localStart)..<localStart)
-        entry.holes = (isOwn ? holes : []).map { hole in
-            (hole, entry.holes.first { $0.offsets.contains(hole.lowerBound) }?.since ?? now)
+        let gaps = list.gaps(in: min(log.startOffset, localStart)..<localStart)
+        entry.gaps = (ownsBucket ? gaps : []).map { gap in
+            (gap, entry.gaps.first { $0.offsets.contains(gap.lowerBound) }?.since ?? now)
         }
-        let newestHoleAge = entry.holes.map { now - $0.since }.min() ?? .zero
+        let newestGapAge = entry.gaps.map { now - $0.since }.min() ?? .zero
         entry.listExpiry =
-            now + (holes.isEmpty ? Listings.lifetime : min(max(newestHoleAge, Listings.holeDelay), .seconds(60)))
-        let missing = entry.holes.filter { now - $0.since >= Listings.holeDelay }.map(\.offsets)
+            now
+            + (gaps.isEmpty ? Listings.lifetime : min(max(newestGapAge, Listings.gapConfirmationDelay), .seconds(60)))
+        let missing = entry.gaps.filter { now - $0.since >= Listings.gapConfirmationDelay }.map(\.offsets)
         if let first = missing.first {
-            report(
+            logGap(
                 first, text: "records are neither on the disk nor in the bucket: readers get an error there",
                 entry: entry)
         }
@@ -195,15 +198,15 @@ final class Listings {
             $0.list = list
             $0.missing = missing
         }
-        entry.trimming.next = now
+        entry.retentionTask.next = now
         service.downloads.resume(entry)
     }
 
-    private func report(_ hole: Range<Offset>, text: String, entry: TieredReplica) {
+    private func logGap(_ gap: Range<Offset>, text: String, entry: TieredReplica) {
         let fields = [
-            ("offsets", "\(hole.lowerBound)-\(hole.upperBound + -1)"), ("help", BucketError(.notFound).remedy),
+            ("offsets", "\(gap.lowerBound)-\(gap.upperBound + -1)"), ("help", BucketError(.notFound).remedy),
         ]
-        service.context.logger.error("bucket", message: text, fields: entry.fields + fields)
+        service.context.logger.error("bucket", message: text, fields: entry.logFields + fields)
     }
 
     // MARK: Empty replicas and unclean leaders
@@ -212,7 +215,7 @@ final class Listings {
     private func resumeAfterObjects(_ objects: [ObjectList.Object], entry: TieredReplica) {
         let partition = service.context.view.topic(entry.replica.topicId)?.image.partitions[entry.replica.id.partition]
         // An empty listing proves nothing if the bucket may be the wrong one.
-        guard let epoch = partition?.leaderEpoch, service.ownership.isRightBucket,
+        guard let epoch = partition?.leaderEpoch, service.ownership.isExpectedBucket,
             service.local.isAwaitingBucketCheck(entry.replica)
         else {
             return finish(entry)
@@ -222,44 +225,47 @@ final class Listings {
                 "bucket",
                 message:
                     "a restored topic has objects of unknown writers; repeat the restore with this release's martlet command",
-                fields: entry.fields, atMostEvery: .seconds(60))
+                fields: entry.logFields, atMostEvery: .seconds(60))
             return finish(entry)
         }
         // Only the first leader of a partition can expect an empty listing.
-        if objects.isEmpty, entry.startMarks.isEmpty, !entry.hasRecords, epoch.rawValue > entry.configuration.firstEpoch
+        if objects.isEmpty, entry.startMarkers.isEmpty, !entry.hasRecords,
+            epoch.rawValue > entry.configuration.firstEpoch
         {
             let since = entry.emptyListingSince ?? service.now
             entry.emptyListingSince = since
-            guard service.now - since >= Listings.holeDelay * 2 else { return finish(entry) }
+            guard service.now - since >= Listings.gapConfirmationDelay * 2 else { return finish(entry) }
         }
-        let mark = entry.startMarks.last ?? StartOffsetMarker(.zero, epoch: .none)
+        let marker = entry.startMarkers.last ?? StartOffsetMarker(.zero, epoch: .none)
         let names = objects.map(\.name).filter { $0.epoch <= epoch }
         let last = names.max { ($0.epoch, $0.end) < ($1.epoch, $1.end) }
-        if entry.hasRecords, !continuesLog(of: entry, upTo: last, objects: objects, mark: mark) {
-            return restart(entry, beginning: nil) { self.finish(entry) }
+        if entry.hasRecords, !continuesLog(of: entry, upTo: last, objects: objects, marker: marker) {
+            return restart(entry, initialState: nil) { self.finish(entry) }
         }
-        guard let last, last.end > entry.log.startOffset, last.end > mark.offset || last.epoch > mark.epoch else {
-            let start = max(mark.offset, entry.log.startOffset)
-            return restart(entry, beginning: InitialLogState(startOffset: start, offset: start, epochs: LeaderEpochs()))
-            {
+        guard let last, last.end > entry.log.startOffset, last.end > marker.offset || last.epoch > marker.epoch else {
+            let start = max(marker.offset, entry.log.startOffset)
+            return restart(
+                entry, initialState: InitialLogState(startOffset: start, offset: start, epochs: LeaderEpochs())
+            ) {
                 self.finish(entry)
             }
         }
         metadata(of: last, entry: entry) { [self] metadata in
             guard let metadata else { return resumeAfterObjects(objects.filter { $0.name != last }, entry: entry) }
-            // Older releases wrote no start mark where an object begins.
+            // Older releases wrote no marker for a start offset at an object boundary.
             let firstBase = last.writer == nil ? names.map(\.base).min() ?? .zero : .zero
-            let start = max(mark.offset(in: metadata.epochs), entry.log.startOffset, metadata.logStart, firstBase)
-            restart(entry, beginning: InitialLogState(startOffset: start, offset: last.end, epochs: metadata.epochs)) {
+            let start = max(marker.offset(in: metadata.epochs), entry.log.startOffset, metadata.logStart, firstBase)
+            restart(entry, initialState: InitialLogState(startOffset: start, offset: last.end, epochs: metadata.epochs))
+            {
                 self.finish(entry)
             }
         }
     }
 
-    /// Whether an unclean leader can replace its segments with the objects: they reach further, are not from an
-    /// abandoned history, and have all offsets of those segments.
+    /// Whether an unclean leader can replace its local segments with the objects. The objects must extend beyond the
+    /// local log, cover all of its offsets, and not come from an abandoned history.
     private func continuesLog(
-        of entry: TieredReplica, upTo last: ObjectName?, objects: [ObjectList.Object], mark: StartOffsetMarker
+        of entry: TieredReplica, upTo last: ObjectName?, objects: [ObjectList.Object], marker: StartOffsetMarker
     )
         -> Bool
     {
@@ -267,26 +273,28 @@ final class Listings {
         guard let last, last.end > view.end, last.epoch >= entry.log.epochs.epoch(at: view.end + -1) ?? .none else {
             return false
         }
-        return ObjectList(objects).end(from: max(view.localStartOffset, mark.offset(in: entry.log.epochs))) >= view.end
+        return ObjectList(objects).end(from: max(view.localStartOffset, marker.offset(in: entry.log.epochs)))
+            >= view.end
     }
 
-    /// Without a `beginning`, the replica leads with the log that it has.
-    private func restart(_ entry: TieredReplica, beginning: InitialLogState?, completion: @escaping () -> Void) {
+    /// Resets the log to `initialState` so that the replica can lead. If that is nil, the replica keeps its current
+    /// log.
+    private func restart(_ entry: TieredReplica, initialState: InitialLogState?, completion: @escaping () -> Void) {
         let local = service.local
         let replica = entry.replica
         let context = service.context
         context.runOnPool {
-            Result { () throws(StorageError) in try local.resumeAfterTieredRecords(replica, beginning: beginning) }
+            Result { () throws(StorageError) in try local.resumeAfterTieredRecords(replica, beginning: initialState) }
         } completion: { result in
             if case .failure(let error) = result {
                 context.logger.error(
                     "bucket", message: "cannot begin a log behind its records in the bucket",
-                    fields: entry.fields + [("reason", "\(error)")])
-            } else if let beginning, beginning.offset > .zero, !replica.log.needsBucketCheck {
-                let fields = [("start", "\(beginning.startOffset)"), ("end", "\(beginning.offset)")]
+                    fields: entry.logFields + [("reason", "\(error)")])
+            } else if let initialState, initialState.offset > .zero, !replica.log.needsBucketCheck {
+                let fields = [("start", "\(initialState.startOffset)"), ("end", "\(initialState.offset)")]
                 context.logger.info(
                     "bucket", message: "an empty log goes on behind its records in the bucket",
-                    fields: entry.fields + fields)
+                    fields: entry.logFields + fields)
             }
             context.replicas.reapplyImage()
             completion()

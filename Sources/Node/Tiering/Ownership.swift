@@ -23,23 +23,23 @@ final class Ownership {
     enum State: Equatable {
         /// The owner object has not been read yet.
         case unknown
-        case own
+        case owned
         /// The cluster has never written to the bucket.
         case unclaimed
         case foreign(token: String)
-        /// The cluster has written to a bucket, and this one has no owner.
-        case lacking
+        /// The cluster has written an owner object before, but this bucket has none.
+        case ownerMissing
     }
 
     /// Marker in the token list: this cluster has written an owner object.
     private static let claimed = "claimed"
     private static let retainedTokenCount = 8
     /// A deletion requires an ownership check at most this old.
-    private static let freshness = Duration.seconds(2)
+    private static let maxCheckAge = Duration.seconds(2)
 
     private unowned let service: BucketService
     /// The owner object's token and ETag. Nil before the first read; the token is nil if the object is missing.
-    private var found: (token: String?, tag: String)?
+    private var ownerObject: (token: String?, tag: String)?
     private var slot = TieredReplica.TaskSlot()
     private var nextRotation: Instant?
     private var parsed: (text: String, tokens: [String]) = ("", [])
@@ -50,8 +50,8 @@ final class Ownership {
     private var hasSeenChange = false
     /// The last token that this process tried to write.
     private var ownToken: String?
-    /// This broker acts for a keeper that does not reach the bucket.
-    private var isDeputy = false
+    /// Whether this broker is standing in for a keeper that cannot reach the bucket.
+    private var isActingKeeper = false
     /// The store was found to lack conditional writes.
     private var hasWarnedOfConditions = false
 
@@ -64,45 +64,47 @@ final class Ownership {
         if text != parsed.text { parsed = (text, splitList(text)) }
         return parsed.tokens
     }
-    private var rotationInterval: Duration { service.interval(part: 6, atMost: .seconds(600)) }
+    private var rotationInterval: Duration { service.interval(divisor: 6, atMost: .seconds(600)) }
 
-    /// The position of this broker among the live ones that have a bucket.
+    /// This broker's index, in ID order, among the unfenced brokers that have a bucket configured.
     private var rank: Int? {
         image.brokers.values.filter { !$0.isFenced && $0.hasBucket }.map(\.id).sorted().firstIndex(
             of: service.context.node.nodeId)
     }
 
     /// Whether this broker rotates the token and writes the catalog.
-    var isKeeper: Bool { rank.map { $0 == 0 || isDeputy } ?? false }
+    var isKeeper: Bool { rank.map { $0 == 0 || isActingKeeper } ?? false }
 
     var isReadOnly: Bool { ownerTokens.contains(TieringConfiguration.readOnlyOwner) }
     private var isTakingOver: Bool {
-        found?.token.map { ownerTokens.contains(TieringConfiguration.takeoverPrefix + $0) } ?? false
+        ownerObject?.token.map { ownerTokens.contains(TieringConfiguration.takeoverPrefix + $0) } ?? false
     }
 
-    /// Whether this cannot be a copy that runs beside its original: the token has rotated in its favor, or nobody can
-    /// rotate it, as in a full store.
+    /// Whether this cluster is known not to be a copy running alongside its original. That holds once the token has
+    /// rotated in its favor, or if no cluster can rotate the token, as when the store is full.
     var isConfirmed: Bool {
-        state == .own && (hasSeenChange || readAt > (unchangedSince ?? readAt) + rotationInterval * 3)
+        state == .owned && (hasSeenChange || readAt > (unchangedSince ?? readAt) + rotationInterval * 3)
     }
 
     /// Whether a recent read has shown this cluster as the owner. If the last read is too old, this starts another one.
-    func isFreshlyOwn() -> Bool {
-        guard state == .own else { return false }
-        if service.now - readAt > Ownership.freshness / 2 { slot.next = min(slot.next, service.now) }
-        return service.now - readAt <= Ownership.freshness
+    func hasFreshOwnership() -> Bool {
+        guard state == .owned else { return false }
+        if service.now - readAt > Ownership.maxCheckAge / 2 { slot.next = min(slot.next, service.now) }
+        return service.now - readAt <= Ownership.maxCheckAge
     }
 
     var state: State {
-        guard let found else { return .unknown }
-        guard let token = found.token else { return ownerTokens.contains(Ownership.claimed) ? .lacking : .unclaimed }
-        return ownerTokens.contains(token) ? .own : .foreign(token: token)
+        guard let ownerObject else { return .unknown }
+        guard let token = ownerObject.token else {
+            return ownerTokens.contains(Ownership.claimed) ? .ownerMissing : .unclaimed
+        }
+        return ownerTokens.contains(token) ? .owned : .foreign(token: token)
     }
 
-    var isRightBucket: Bool { state != .unknown && state != .lacking }
+    var isExpectedBucket: Bool { state != .unknown && state != .ownerMissing }
 
     var problem: (cause: String, remedy: String, age: Duration)? {
-        // The metadata of this broker may be behind the bucket for a moment.
+        // Allow a grace period, because this broker's metadata may briefly lag behind the bucket.
         guard let age = ownerMismatchSince.map({ service.now - $0 - .seconds(5) }), age > .zero else { return nil }
         let key = TieringConfiguration.ownerKey
         guard case .foreign = state else {
@@ -124,75 +126,76 @@ final class Ownership {
         let now = service.now
         let state = state
         ownerMismatchSince =
-            [.own, .unknown, .unclaimed].contains(state) || isReadOnly ? nil : ownerMismatchSince ?? now
+            [.owned, .unknown, .unclaimed].contains(state) || isReadOnly ? nil : ownerMismatchSince ?? now
         if let problem {
             service.context.logger.warning(
                 "bucket", message: problem.cause, fields: [("help", problem.remedy)], atMostEvery: .seconds(60))
         }
         let isNeeded = !service.tieredTopics.isEmpty
-        if state != .own, isNeeded && !isReadOnly || isTakingOver {
+        if state != .owned, isNeeded && !isReadOnly || isTakingOver {
             slot.next = min(slot.next, now + .milliseconds(500))
         }
-        guard service.bucket.isReady(.read), slot.take(at: now) else { return }
-        service.bucket.send(.get("owner"), expecting: [.notFound], read: { ($0.body.prefix(64).string, $0.tag) }) {
+        guard service.bucket.isReady(.read), slot.acquire(at: now) else { return }
+        service.bucket.send(.get("owner"), expecting: [.notFound], decode: { ($0.body.prefix(64).string, $0.etag) }) {
             [self] result in
             switch result {
             case .success(let (token, tag)): record((token, tag), at: service.now)
             case .failure(let error):
-                guard error.kind == .notFound else { return slot.end(next: service.now + .seconds(1)) }
+                guard error.kind == .notFound else { return slot.release(next: service.now + .seconds(1)) }
                 record((nil, ""), at: service.now)
             }
-            rotateToken(isNeeded) { [self] in slot.end(next: service.now + rotationInterval / 10) }
+            rotateToken(isNeeded) { [self] in slot.release(next: service.now + rotationInterval / 10) }
         }
     }
 
     private func record(_ owner: (token: String?, tag: String), at time: Instant) {
-        let previous = exchange(&found, with: owner)
+        let previous = exchange(&ownerObject, with: owner)
         readAt = time
         if let previous, previous.token != owner.token {
             hasSeenChange = true
             unchangedSince = time
-            isDeputy = isDeputy && owner.token == ownToken
-            if previous.token == nil { service.forgetContents() }
+            isActingKeeper = isActingKeeper && owner.token == ownToken
+            if previous.token == nil { service.invalidateBucketState() }
         }
         if unchangedSince == nil || owner.token == nil && service.tieredTopics.isEmpty { unchangedSince = time }
-        let allowance = (state == .own ? rotationInterval * 3 : .zero) + .seconds(10) * (rank ?? 0)
-        guard state == .own || state == .unclaimed || isTakingOver else {
+        let allowance = (state == .owned ? rotationInterval * 3 : .zero) + .seconds(10) * (rank ?? 0)
+        guard state == .owned || state == .unclaimed || isTakingOver else {
             unchangedSince = time
             return
         }
-        if rank ?? 0 > 0, time - (unchangedSince ?? time) > allowance { isDeputy = true }
+        if rank ?? 0 > 0, time - (unchangedSince ?? time) > allowance { isActingKeeper = true }
     }
 
     private func rotateToken(_ isNeeded: Bool, completion: @escaping () -> Void) {
-        guard isKeeper, let found, state == .own || state == .unclaimed && isNeeded || isTakingOver, !isReadOnly,
+        guard isKeeper, let ownerObject, state == .owned || state == .unclaimed && isNeeded || isTakingOver,
+            !isReadOnly,
             service.bucket.isReady(.write)
         else {
             return completion()
         }
-        if state == .own, !ownerTokens.contains(Ownership.claimed) {
-            return change(.append, ownerTokens: [Ownership.claimed]) { _ in completion() }
+        if state == .owned, !ownerTokens.contains(Ownership.claimed) {
+            return alterOwnerTokens(.append, ownerTokens: [Ownership.claimed]) { _ in completion() }
         }
         let old = ownerTokens.filter {
-            $0 != Ownership.claimed && $0 != found.token
-                && (state == .own || !$0.hasPrefix(TieringConfiguration.takeoverPrefix))
+            $0 != Ownership.claimed && $0 != ownerObject.token
+                && (state == .owned || !$0.hasPrefix(TieringConfiguration.takeoverPrefix))
         }.dropLast(Ownership.retainedTokenCount)
         guard old.count < Ownership.retainedTokenCount else {
-            return change(.subtract, ownerTokens: Array(old)) { _ in completion() }
+            return alterOwnerTokens(.subtract, ownerTokens: Array(old)) { _ in completion() }
         }
-        // A copy that is started waits longer than its original, so that the original keeps the bucket.
-        nextRotation = nextRotation ?? service.now + (state == .own ? rotationInterval * 2 : .zero)
-        guard nextRotation ?? .distantFuture <= service.now || state != .own else { return completion() }
+        // A newly started copy waits longer than the running original, so that the original keeps the bucket.
+        nextRotation = nextRotation ?? service.now + (state == .owned ? rotationInterval * 2 : .zero)
+        guard nextRotation ?? .distantFuture <= service.now || state != .owned else { return completion() }
         var random = RandomSourceGenerator(service.context.node.environment.random)
         let token = "\(Uuid.random(using: &random))"
-        change(.append, ownerTokens: [token]) { [self] isStored in
+        alterOwnerTokens(.append, ownerTokens: [token]) { [self] isStored in
             guard isStored else { return completion() }
             ownToken = token
-            // Some releases of Ceph accept a tag only without its quotes.
-            let bareTag = String(decoding: found.tag.utf8.filter { $0 != UInt8(ascii: "\"") }, as: UTF8.self)
+            // Some Ceph releases accept an ETag only without its quotes.
+            let bareTag = String(decoding: ownerObject.tag.utf8.filter { $0 != UInt8(ascii: "\"") }, as: UTF8.self)
             let conditions: [BucketRequest.Condition] =
-                found.token == nil ? [.absent] : [.unchanged(tag: found.tag), .unchanged(tag: bareTag)]
-            write(token, replacing: found.token, conditions: conditions[...], completion: completion)
+                ownerObject.token == nil ? [.absent] : [.unchanged(tag: ownerObject.tag), .unchanged(tag: bareTag)]
+            write(token, replacing: ownerObject.token, conditions: conditions[...], completion: completion)
         }
     }
 
@@ -208,12 +211,12 @@ final class Ownership {
         }
         let rejections: Set<BucketError.Kind> = conditions.isEmpty ? [] : [.conditionFailed, .notImplemented]
         service.bucket.send(
-            .put("owner", ByteSlice(Array(token.utf8)), conditions.first), expecting: rejections, read: { _ in }
+            .put("owner", ByteSlice(Array(token.utf8)), conditions.first), expecting: rejections, decode: { _ in }
         ) {
             [self] result in
             nextRotation = service.now + rotationInterval
             guard case .failure(let error) = result, rejections.contains(error.kind) else { return completion() }
-            service.bucket.send(.get("owner"), expecting: [.notFound], read: { $0.body.prefix(64).string }) {
+            service.bucket.send(.get("owner"), expecting: [.notFound], decode: { $0.body.prefix(64).string }) {
                 [self] current in
                 if case .failure(let error) = current, error.kind != .notFound { return completion() }
                 guard (try? current.get()) == old else { return completion() }
@@ -222,7 +225,7 @@ final class Ownership {
         }
     }
 
-    private func change(
+    private func alterOwnerTokens(
         _ operation: ConfigurationChange.Operation, ownerTokens: [String], completion: @escaping (Bool) -> Void
     ) {
         service.alterClusterSetting(

@@ -33,25 +33,25 @@ final class ChunkCacheEntry: Sendable {
 
 final class RemoteLog: RemoteRecords {
     struct State {
-        /// Nil until the bucket was listed.
+        /// Nil until the bucket has been listed.
         var list: ObjectList?
         /// Offsets that two listings have shown to be missing.
         var missing: [Range<Offset>] = []
         /// Offsets that are not uploaded, because this replica's copy is damaged. Ascending.
         var unreadable: [Range<Offset>] = []
-        /// The records below `end` are uploaded without waiting for their age.
+        /// A flush request: records below `end` are uploaded regardless of their age.
         var flush: (end: Offset, requestedAt: Instant)?
         var metadata: [ObjectName: RemoteSegmentMetadata] = [:]
         var chunks: [ChunkCacheEntry] = []
         /// Pending requests, with the time of the latest miss.
-        var wanted: [RemoteItem: Instant] = [:]
+        var pendingRequests: [RemoteItem: Instant] = [:]
     }
 
     /// `ahead` is the number of further chunks to read ahead.
     typealias RequestHandler = @Sendable (RemoteLog, RemoteItem, _ ahead: Int, _ isReadAhead: Bool) -> Void
 
-    private static let maxWanted = 64
-    /// Keeps clients from forcing many small objects.
+    private static let maxPendingRequests = 64
+    /// The minimum interval between flushes, which keeps clients from forcing many small objects.
     private static let flushInterval = Duration.seconds(30)
 
     let key: TopicIdPartition
@@ -95,17 +95,17 @@ final class RemoteLog: RemoteRecords {
     }
 
     private func requireNotMissing(_ range: Range<Offset>) throws(StorageError) {
-        guard let hole = state.withLock({ $0.missing.first { $0.overlaps(range) } }) else { return }
+        guard let gap = state.withLock({ $0.missing.first { $0.overlaps(range) } }) else { return }
         throw .corrupt(
             path: directory.logs, position: 0,
-            reason: "no object has the offsets \(hole.lowerBound) to \(hole.upperBound + -1)")
+            reason: "no object has the offsets \(gap.lowerBound) to \(gap.upperBound + -1)")
     }
 
     private func cacheMiss(for item: RemoteItem, ahead: Int = 0) -> StorageError {
         let now = clock.now
         let isNew = state.withLock { state in
-            (state.wanted[item] != nil || state.wanted.count < RemoteLog.maxWanted)
-                && state.wanted.updateValue(now, forKey: item) == nil
+            (state.pendingRequests[item] != nil || state.pendingRequests.count < RemoteLog.maxPendingRequests)
+                && state.pendingRequests.updateValue(now, forKey: item) == nil
         }
         if isNew { request(self, item, ahead, false) }
         return .notDownloaded
@@ -129,7 +129,8 @@ final class RemoteLog: RemoteRecords {
         let (objects, end) = objects(in: range)
         for object in objects where object.name.time >= time {
             guard let metadata = state.withLock({ $0.metadata[object.name] }) else {
-                // Reads use the object that begins last.
+                // Request the base offset, because an offset in overlapping objects resolves to the one that starts
+                // last.
                 throw cacheMiss(for: RemoteItem(kind: .metadata, offset: object.name.base))
             }
             let chunks = metadata.chunks[metadata.chunk(holding: range.lowerBound)...]
@@ -167,9 +168,9 @@ final class RemoteLog: RemoteRecords {
         guard let before = list.object(holding: object.name.base + -1)?.name.time, before < object.name.time else {
             return object.name.time
         }
-        let share = Double(offset - object.name.base) / Double(object.name.end - object.name.base)
+        let fraction = Double(offset - object.name.base) / Double(object.name.end - object.name.base)
         let span = Double(object.name.time.milliseconds - before.milliseconds)
-        return Timestamp(milliseconds: before.milliseconds + Int64(min(share * span, 1e15)))
+        return Timestamp(milliseconds: before.milliseconds + Int64(min(fraction * span, 1e15)))
     }
 
     func flush(upTo end: Offset) -> Offset {
@@ -183,9 +184,9 @@ final class RemoteLog: RemoteRecords {
 
     func uploadedEnd(from offset: Offset) -> Offset {
         state.withLock { state in
-            // Holes are reported separately. Each replica checks for them before it deletes its own copy.
-            (state.missing + state.unreadable).reduce(state.list?.end(from: offset) ?? offset) { end, hole in
-                hole.contains(end) ? state.list?.end(from: hole.upperBound) ?? end : end
+            // Skip gaps, which are reported separately. Each replica checks for them before it deletes its local copy.
+            (state.missing + state.unreadable).reduce(state.list?.end(from: offset) ?? offset) { end, gap in
+                gap.contains(end) ? state.list?.end(from: gap.upperBound) ?? end : end
             }
         }
     }

@@ -32,13 +32,13 @@ final class TieredReplica {
         var next = Instant(nanoseconds: .min)
 
         /// Takes the slot if the task may start now.
-        mutating func take(at now: Instant) -> Bool {
+        mutating func acquire(at now: Instant) -> Bool {
             guard !isTaken, next <= now else { return false }
             isTaken = true
             return true
         }
 
-        mutating func end(next: Instant) {
+        mutating func release(next: Instant) {
             isTaken = false
             self.next = next
         }
@@ -50,45 +50,45 @@ final class TieredReplica {
     var configuration: TieringConfiguration
     var isReplaced = false
     let createdAt: Instant
-    /// The log start offset at that time.
+    /// The log start offset at `createdAt`.
     let initialStart: Offset
 
-    var listing = TaskSlot()
-    var uploading = TaskSlot()
-    var trimming = TaskSlot()
-    var deleting = TaskSlot()
-    var querying = TaskSlot()
+    var listTask = TaskSlot()
+    var uploadTask = TaskSlot()
+    var retentionTask = TaskSlot()
+    var deleteTask = TaskSlot()
+    var leaderQueryTask = TaskSlot()
     /// When a leader refreshes its listing.
     var listExpiry = Instant(nanoseconds: .min)
     /// Whether the replica is queued for an urgent listing.
     var isUrgent = false
-    /// Objects uploaded during a listing, which may lack them.
+    /// Objects uploaded while a listing was running, which the listing may have missed.
     var unlisted: [ObjectList.Object] = []
-    /// The end of the objects that each writer of another history has uploaded.
+    /// The highest end offset uploaded by each writer from a copy of this cluster.
     var foreignEnds: [WriterId: Offset] = [:]
     /// Objects whose metadata is missing while their records are still on disk. They are uploaded again.
     var incomplete: Set<ObjectName> = []
-    /// The next check before a local deletion lists the objects from this base offset on.
+    /// The base offset from which objects are listed to verify the next local deletion.
     var verifiedBase = Offset.zero
-    /// Since when an uncleanly elected leader has waited for the bucket.
+    /// When an uncleanly elected leader started waiting for the bucket.
     var awaitsBucketSince: Instant?
-    /// The offsets that the last listing lacked, each with the time of the first listing that lacked them.
-    var holes: [(offsets: Range<Offset>, since: Instant)] = []
+    /// The offset ranges missing from the last listing, and when each was first found missing.
+    var gaps: [(offsets: Range<Offset>, since: Instant)] = []
     /// When a listing for an empty replica was first found empty.
     var emptyListingSince: Instant?
     /// The log start offsets recorded in the bucket, latest last.
-    var startMarks: [StartOffsetMarker] = []
-    var nextStartMark = Instant(nanoseconds: .min)
+    var startMarkers: [StartOffsetMarker] = []
+    var nextStartMarkerAt = Instant(nanoseconds: .min)
     /// Downloads that wait for a listing.
     var requests: [Downloads.Request] = []
     /// The last object that failed validation. A second failure marks it as damaged.
     var damaged: ObjectName?
-    /// No reads of its objects begin before this time.
+    /// The earliest time for the next download, after a failure.
     var nextRead = Instant(nanoseconds: .min)
 
     /// All records below this offset are uploaded.
     var uploadedEnd = Offset.none {
-        didSet { if uploadedEnd > oldValue { trimming.next = Instant(nanoseconds: .min) } }
+        didSet { if uploadedEnd > oldValue { retentionTask.next = Instant(nanoseconds: .min) } }
     }
     /// Approximately when the oldest unuploaded record arrived. `activeSince` is the same for the active segment.
     var pendingSince: Instant?
@@ -109,6 +109,6 @@ final class TieredReplica {
     var hasRecords: Bool { log.startOffset < log.endOffset }
     var isCurrent: Bool { !isReplaced && role == Role(replica, id: role.id) }
 
-    /// For log lines.
-    var fields: [(String, String)] { [("partition", "\(replica.id)")] }
+    /// Structured logging fields that identify the partition.
+    var logFields: [(String, String)] { [("partition", "\(replica.id)")] }
 }

@@ -21,7 +21,7 @@ import ReplicaManagement
 
 final class TieredRetention {
     private static let queryInterval = Duration.seconds(1)
-    private static let checksAtOnce = 16
+    private static let maxConcurrentChecks = 16
 
     private typealias Expired = (entry: TieredReplica, records: UploadedRecords)
 
@@ -43,18 +43,19 @@ final class TieredRetention {
         let now = service.now
         if let leader = entry.replica.follower?.leader, !entry.role.isLeader,
             entry.uploadedEnd < entry.replica.highWatermark,
-            entry.uploadedEnd < entry.log.view.active.base || entry.trimming.next <= now, entry.querying.take(at: now)
+            entry.uploadedEnd < entry.log.view.active.base || entry.retentionTask.next <= now,
+            entry.leaderQueryTask.acquire(at: now)
         {
             followers[leader, default: []].append(entry)
         }
-        if ownsBucket, entry.role.epoch != nil, entry.trimming.take(at: now) {
-            entry.trimming.next = now + checkInterval
+        if ownsBucket, entry.role.epoch != nil, entry.retentionTask.acquire(at: now) {
+            entry.retentionTask.next = now + checkInterval
             due.append(entry)
         }
     }
 
-    func begin() {
-        ownsBucket = service.ownership.state == .own
+    func startPending() {
+        ownsBucket = service.ownership.state == .owned
         for (leader, entries) in exchange(&followers, with: [:]).sorted(by: { $0.key < $1.key }) {
             query(leader, about: entries)
         }
@@ -69,7 +70,7 @@ final class TieredRetention {
             [self] uploaded in
             peers.listOffsets(.start, of: ids, at: leader, epochs: epochs, timeout: .seconds(10)) { [self] starts in
                 for entry in entries {
-                    entry.querying.end(next: service.now + TieredRetention.queryInterval)
+                    entry.leaderQueryTask.release(next: service.now + TieredRetention.queryInterval)
                     guard entry.isCurrent, let start = starts[entry.replica.id]?.offset else { continue }
                     guard entry.log.startOffset >= start else { continue }
                     entry.uploadedEnd =
@@ -108,27 +109,29 @@ final class TieredRetention {
                 let loop = service.context.loop
                 service.context.runOnPool({ local.removeLocalCopies(of: verified, appendingOn: loop) }) { [self] in
                     isTrimming = false
-                    for entry in entries { entry.trimming.isTaken = false }
+                    for entry in entries { entry.retentionTask.isTaken = false }
                 }
             }
         }
     }
 
-    /// Reports the part of the expired records that a fresh listing shows.
+    /// Narrows each expired range to the records that a fresh listing confirms are in the bucket.
     private func verify(
         _ expired: ArraySlice<Expired>, verified: [UploadedRecords], completion: @escaping ([UploadedRecords]) -> Void
     ) {
         guard !expired.isEmpty, service.bucket.isReady(.list) else {
-            for (entry, _) in expired { entry.trimming.next = service.now + TieredRetention.queryInterval }
+            for (entry, _) in expired { entry.retentionTask.next = service.now + TieredRetention.queryInterval }
             return completion(verified)
         }
-        let batch = expired.prefix(TieredRetention.checksAtOnce)
+        let batch = expired.prefix(TieredRetention.maxConcurrentChecks)
         gather(batch) { candidate, done in
             let (entry, records) = candidate
             findListedEnd(of: entry, expecting: records.end) { [self] end in
                 var listed = records
                 listed.end = min(end, records.end)
-                if end < records.end { entry.trimming.next = min(entry.trimming.next, service.now + .seconds(10)) }
+                if end < records.end {
+                    entry.retentionTask.next = min(entry.retentionTask.next, service.now + .seconds(10))
+                }
                 done(listed)
             }
         } completion: { [self] listed in
@@ -144,7 +147,7 @@ final class TieredRetention {
         guard start < expected else { return completion(expected) }
         let existing = entry.role.isLeader ? entry.remote.list : nil
         let position = ObjectName.listPosition(existing?.object(holding: start)?.name.base ?? entry.verifiedBase)
-        let isTrusted = service.writers.filter
+        let isTrusted = service.writers.trustPredicate
         func list(_ directory: String, _ next: @escaping ([ObjectList.Object]) -> Void) {
             service.bucket.list(directory, for: entry.topic, after: directory + position) { name, size in
                 ObjectName(name).flatMap {
@@ -168,7 +171,7 @@ final class TieredRetention {
                         "bucket",
                         message:
                             "uploaded records are missing from the bucket; they stay on disk and are uploaded again",
-                        fields: entry.fields + [("offset", "\(end)")], atMostEvery: .seconds(30))
+                        fields: entry.logFields + [("offset", "\(end)")], atMostEvery: .seconds(30))
                 }
                 completion(end)
             }
@@ -188,11 +191,11 @@ final class TieredRetention {
         var retention = Retention(
             log.configuration, now: now, highWatermark: replica.highWatermark, startOffset: view.startOffset,
             size: bytes + onlyLocal)
-        // Records before a hole may be on the disk and younger. A hole that is reported as lost must not stop
-        // retention.
+        // Stop at a gap, because the records before it may still be on disk and newer. A gap already reported as lost
+        // must not block retention.
         let end = min(log.remote?.uploadedEnd(from: view.startOffset) ?? .none, list.end(from: view.localStartOffset))
-        let released = objects.prefix { $0.end <= end && retention.shouldDelete($0) }
-        if let last = released.last { local.advanceStart(of: replica, to: last.end) }
-        return bytes - released.reduce(0) { $0 + $1.size }
+        let expired = objects.prefix { $0.end <= end && retention.shouldDelete($0) }
+        if let last = expired.last { local.advanceStart(of: replica, to: last.end) }
+        return bytes - expired.reduce(0) { $0 + $1.size }
     }
 }

@@ -44,8 +44,8 @@ final class Uploads {
     /// Uploads to retry. They keep their names, so that no orphaned metadata accumulates.
     private var failed = Deque<Upload>()
     private var runningCount = 0
-    /// The pool checks one object at a time.
-    private var isChecking = false
+    /// Whether an object is being prepared on the thread pool. Only one is prepared at a time.
+    private var isPreparing = false
     private var quota = ByteRateLimiter()
     /// Set while the store accepts uploads that its listings do not show.
     private var unconfirmed: (since: Instant, last: Instant, backoff: Backoff, retryAt: Instant)?
@@ -56,7 +56,8 @@ final class Uploads {
     private var rate: Int { service.context.replicas.setting(BrokerKeys.remoteLogManagerCopyMaxBytesPerSecond) }
 
     func visit(_ entry: TieredReplica) {
-        if dueOffsets(of: entry) != nil, service.writers.isReady(for: entry), entry.uploading.take(at: service.now) {
+        if dueOffsets(of: entry) != nil, service.writers.isReady(for: entry), entry.uploadTask.acquire(at: service.now)
+        {
             due.append(entry)
         }
     }
@@ -104,56 +105,57 @@ final class Uploads {
         view.segments.last { $0.base <= limit }?.base ?? .zero
     }
 
-    func begin() {
+    func startPending() {
         // With a quota, a single upload at a time keeps the rate even.
         quota.bytesPerSecond = Double(rate)
         while runningCount < (rate < .max ? 1 : min(Uploads.maxRunning, bucket.concurrency)), bucket.isReady(.write),
             bucket.isReady(.list), quota.nextStart <= service.now, unconfirmed?.retryAt ?? service.now <= service.now,
-            service.ownership.state == .own
+            service.ownership.state == .owned
         {
             if let upload = failed.popFirst() {
                 runningCount += 1
                 send(upload)
                 continue
             }
-            guard !isChecking, let entry = due.popFirst() else { return }
+            guard !isPreparing, let entry = due.popFirst() else { return }
             guard entry.isCurrent, service.writers.isReady(for: entry), let offsets = dueOffsets(of: entry) else {
-                entry.uploading.end(next: service.now)
+                entry.uploadTask.release(next: service.now)
                 continue
             }
-            check(offsets, of: entry)
+            prepareUpload(offsets, of: entry)
         }
     }
 
-    private func check(_ offsets: Range<Offset>, of entry: TieredReplica) {
+    private func prepareUpload(_ offsets: Range<Offset>, of entry: TieredReplica) {
         let log = entry.log
         let node = service.context.node
         let chosenAt = service.now
         let chunkBytes = node.configuration[BrokerKeys.remotePieceBytes]
         let random = node.environment.random.next()
         let writer = service.writers.id
-        isChecking = true
+        isPreparing = true
         runningCount += 1
         service.context.runOnPool {
             Result { () throws(StorageError) in try log.nextObject(of: offsets, chunkBytes: chunkBytes, random: random)
             }
         } completion: { [self] result in
-            isChecking = false
+            isPreparing = false
             if case .failure(let error) = result, error != .closed {
                 node.logger.error(
                     "bucket", message: "cannot read records for their upload",
-                    fields: entry.fields + [("reason", "\(error)")])
+                    fields: entry.logFields + [("reason", "\(error)")])
             }
             // Followers of an older release would delete their copies of skipped records.
             if case .failure(.corrupt) = result, writer != nil { return skipDamage(in: offsets, of: entry) }
             guard var object = try? result.get() else { return finish(entry, after: .seconds(10)) }
             if let writer { object.name.sign(as: writer) }
             send(Upload(entry: entry, object: object, chosenAt: chosenAt))
-            begin()
+            startPending()
         }
     }
 
-    /// The records behind a damaged batch still need their backup. All replicas keep the skipped ones on disk.
+    /// Skips a damaged batch so that the records after it are still uploaded. All replicas keep the skipped records on
+    /// disk.
     private func skipDamage(in offsets: Range<Offset>, of entry: TieredReplica) {
         service.context.runOnPool({ [log = entry.log] in log.endOfDamage(in: offsets) }) { [self] end in
             entry.remote.state.withLock {
@@ -171,10 +173,10 @@ final class Uploads {
         guard !upload.isWritten else { return confirm(upload) }
         let log = entry.log
         let directory = entry.remote.directory
-        let count = entry.role.truncationCount
+        let truncationCount = entry.role.truncationCount
         let batches = BucketRequest.Upload(object.file, range: object.range, bytesPerSecond: max(rate, Uploads.minRate))
         {
-            log.view.truncationCount == count
+            log.view.truncationCount == truncationCount
         }
         quota.spend(object.range.count, at: service.now)
         var requests: [BucketRequest] = [
@@ -196,15 +198,15 @@ final class Uploads {
     private func confirm(_ upload: Upload) {
         let entry = upload.entry
         let object = upload.object
-        bucket.list(entry.remote.directory.log(object.name), for: entry.topic, read: { $0.isEmpty ? $1 : nil }) {
+        bucket.list(entry.remote.directory.log(object.name), for: entry.topic, decode: { $0.isEmpty ? $1 : nil }) {
             [self] sizes in
-            guard sizes != [object.range.count] else { return accept(upload) }
+            guard sizes != [object.range.count] else { return completeUpload(upload) }
             var upload = upload
             if sizes != nil {
                 upload.missCount += 1
                 pauseAfterMiss(of: entry)
             }
-            // Some listings are late, so the object is looked for twice before it is sent again.
+            // Listings can lag, so check twice before uploading the object again.
             upload.isWritten = sizes == nil || !upload.missCount.isMultiple(of: 2)
             retry(upload)
         }
@@ -213,13 +215,15 @@ final class Uploads {
     private func pauseAfterMiss(of entry: TieredReplica) {
         let now = service.now
         var state =
-            unconfirmed ?? (now, now, Backoff(from: bucket.delays.lowerBound, to: bucket.delays.upperBound), now)
+            unconfirmed ?? (
+                now, now, Backoff(from: bucket.backoffRange.lowerBound, to: bucket.backoffRange.upperBound), now
+            )
         if state.retryAt <= now { state.retryAt = now + state.backoff.next() }
         state.last = now
         unconfirmed = state
         let error = BucketError(.unconfirmed)
         service.context.logger.warning(
-            "bucket", message: "\(error.cause); retrying", fields: entry.fields + [("help", error.remedy)],
+            "bucket", message: "\(error.cause); retrying", fields: entry.logFields + [("help", error.remedy)],
             atMostEvery: .seconds(30))
     }
 
@@ -241,14 +245,14 @@ final class Uploads {
         failed.append(upload)
     }
 
-    private func accept(_ upload: Upload) {
+    private func completeUpload(_ upload: Upload) {
         let entry = upload.entry
         let name = upload.object.name
         let object = ObjectList.Object(name, size: upload.object.range.count)
         unconfirmed = nil
         entry.incomplete.remove(name)
         entry.remote.state.withLock { $0.list?.insert(object) }
-        if entry.listing.isTaken { entry.unlisted.append(object) }
+        if entry.listTask.isTaken { entry.unlisted.append(object) }
         if let active = entry.activeSince, name.end >= active.base {
             entry.pendingSince = name.end > active.base ? upload.chosenAt : active.since
             entry.activeSince?.since = entry.pendingSince ?? active.since
@@ -258,8 +262,8 @@ final class Uploads {
 
     private func finish(_ entry: TieredReplica, after delay: Duration) {
         runningCount -= 1
-        entry.uploading.end(next: service.now + delay)
+        entry.uploadTask.release(next: service.now + delay)
         if entry.isCurrent { visit(entry) }
-        begin()
+        startPending()
     }
 }

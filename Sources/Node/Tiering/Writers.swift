@@ -25,7 +25,7 @@ final class Writers {
 
     private struct Registration {
         let id: WriterId
-        /// The ID was chosen at this time, and so serves the leaderships that began before.
+        /// When the ID was chosen. It is valid for leader epochs that began by then.
         let chosenAt: Instant
     }
 
@@ -45,9 +45,9 @@ final class Writers {
 
     func isTrusted(_ writer: WriterId) -> Bool { settings[TieringConfiguration.writerPrefix + "\(writer)"] != nil }
 
-    /// Returns whether the objects of a writer belong to this cluster's history; those of older releases have none. Any
-    /// thread may call the result.
-    var filter: @Sendable (WriterId?) -> Bool {
+    /// A thread-safe predicate for whether a writer's objects belong to this cluster's history. Objects from older
+    /// releases have no writer ID and are trusted.
+    var trustPredicate: @Sendable (WriterId?) -> Bool {
         { [settings] writer in writer.map { settings[TieringConfiguration.writerPrefix + "\($0)"] != nil } ?? true }
     }
 
@@ -63,35 +63,35 @@ final class Writers {
         return false
     }
 
-    /// The bucket has lost its contents, so the next upload must store the list again.
+    /// Called when the bucket has lost its contents, so that the writer list is stored again before the next upload.
     func reset() { current = nil }
 
     func check() {
-        guard let registration = pending, service.ownership.state == .own, service.bucket.isReady(.write),
-            slot.take(at: service.now)
+        guard let registration = pending, service.ownership.state == .owned, service.bucket.isReady(.write),
+            slot.acquire(at: service.now)
         else { return }
         guard isTrusted(registration.id) else {
             let key = TieringConfiguration.writerPrefix + "\(registration.id)"
             return service.alterClusterSetting(key, operation: .set, value: TieringConfiguration.trustedWriter) {
                 [self] isStored in
-                slot.end(next: service.now + (isStored ? .zero : .seconds(1)))
+                slot.release(next: service.now + (isStored ? .zero : .seconds(1)))
             }
         }
         let all = TieringConfiguration.writers(in: settings)
         let list = ByteSlice(Array(all.joined(separator: ",").utf8))
         service.bucket.send(.put(Writers.directory + "\(all.count)-\(registration.id)", list)) { [self] isWritten in
-            slot.end(next: service.now)
+            slot.release(next: service.now)
             guard isWritten else { return }
             current = registration
             pending = nil
-            // A copy of the cluster must leave the original's list.
+            // A copy of the cluster must not delete the original's list.
             if service.ownership.isConfirmed { deleteLists(shorterThan: all.count) }
         }
     }
 
     /// The metadata log orders all registrations, so each list of this history contains the shorter ones.
     private func deleteLists(shorterThan count: Int) {
-        service.bucket.list(Writers.directory, read: { name, _ in String(name) }) { [self] names in
+        service.bucket.list(Writers.directory, decode: { name, _ in String(name) }) { [self] names in
             let outdated = (names ?? []).filter { name in
                 let parts = name.split(separator: "-")
                 return parts.count == 2 && Int(parts[0]) ?? count < count && WriterId(parts[1]).map(isTrusted) ?? false

@@ -23,7 +23,7 @@ package struct Release: Hashable, Sendable {
     var sequence: Int32
     var count: Int32 = 0
     var firstDue: Int64
-    /// None of the target's records up to this key is pending anymore.
+    /// The last key in the release. None of the target's records up to this key is still pending.
     var last = DueKey.first
     package var spans: [RecordSpan] = []
 
@@ -49,7 +49,7 @@ package struct Release: Hashable, Sendable {
 /// The first record of a delayed batch.
 package struct DelayedBatchHeader: Hashable, Sendable {
     var metadataOffset: Offset
-    /// Negative for a non-idempotent sender.
+    /// Negative for a non-idempotent producer.
     var producerId: Int64
     var epoch: Int16
     var sequence: Int32
@@ -179,18 +179,18 @@ extension ByteReader {
 
 /// Encodes and decodes the batches of a delay log.
 package enum DelayLogBatch {
-    static func of(_ controlRecords: [DelayControlRecord], at offset: Offset, time: Timestamp) -> RecordBatch {
+    static func encode(_ controlRecords: [DelayControlRecord], at offset: Offset, time: Timestamp) -> RecordBatch {
         var builder = RecordBatchBuilder(baseOffset: offset)
         for controlRecord in controlRecords { builder.append(timestamp: time, key: nil, value: controlRecord.encoded) }
         return builder.finishUncompressed()
     }
 
-    /// Encodes a delayed batch, raising due times to at least `floor`.
-    static func of(_ delayedBatch: DelayedBatch, at offset: Offset, floor: Int64) -> RecordBatch {
+    /// Encodes a delayed batch, raising due times to at least `minDueTime`.
+    static func encode(_ delayedBatch: DelayedBatch, at offset: Offset, minDueTime: Int64) -> RecordBatch {
         let header = delayedBatch.records.header
         let bytes = delayedBatch.records.bytes
         func due(_ record: RawRecord) -> Int64 {
-            max(floor, header.baseTimestamp.milliseconds &+ record.timestampDelta)
+            max(minDueTime, header.baseTimestamp.milliseconds &+ record.timestampDelta)
         }
         var count = Int32(0)
         var first = Int64.max

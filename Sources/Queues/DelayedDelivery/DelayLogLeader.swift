@@ -17,12 +17,12 @@ import Synchronization
 final class DelayLogLeader {
     /// No more batches are accepted once this many bytes are queued for the next write.
     private static let maxIntakeBytes = 16 << 20
-    /// Milliseconds before its day at which a log starts indexing records in memory.
+    /// How long before its due day a log starts indexing records in memory.
     private static let preloadMilliseconds: Int64 = 60_000
-    /// Milliseconds after its day until which a log accepts batches. Its topic can be deleted after
-    /// `retirementMilliseconds`; the gap allows for clock skew.
-    private static let acceptGraceMilliseconds = DueDay.maxOverdue * 3 / 2
-    static let retirementMilliseconds = DueDay.maxOverdue * 2
+    /// How long after its due day a log still accepts batches. Its topic can be deleted after `retirementMilliseconds`;
+    /// the difference allows for clock skew.
+    private static let acceptGraceMilliseconds = DueDay.maxOverdueMs * 3 / 2
+    static let retirementMilliseconds = DueDay.maxOverdueMs * 2
 
     let replica: Partition
     let day: DueDay
@@ -42,7 +42,7 @@ final class DelayLogLeader {
     private var intake: [(batch: DelayedBatch, completion: (DelayReply) -> Void)] = []
     /// Callbacks waiting for fully committed state. They get false if it is dropped first.
     private var pendingQueries: [(Bool) -> Void] = []
-    /// Pending cancellations: a closure that builds the control records, and one that learns whether they committed.
+    /// Pending cancellations. `records` builds the control records, and `completion` reports whether they committed.
     var cancellations: [(records: () -> [DelayControlRecord], completion: (Bool) -> Void)] = []
     lazy var releases = ReleaseScheduler(self)
 
@@ -122,18 +122,18 @@ final class DelayLogLeader {
         guard isLoaded else { return load() }
         for query in exchange(&pendingQueries, with: []) { query(true) }
         if isDueSoon {
-            search()
+            refillWindows()
         } else if state.pendingCount > 0 {
             wake(after: .milliseconds(DelayLogLeader.preloadMilliseconds / 2))
         }
         guard leader.hasEnoughInSync else {
-            refuseWrites()
+            failPendingWrites()
             return wake(after: .milliseconds(200))
         }
         write()
     }
 
-    private func refuseWrites() {
+    private func failPendingWrites() {
         for (_, completion) in exchange(&intake, with: []) { completion(.retry) }
         for (_, completion) in exchange(&cancellations, with: []) { completion(false) }
     }
@@ -146,14 +146,14 @@ final class DelayLogLeader {
         isLoading = false
         isSearching = false
         timer.cancel()
-        refuseWrites()
+        failPendingWrites()
         for query in exchange(&pendingQueries, with: []) { query(false) }
     }
 
     // MARK: Reading
 
     /// Runs a scan on the thread pool. The result is nil if it failed or the state was dropped meanwhile.
-    func read<Work: LogScan>(_ work: Work, completion: @escaping (Work?) -> Void) {
+    func runScan<Work: LogScan>(_ work: Work, completion: @escaping (Work?) -> Void) {
         let finish = Confined(
             { [self, generation] (result: Result<Work, LogReadError>) in
                 guard generation == self.generation else { return completion(nil) }
@@ -184,7 +184,7 @@ final class DelayLogLeader {
             if replica.watch(above: committed, notify: { woken.confinement.post { woken.value() } }) == nil { retry() }
             return
         }
-        read(StateLoadScan(end: end)) { [self] loaded in
+        runScan(StateLoadScan(end: end)) { [self] loaded in
             guard generation == self.generation else { return }
             guard let loaded else { return after(.seconds(5), action: retry) }
             state = loaded.state
@@ -195,20 +195,20 @@ final class DelayLogLeader {
         }
     }
 
-    private func search() {
+    private func refillWindows() {
         guard !isSearching else { return }
         state.limitWindows()
-        let wanted = state.beginSearch()
-        guard !wanted.isEmpty else { return }
+        let queries = state.beginSearch()
+        guard !queries.isEmpty else { return }
         isSearching = true
-        read(DueRecordSearch(wanted, in: state)) { [self, generation] search in
+        runScan(DueRecordSearch(queries, in: state)) { [self, generation] refillWindows in
             guard generation == self.generation else { return }
             let finish = { [self] in
                 isSearching = false
                 wake()
             }
-            guard let search else { return after(.seconds(5), action: finish) }
-            state.finishSearch(search.queries)
+            guard let refillWindows else { return after(.seconds(5), action: finish) }
+            state.finishSearch(refillWindows.queries)
             finish()
         }
     }
@@ -223,7 +223,7 @@ final class DelayLogLeader {
             let controlRecords = cancellation.records()
             return controlRecords.isEmpty ? nil : state.write(controlRecords, at: time)
         }
-        let (controlRecords, released) = releases.decide(hasWrite: !batches.isEmpty || !delayedBatches.isEmpty)
+        let (controlRecords, released) = releases.planReleases(hasWrite: !batches.isEmpty || !delayedBatches.isEmpty)
         if !controlRecords.isEmpty { batches.append(state.write(controlRecords, at: time)) }
         for (delayedBatch, _) in delayedBatches {
             releases.chooseClock(for: delayedBatch)
@@ -297,15 +297,15 @@ private final class LogScanTask<Work: LogScan>: Sendable {
     }
 
     private func runStep() -> Result<Work, LogReadError>? {
-        guard var taken = work.withLock({ $0.take() }) else { preconditionFailure("one piece is read at a time") }
+        guard var scan = work.withLock({ $0.take() }) else { preconditionFailure("one piece is read at a time") }
         do throws(LogReadError) {
-            let isLast = try taken.advance(in: replica.log)
+            let isLast = try scan.advance(in: replica.log)
             guard replica.leaderEpoch == epoch else { throw .storage(.closed) }
-            if isLast { return .success(taken) }
+            if isLast { return .success(scan) }
         } catch {
             return .failure(error)
         }
-        work.withLock { [taken] in $0 = taken }
+        work.withLock { [scan] in $0 = scan }
         return nil
     }
 }

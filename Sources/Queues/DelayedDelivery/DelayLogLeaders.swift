@@ -18,7 +18,7 @@ final class DelayLogLeaders {
 
     unowned let delays: LoopDelays
     private var logs: [DelayTarget: DelayLogLeader] = [:]
-    private var willSweep = false
+    private var isSweepScheduled = false
     /// List and cancel requests in progress.
     var queryCount = 0
 
@@ -35,7 +35,7 @@ final class DelayLogLeaders {
 
     subscript(location: DelayTarget) -> DelayLogLeader? { logs[location] }
 
-    /// The earliest day first.
+    /// Sorted by due day.
     var all: [DelayLogLeader] { logs.values.sorted { ($0.day, $0.replica.id) < ($1.day, $1.replica.id) } }
 
     var sample: DelaySample {
@@ -65,7 +65,7 @@ final class DelayLogLeaders {
         logs = [:]
     }
 
-    /// The replica, if the metadata make this node its leader.
+    /// The local replica, if the metadata names this node as its leader.
     private func leaderReplica(_ location: DelayTarget) -> Partition? {
         let topic = context.view.topic(location.id)
         return topic?.image.partitions[location.partition]?.leader == context.node.nodeId
@@ -85,10 +85,10 @@ final class DelayLogLeaders {
     // MARK: Deleting past days
 
     private func scheduleSweep() {
-        guard !logs.isEmpty, !exchange(&willSweep, with: true) else { return }
+        guard !logs.isEmpty, !exchange(&isSweepScheduled, with: true) else { return }
         _ = context.loop.schedule(at: context.loop.now + DelayLogLeaders.sweepInterval) { [weak self] in
             guard let self else { return }
-            willSweep = false
+            isSweepScheduled = false
             for log in all where log.replica.id.partition == 0 && log.isRetired { retire(log.replica.topicId, from: 1) }
             scheduleSweep()
         }

@@ -9,24 +9,26 @@ package import Basics
 package import DataPath
 package import Records
 
-/// The records of one target.
+/// The state of one target's delayed records.
 package struct TargetState: Sendable {
     /// Records that are neither in a release nor cancelled.
     var pendingCount = 0
+    /// The last released key.
     var cursor = DueKey.first
     /// The release that the target has not confirmed yet.
     var release: Release?
-    /// Negative until the target has one.
+    /// The producer ID for releases; negative until one is assigned.
     var producerId: Int64 = -1
     var sequence: Int32 = 0
     var metadataOffset = Offset.zero
     var cancelled = Cancellations()
-    /// The next records. Its horizon is at least `cursor`.
+    /// The earliest-due pending records. The window's horizon is at least `cursor`.
     package var window = DueWindow(horizon: .first, capacity: 1)
     /// Records that arrived beyond the horizon during a search. Nil if none is running.
     var arrivals: DueWindow?
 }
 
+/// A target's canceled records: all offsets less than `below`, plus those in `offsets`.
 struct Cancellations: Sendable {
     var below: Int64 = 0
     var offsets: Set<Int64> = []
@@ -37,7 +39,7 @@ struct Cancellations: Sendable {
 }
 
 /// A sparse index entry: consecutive delayed batches and the range of their due times.
-struct Chunk: Sendable {
+struct DelayIndexChunk: Sendable {
     static let maxBytes = 256 << 10
 
     var lowest: DueKey
@@ -49,9 +51,9 @@ struct Chunk: Sendable {
 
 package struct DelayLogState: Sendable {
     /// The approximate number of window entries across all targets, at 24 bytes each.
-    package var budget = 100_000
+    package var windowBudget = 100_000
     package private(set) var targets: [DelayTarget: TargetState] = [:]
-    private(set) var chunks: [Chunk] = []
+    private(set) var chunks: [DelayIndexChunk] = []
     /// The log end offset.
     var end = Offset.zero
     private var recentBatches = RecentBatches()
@@ -77,11 +79,11 @@ package struct DelayLogState: Sendable {
 
     private mutating func record(_ delayHeader: DelayedBatchHeader, of target: DelayTarget, header: BatchHeader) {
         recentBatches.add(delayHeader, for: target)
-        var chunk = Chunk(
+        var chunk = DelayIndexChunk(
             lowest: DueKey(due: delayHeader.dueRange.lowerBound, offset: header.baseOffset.rawValue),
             highest: DueKey(due: delayHeader.dueRange.upperBound, offset: header.lastOffset.rawValue),
             byteCount: header.byteCount)
-        if let last = chunks.last, last.byteCount + header.byteCount <= Chunk.maxBytes {
+        if let last = chunks.last, last.byteCount + header.byteCount <= DelayIndexChunk.maxBytes {
             chunks.removeLast()
             chunk.lowest = DueKey(due: min(chunk.lowest.due, last.lowest.due), offset: last.lowest.offset)
             chunk.highest.due = max(chunk.highest.due, last.highest.due)
@@ -92,7 +94,7 @@ package struct DelayLogState: Sendable {
 
     /// Applies control records and returns the batch to append for them.
     package mutating func write(_ controlRecords: [DelayControlRecord], at time: Timestamp) -> RecordBatch {
-        let batch = DelayLogBatch.of(controlRecords, at: end, time: time)
+        let batch = DelayLogBatch.encode(controlRecords, at: end, time: time)
         replay(controlRecords, of: batch.header)
         return batch
     }
@@ -102,13 +104,13 @@ package struct DelayLogState: Sendable {
     /// Returns the log batch to append, or nil for a duplicate. Starts a window only if `isDueSoon`.
     package mutating func add(_ delayedBatch: DelayedBatch, isDueSoon: Bool) -> RecordBatch? {
         guard !recentBatches.contains(delayedBatch) else { return nil }
-        let batch = DelayLogBatch.of(
+        let batch = DelayLogBatch.encode(
             delayedBatch, at: end,
-            floor: max(delayedBatch.day.start.milliseconds, targets[delayedBatch.target]?.cursor.due ?? 0))
+            minDueTime: max(delayedBatch.day.start.milliseconds, targets[delayedBatch.target]?.cursor.due ?? 0))
         let isFirst = targets[delayedBatch.target]?.pendingCount ?? 0 == 0
         replay(DelayLogBatch.controlRecords(in: batch.bytes), of: batch.header)
         guard var target = targets.removeValue(forKey: delayedBatch.target) else { return batch }
-        if isDueSoon, isFirst, target.arrivals == nil { target.window = DueWindow(capacity: budget) }
+        if isDueSoon, isFirst, target.arrivals == nil { target.window = DueWindow(capacity: windowBudget) }
         DelayLogBatch.forEachEntry(of: batch) { entry, _ in
             if entry.key <= target.window.horizon { target.window.offer(entry) } else { target.arrivals?.offer(entry) }
         }
@@ -118,7 +120,7 @@ package struct DelayLogState: Sendable {
 
     /// Trims each window to its share of the budget if together they far exceed it.
     package mutating func limitWindows() {
-        guard targets.values.reduce(0, { $0 + $1.window.count }) > 3 * budget + 32 * targets.count else { return }
+        guard targets.values.reduce(0, { $0 + $1.window.count }) > 3 * windowBudget + 32 * targets.count else { return }
         let total = pendingCount
         for (id, count) in targets.mapValues(\.pendingCount) {
             let capacity = share(of: count, in: total)
@@ -127,7 +129,7 @@ package struct DelayLogState: Sendable {
         }
     }
 
-    private func share(of count: Int, in total: Int) -> Int { max(16, budget * count / max(1, total)) }
+    private func share(of count: Int, in total: Int) -> Int { max(16, windowBudget * count / max(1, total)) }
 
     // MARK: Releases
 
@@ -175,16 +177,16 @@ package struct DelayLogState: Sendable {
 
     /// Returns queries to refill the windows that have run low. `finishSearch` must follow.
     package mutating func beginSearch() -> [DelayTarget: DueRecordQuery] {
-        let open = targets.filter {
+        let depleted = targets.filter {
             !$1.window.isComplete && $1.pendingCount > 0 && $1.window.count <= $1.window.capacity / 2
         }
         .mapValues { (waiting: $0.pendingCount, known: $0.window.count) }
-        guard !open.isEmpty else { return [:] }
-        let free = max(0, budget - targets.values.reduce(0) { $0 + $1.window.count } / 2)
+        guard !depleted.isEmpty else { return [:] }
+        let free = max(0, windowBudget - targets.values.reduce(0) { $0 + $1.window.count } / 2)
         let total = pendingCount
         var queries: [DelayTarget: DueRecordQuery] = [:]
-        for (id, counts) in open {
-            let capacity = max(share(of: counts.waiting, in: total), free / open.count)
+        for (id, counts) in depleted {
+            let capacity = max(share(of: counts.waiting, in: total), free / depleted.count)
             targets[id]?.window.capacity = max(capacity, 2 * counts.known)
             targets[id]?.arrivals = DueWindow(capacity: capacity)
             queries[id] = targets[id].map {
@@ -200,7 +202,7 @@ package struct DelayLogState: Sendable {
             // Discard the result if the window was trimmed meanwhile, because there would be a gap before it.
             if let arrivals = target.arrivals.take(), target.window.horizon == result.after {
                 target.window.extend(by: [result.found, arrivals], without: target.cancelled.contains)
-                // A repair may have removed records.
+                // A log repair may have removed records.
                 if target.window.isComplete { target.pendingCount = target.window.count }
             }
             targets[id] = target
@@ -237,7 +239,7 @@ extension TargetState {
 /// Remembers recent producers' last batches, to detect duplicates. A producer has at most five in flight.
 private struct RecentBatches: Sendable {
     private static let maxBatchesPerSender = 8
-    private static let maxGeneration = 10_000
+    private static let maxSendersPerGeneration = 10_000
 
     private struct Sender: Hashable {
         var target: DelayTarget
@@ -264,7 +266,7 @@ private struct RecentBatches: Sendable {
         guard delayHeader.producerId >= 0 else { return }
         let sender = Sender(target: target, producerId: delayHeader.producerId)
         let known = recent[sender] ?? previous[sender] ?? []
-        if recent.count >= RecentBatches.maxGeneration {
+        if recent.count >= RecentBatches.maxSendersPerGeneration {
             previous = recent
             recent = [:]
         }

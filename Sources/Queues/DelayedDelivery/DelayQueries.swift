@@ -70,7 +70,7 @@ extension LoopDelays {
             for (id, waiting) in log.counts where topic == nil || id == topic {
                 report.counts[id, default: 0] += waiting
             }
-            // The records of later days are due later.
+            // Logs are visited in day order, so once the list is full, later days cannot contribute.
             guard let topic, count > 0, report.rows.count < count || report.rows.last?.id.day == log.day else {
                 return next(report)
             }
@@ -98,7 +98,7 @@ extension LoopDelays {
     private typealias LogQuery = @Sendable (DelayLogLeader, DelayReport, @escaping (DelayReport?) -> Void) -> Void
 
     private func queryEachLog(completion: @escaping (DelayReport) -> Void, query: @escaping LogQuery) {
-        visitLogs(within: .seconds(25), else: DelayReport(), completion: completion) { logs, finish in
+        runOnQueueLoop(within: .seconds(25), else: DelayReport(), completion: completion) { logs, finish in
             var first = DelayReport()
             first.logTotal = logs.delays.context.view.image.topics.values.reduce(0) {
                 $0 + (TopicName.day(ofDelayed: $1.name) == nil ? 0 : $1.partitions.count)
@@ -130,7 +130,7 @@ extension LoopDelays {
 
 extension DelayLogLeader {
     /// Limits per request and per log, because canceled offsets stay in memory until the day is over.
-    private static let maxCancelled = (atOnce: 100_000, inAll: 1_000_000)
+    private static let maxCancelled = (perRequest: 100_000, total: 1_000_000)
 
     /// Pending records by topic ID, excluding deleted topics. AMQP exchanges are summed under the zero ID.
     var counts: [Uuid: Int] {
@@ -151,7 +151,7 @@ extension DelayLogLeader {
         let wanted = state.targets.filter { $0.key.id == topic && $0.value.pendingCount > 0 }
             .mapValues { DueRecordQuery($0, after: $0.cursor, count: $0.pendingCount, capacity: count) }
         guard !wanted.isEmpty else { return completion([:]) }
-        read(DueRecordSearch(wanted, in: state, filter: filter)) { completion($0?.queries) }
+        runScan(DueRecordSearch(wanted, in: state, filter: filter)) { completion($0?.queries) }
     }
 
     fileprivate func rows(
@@ -164,9 +164,9 @@ extension DelayLogLeader {
             }
             let first = all.sorted { $0.entry.key < $1.entry.key }.prefix(count)
             guard !first.isEmpty else { return completion([]) }
-            read(RecordPreviewScan(entries: first.map(\.entry))) { [self] sampling in
-                guard let sampling else { return completion(nil) }
-                let rows = zip(first, sampling.parts).map { found, parts in
+            runScan(RecordPreviewScan(entries: first.map(\.entry))) { [self] previews in
+                guard let previews else { return completion(nil) }
+                let rows = zip(first, previews.previews).map { found, parts in
                     DelayReport.Row(
                         id: DelayId(in: self, at: found.entry.key.offset),
                         due: Timestamp(milliseconds: found.entry.key.due),
@@ -193,13 +193,13 @@ extension DelayLogLeader {
                 return targets.keys.sorted().map { DelayControlRecord($0, content: .cancelAll) }
             }
         }
-        find(in: topic, filter: filter, count: DelayLogLeader.maxCancelled.atOnce) { [self] found in
+        find(in: topic, filter: filter, count: DelayLogLeader.maxCancelled.perRequest) { [self] found in
             guard let found else { return completion(nil) }
             write { [self] in
                 var capacity = min(
-                    DelayLogLeader.maxCancelled.atOnce, DelayLogLeader.maxCancelled.inAll - state.cancelledCount)
+                    DelayLogLeader.maxCancelled.perRequest, DelayLogLeader.maxCancelled.total - state.cancelledCount)
                 return found.sorted { $0.key < $1.key }.compactMap { target, wanted in
-                    // Some may be released by now.
+                    // Some of the records may have been released since the search.
                     let offsets = state.pendingOffsets(wanted.found.entries, of: target)
                     if offsets.count > capacity || !wanted.found.isComplete {
                         problem =

@@ -53,7 +53,7 @@ package struct DueWindow: Sendable {
     package var count: Int { heap.count }
     var first: DueEntry? { heap.min }
     var entries: [DueEntry] { heap.elements }
-    /// Whether no entry was left out.
+    /// Whether the window holds every pending entry, with none beyond its horizon.
     var isComplete: Bool { horizon == .last }
 
     package mutating func offer(_ entry: DueEntry) {
@@ -68,8 +68,8 @@ package struct DueWindow: Sendable {
         if heap.count == 0 { heap = Heap() }
     }
 
-    mutating func removeAll(where isGone: (DueEntry) -> Bool) {
-        heap = Heap(entries.filter { !isGone($0) }.sorted())
+    mutating func removeAll(where shouldRemove: (DueEntry) -> Bool) {
+        heap = Heap(entries.filter { !shouldRemove($0) }.sorted())
     }
 
     /// Keeps the first `capacity` entries. They are in order afterwards.
@@ -80,11 +80,13 @@ package struct DueWindow: Sendable {
     }
 
     /// Advances the horizon using `parts`, which together must have been offered every entry beyond it.
-    mutating func extend(by parts: [DueWindow], without isGone: (DueEntry) -> Bool) {
+    mutating func extend(by parts: [DueWindow], without shouldRemove: (DueEntry) -> Bool) {
         let before = horizon
         let next = parts.map(\.horizon).min() ?? horizon
         guard next > before else { return }
         horizon = next
-        for part in parts { for entry in part.entries where entry.key > before && !isGone(entry) { offer(entry) } }
+        for part in parts {
+            for entry in part.entries where entry.key > before && !shouldRemove(entry) { offer(entry) }
+        }
     }
 }

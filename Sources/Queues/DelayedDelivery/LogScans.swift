@@ -40,7 +40,7 @@ package struct DueRecordQuery: Sendable {
         found = DueWindow(capacity: capacity)
     }
 
-    fileprivate func needs(_ chunk: Chunk) -> Bool { remaining > 0 && chunk.lowest <= found.horizon }
+    fileprivate func needs(_ chunk: DelayIndexChunk) -> Bool { remaining > 0 && chunk.lowest <= found.horizon }
 }
 
 /// Selects pending records to list or cancel.
@@ -54,7 +54,7 @@ package enum DelayFilter: Sendable, Equatable {
 struct DueRecordSearch: LogScan {
     private(set) var queries: [DelayTarget: DueRecordQuery]
     private let filter: DelayFilter
-    private var chunks: [Chunk]
+    private var chunks: [DelayIndexChunk]
     private var isSorted = false
 
     init(_ queries: [DelayTarget: DueRecordQuery], in state: DelayLogState, filter: DelayFilter = .all) {
@@ -93,7 +93,7 @@ struct DueRecordSearch: LogScan {
             var query = queries.removeValue(forKey: controlRecord.target)
         else { return }
         defer { queries[controlRecord.target] = query }
-        let batch = try logged.checked(head)
+        let batch = try logged.readVerified(head)
         let filter = filter
         DelayLogBatch.forEachEntry(of: batch) { entry, record in
             guard entry.key > query.after, !query.cancelled.contains(entry) else { return }
@@ -111,7 +111,7 @@ struct DueRecordSearch: LogScan {
 struct ReleaseBatchReader: LogScan {
     private let release: Release
     private let time: Timestamp
-    /// Nil if a repair has removed all the records.
+    /// Nil if a log repair has removed all the records.
     private(set) var batch: RecordBatch?
 
     init(_ release: Release, at time: Timestamp) {
@@ -139,32 +139,32 @@ struct RecordPreviewScan: LogScan {
     private static let maxPreviewBytes = 200
 
     let entries: [DueEntry]
-    private(set) var parts: [(key: ByteSlice?, value: ByteSlice?)] = []
+    private(set) var previews: [(key: ByteSlice?, value: ByteSlice?)] = []
 
     mutating func advance(in log: PartitionLog) throws(LogReadError) -> Bool {
         var cachedBatch: LoggedBatch?
         var byteCount = 0
-        for entry in entries[parts.count...] where byteCount < PartitionLog.scanStepBytes {
+        for entry in entries[previews.count...] where byteCount < PartitionLog.scanStepBytes {
             let bytes =
                 try log.read(
                     RecordSpan(offset: entry.key.offset, position: entry.position, size: entry.size),
                     cachedBatch: &cachedBatch) ?? .empty
             var records = RawRecords(bytes, from: 0)
             let found = records.next()?.keyAndValue(in: bytes)
-            func start(_ part: ByteSlice?) -> ByteSlice? {
+            func preview(_ part: ByteSlice?) -> ByteSlice? {
                 part.map { ByteSlice($0.prefix(RecordPreviewScan.maxPreviewBytes).array) }
             }
-            parts.append((start(found?.key), start(found?.value)))
+            previews.append((preview(found?.key), preview(found?.value)))
             byteCount += bytes.count
         }
-        return parts.count == entries.count
+        return previews.count == entries.count
     }
 }
 
 extension PartitionLog {
     fileprivate static let scanStepBytes = 2 << 20
 
-    /// The first batches of `range`; none at its end.
+    /// Returns one scan step's batches from the start of `range`, or none if it is exhausted.
     fileprivate func nextBatches(of range: Range<Offset>) throws(LogReadError) -> [LoggedBatch] {
         guard !range.isEmpty else { return [] }
         return try batches(
@@ -196,17 +196,18 @@ extension LoggedBatch {
         }
     }
 
-    /// Returns the control records and the batch's first bytes. Of a delayed batch, only those bytes are read.
+    /// Returns the control records and the batch's first bytes. For a delayed batch, only those bytes are read.
     fileprivate func controlRecords() throws(LogReadError) -> (records: [DelayControlRecord], head: ByteSlice) {
         let head = try bytes(0..<2048)
         let controlRecords = DelayLogBatch.controlRecords(in: head)
         if head.count == header.byteCount { return (controlRecords, head) }
         if case .delayHeader = controlRecords.first?.content { return (controlRecords, head) }
-        return (DelayLogBatch.controlRecords(in: try checked(head).bytes), head)
+        return (DelayLogBatch.controlRecords(in: try readVerified(head).bytes), head)
     }
 
-    /// Verifies the checksum, because the new one on released records would hide corruption.
-    fileprivate func checked(_ head: ByteSlice) throws(LogReadError) -> RecordBatch {
+    /// Reads the whole batch and verifies its checksum. Released records get a new checksum, which would hide
+    /// corruption.
+    fileprivate func readVerified(_ head: ByteSlice) throws(LogReadError) -> RecordBatch {
         guard let batch = RecordBatch(head.count == header.byteCount ? head : try bytes(0..<header.byteCount)),
             batch.hasValidChecksum
         else {

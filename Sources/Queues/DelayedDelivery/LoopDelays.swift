@@ -35,7 +35,7 @@ package final class LoopDelays {
     private(set) var logs: DelayLogLeaders?
     var releasedCount = 0
     /// Days whose topic creation is in progress.
-    private var creating: Set<DueDay> = []
+    private var daysBeingCreated: Set<DueDay> = []
     private(set) var isClosed = false
 
     package init(_ context: LoopContext, among loops: PerLoop<LoopDelays>) {
@@ -105,7 +105,7 @@ package final class LoopDelays {
     }
 
     private func createTopic(_ day: DueDay) {
-        guard creating.insert(day).inserted else { return }
+        guard daysBeingCreated.insert(day).inserted else { return }
         let request = CoordinatorTopic.delayed(day.topic).makeCreateRequest(
             context.node.configuration, brokers: context.view.image.brokers.count)
         context.node.sendToController(request, timeout: .seconds(10), on: context.loop) { [self] result in
@@ -117,11 +117,13 @@ package final class LoopDelays {
                     fields: [("topic", day.topic), ("reason", topic.errorMessage ?? topic.errorCode.message)],
                     atMostEvery: .seconds(10))
             }
-            _ = context.loop.schedule(at: context.loop.now + .milliseconds(500)) { [self] in creating.remove(day) }
+            _ = context.loop.schedule(at: context.loop.now + .milliseconds(500)) { [self] in
+                daysBeingCreated.remove(day)
+            }
         }
     }
 
-    /// One attempt to append due records to their target. Those of a deleted target count as done.
+    /// Makes one attempt to append due records to their target. Reports success if the target has been deleted.
     package func release(
         _ batch: RecordBatch, to target: DelayTarget, metadataOffset: Offset, completion: @escaping (DelayReply) -> Void
     ) {
@@ -150,12 +152,12 @@ package final class LoopDelays {
         }
     }
 
-    // MARK: Responding
+    // MARK: Handling requests
 
     package func receive(_ request: DelayRequest, within timeout: Duration, completion: @escaping (DelayReply) -> Void)
     {
         guard request.kind != .release else { return append(request, completion: completion) }
-        visitLogs(within: timeout, else: .unknown, completion: completion) { logs, reply in
+        runOnQueueLoop(within: timeout, else: .unknown, completion: completion) { logs, reply in
             guard request.kind == .store else {
                 return reply(logs[request.target]?.isRetired ?? false ? .done : .retry)
             }
@@ -187,7 +189,7 @@ package final class LoopDelays {
     }
 
     /// Runs `body` on the queue loop and calls back once on this loop, with its result or with `fallback` on timeout.
-    func visitLogs<Value: Sendable>(
+    func runOnQueueLoop<Value: Sendable>(
         within timeout: Duration, else fallback: Value, completion: @escaping (Value) -> Void,
         body: @escaping @Sendable (DelayLogLeaders, @escaping (Value) -> Void) -> Void
     ) {

@@ -19,10 +19,10 @@ final class ReleaseScheduler {
     private static let maxCount = 10_000
     private static let maxBytes = 1 << 20
     /// Releases per log write.
-    private static let perWrite = 64
+    private static let maxReleasesPerWrite = 64
     private static let maxInFlightBytes = 16 << 20
     /// Clocks that differ by more than this many milliseconds are considered to disagree.
-    private static let maxSkew: Int64 = 60_000
+    private static let maxSkewMs: Int64 = 60_000
 
     /// The owner. Pending closures hold their own strong references to it.
     private unowned let log: DelayLogLeader
@@ -33,9 +33,9 @@ final class ReleaseScheduler {
     private var arrived: Set<DelayTarget> = []
     private var arrivedSince = Instant.distantFuture
     private var isFetchingProducerId = false
-    /// Targets that use the wall clock while the guarded clock is ignoring a jump, because all their senders agreed
-    /// with the wall clock.
-    private var byWallClock: Set<DelayTarget> = []
+    /// Targets that use the wall clock because all their producers agreed with it. Other targets use the guarded clock
+    /// (`LoopDelays.time`), which ignores wall-clock jumps.
+    private var wallClockTargets: Set<DelayTarget> = []
 
     init(_ log: DelayLogLeader) { self.log = log }
 
@@ -51,29 +51,29 @@ final class ReleaseScheduler {
     /// guarded clock to catch up.
     func chooseClock(for delayedBatch: DelayedBatch) {
         let wall = context.node.wallClock.milliseconds
-        guard abs(wall - max(0, delayedBatch.sentAt.milliseconds)) <= ReleaseScheduler.maxSkew else {
-            _ = byWallClock.remove(delayedBatch.target)
+        guard abs(wall - max(0, delayedBatch.sentAt.milliseconds)) <= ReleaseScheduler.maxSkewMs else {
+            _ = wallClockTargets.remove(delayedBatch.target)
             return
         }
-        let isGuardedClockBehind = wall - log.delays.time.milliseconds > ReleaseScheduler.maxSkew
+        let isGuardedClockBehind = wall - log.delays.time.milliseconds > ReleaseScheduler.maxSkewMs
         if isGuardedClockBehind, log.state.targets[delayedBatch.target]?.pendingCount ?? 0 == 0 {
-            byWallClock.insert(delayedBatch.target)
+            wallClockTargets.insert(delayedBatch.target)
         }
     }
 
-    // MARK: Deciding
+    // MARK: Planning releases
 
     /// Returns the control records for the next write and the targets they release. `hasWrite` is true if a write
     /// happens anyway.
-    func decide(hasWrite: Bool) -> (records: [DelayControlRecord], released: [DelayTarget]) {
+    func planReleases(hasWrite: Bool) -> (records: [DelayControlRecord], released: [DelayTarget]) {
         let guarded = log.delays.time
         let wall = context.node.wallClock
-        if wall.milliseconds - guarded.milliseconds <= ReleaseScheduler.maxSkew { byWallClock = [] }
+        if wall.milliseconds - guarded.milliseconds <= ReleaseScheduler.maxSkewMs { wallClockTargets = [] }
         var due = [(first: DueKey, target: DelayTarget, now: Timestamp)]()
         var wait = Int64.max
         for (id, target) in log.state.targets where target.release == nil {
             guard let first = target.window.first?.key else { continue }
-            let now = byWallClock.contains(id) ? wall : guarded
+            let now = wallClockTargets.contains(id) ? wall : guarded
             if first.due <= now.milliseconds {
                 due.append((first, id, now))
             } else {
@@ -83,7 +83,7 @@ final class ReleaseScheduler {
         // Cap the delay, because the wall clock may jump.
         if wait < .max { log.wake(after: .milliseconds(min(wait, 5000))) }
         var controlRecords: [DelayControlRecord] = []
-        for (_, id, now) in due.sorted(by: { $0.first < $1.first }).prefix(ReleaseScheduler.perWrite) {
+        for (_, id, now) in due.sorted(by: { $0.first < $1.first }).prefix(ReleaseScheduler.maxReleasesPerWrite) {
             if log.state.targets[id]?.producerId == -1 { fetchProducerId(for: id) }
             let (maxCount, maxBytes) = limits(of: id)
             guard let release = log.state.nextRelease(of: id, now: now, maxCount: maxCount, maxBytes: maxBytes) else {
@@ -128,7 +128,7 @@ final class ReleaseScheduler {
 
     // MARK: Sending
 
-    /// The log has committed the releases of these targets.
+    /// Sends these targets' releases, which the delay log must have committed.
     func send(_ targets: [DelayTarget]) {
         ready.append(contentsOf: targets.map { ($0, Backoff(from: .milliseconds(20), to: .milliseconds(500))) })
         sendReady()
@@ -150,7 +150,7 @@ final class ReleaseScheduler {
                 }
                 sendReady()
             }
-            log.read(
+            log.runScan(
                 ReleaseBatchReader(release, at: max(context.node.wallClock, Timestamp(milliseconds: release.last.due)))
             ) {
                 [log] reader in

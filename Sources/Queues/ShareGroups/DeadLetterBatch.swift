@@ -22,7 +22,7 @@ struct DeadLetterBatch: Sendable {
     let deliveryCount: Int16
     let cause: DeadLetterCause
     let copiesRecords: Bool
-    let isCommittedOnly: Bool
+    let isReadCommitted: Bool
     let maxBytes: Int
     let time: Timestamp
 
@@ -59,14 +59,14 @@ struct DeadLetterBatch: Sendable {
         var omitted: Int64?
         var count = 0
         // An offset that was never delivered may be a transaction marker or an aborted record.
-        let mayBeNoRecord = deliveryCount == 0
+        let mayLackRecord = deliveryCount == 0
         var last = range.lowerBound
         var next = range.lowerBound
         var contents: [Int64: Content] = [:]
         var readEnd = range.lowerBound
         while next <= range.upperBound {
-            if copiesRecords || mayBeNoRecord, next >= readEnd { (contents, readEnd) = try read(from: next) }
-            guard contents[next] != nil || !mayBeNoRecord else {
+            if copiesRecords || mayLackRecord, next >= readEnd { (contents, readEnd) = try read(from: next) }
+            guard contents[next] != nil || !mayLackRecord else {
                 last = next
                 next += 1
                 continue
@@ -111,7 +111,7 @@ struct DeadLetterBatch: Sendable {
         }
         var contents: [Int64: Content] = [:]
         let end = batches.last?.header.nextOffset ?? Offset(offset + 1)
-        let mayBeAborted = isCommittedOnly && batches.contains(where: \.header.isTransactional)
+        let mayBeAborted = isReadCommitted && batches.contains(where: \.header.isTransactional)
         let aborted = mayBeAborted ? try log.abortedTransactions(in: Offset(offset)..<end) : []
         for batch in batches where !batch.isSkipped(by: aborted) {
             let content: RecordBatch

@@ -24,7 +24,7 @@ final class DeadLetterWriter {
 
     /// Owns this writer. Pending callbacks capture it strongly, to keep it alive.
     private unowned let partition: SharePartitionLeader
-    /// An attempt, or the delay after it, is in progress.
+    /// Whether a write or its retry backoff is in progress.
     private var isBusy = false
     private var backoff = Backoff(from: .seconds(1), to: .seconds(30))
     /// Records per request, reduced after MESSAGE_TOO_LARGE. Always between 1 and `maxCount`.
@@ -56,7 +56,7 @@ final class DeadLetterWriter {
         let batch = DeadLetterBatch(
             log: partition.replica.log, range: next.range, topic: source, partition: partition.key.partition,
             groupId: partition.group.id, deliveryCount: next.deliveryCount, cause: next.cause,
-            copiesRecords: settings.copiesRecords, isCommittedOnly: settings.isCommittedOnly,
+            copiesRecords: settings.copiesRecords, isReadCommitted: settings.isReadCommitted,
             maxBytes: destination.topic.configuration.maxMessageBytes, time: context.node.wallClock)
         partition.runOnPool(batch.encoded) { encoded in
             switch encoded {
@@ -81,7 +81,7 @@ final class DeadLetterWriter {
             atMostEvery: .seconds(30))
     }
 
-    /// Archives the pending records unwritten, because the group no longer has a dead-letter topic.
+    /// Archives the pending records without dead-lettering them, because the group no longer has a dead-letter topic.
     private func archiveAll() {
         problem = nil
         var effects = SharePartition.Effects()
@@ -104,7 +104,7 @@ final class DeadLetterWriter {
             return nil
         }
         guard let topic = context.view.topic(name) else {
-            create(name)
+            createTopic(name)
             return nil
         }
         guard
@@ -123,7 +123,7 @@ final class DeadLetterWriter {
         return Destination(topic: topic, partition: index, leader: leader)
     }
 
-    private func create(_ name: String) {
+    private func createTopic(_ name: String) {
         guard context.replicas.setting(BrokerKeys.errorsDeadletterqueueAutoCreateTopicsEnable) else {
             return retry(
                 "there is no topic \(name): create it, or set errors.deadletterqueue.auto.create.topics.enable to true")

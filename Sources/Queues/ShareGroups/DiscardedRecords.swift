@@ -24,7 +24,7 @@ struct DiscardedRecords {
     private static let maxEntries = 100
     private static let maxOffsets = 5
     /// How long cluster health reports records that exceeded their delivery limit.
-    private static let problemTime = Duration.seconds(3600)
+    private static let reportDuration = Duration.seconds(3600)
 
     private var groups: [String: [Entry]] = [:]
     /// Totals since the node started.
@@ -32,20 +32,20 @@ struct DiscardedRecords {
 
     mutating func record(_ records: SharePartition.DiscardedRange, of partition: SharePartitionLeader) {
         let id = partition.group.id
-        let place = partition.replica.id
+        let topicPartition = partition.replica.id
         counts[records.cause, default: 0] += records.range.count
         if records.cause == .tooManyDeliveries {
             partition.context.logger.warning(
                 "share",
                 message:
                     "gave up records after their last delivery, and the group keeps no dead letters: set its \(DeadLetterWriter.topicSetting)",
-                fields: [("group", id), ("partition", "\(place)"), ("offsets", "\(records.range)")],
+                fields: [("group", id), ("partition", "\(topicPartition)"), ("offsets", "\(records.range)")],
                 atMostEvery: .seconds(10))
         }
-        if groups[id] == nil, groups.count >= DiscardedRecords.maxGroups { forgetOldest() }
+        if groups[id] == nil, groups.count >= DiscardedRecords.maxGroups { evictOldest() }
         var entries = groups.removeValue(forKey: id) ?? []
-        let existing = entries.firstIndex { $0.partition == place && $0.cause == records.cause }
-        var entry = existing.map { entries.remove(at: $0) } ?? Entry(partition: place, cause: records.cause)
+        let existing = entries.firstIndex { $0.partition == topicPartition && $0.cause == records.cause }
+        var entry = existing.map { entries.remove(at: $0) } ?? Entry(partition: topicPartition, cause: records.cause)
         entry.count += records.range.count
         entry.offsets = (entry.offsets + records.range.suffix(DiscardedRecords.maxOffsets)).suffix(
             DiscardedRecords.maxOffsets)
@@ -54,8 +54,8 @@ struct DiscardedRecords {
         groups[id] = entries.suffix(DiscardedRecords.maxEntries - 1) + [entry]
     }
 
-    /// Forgets the tenth of the groups whose last loss is oldest.
-    private mutating func forgetOldest() {
+    /// Evicts the 10% of groups that least recently discarded a record.
+    private mutating func evictOldest() {
         let order = groups.map { ($0.value.last?.time ?? .none, $0.key) }.sorted { $0 < $1 }
         for (_, id) in order.prefix(DiscardedRecords.maxGroups / 10) { groups[id] = nil }
     }
@@ -74,7 +74,7 @@ struct DiscardedRecords {
     /// Counts the records over their delivery limit, for groups that discarded one recently.
     func failures(at now: Instant) -> [(group: String, topic: String, count: Int)] {
         groups.flatMap { id, entries in
-            entries.filter { $0.cause == .tooManyDeliveries && now < $0.time + DiscardedRecords.problemTime }
+            entries.filter { $0.cause == .tooManyDeliveries && now < $0.time + DiscardedRecords.reportDuration }
                 .map { (id, $0.partition.topic, $0.count) }
         }
     }

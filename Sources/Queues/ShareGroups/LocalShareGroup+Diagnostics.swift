@@ -27,7 +27,8 @@ extension LocalShareGroup {
             let name = "\(partition.replica.id)"
             let counts = window.counts
             let numbers: [Int64] = [
-                window.startOffset, window.endOffset - Int64(counts.fresh), partition.replica.highWatermark.rawValue,
+                window.startOffset, window.endOffset - Int64(counts.undelivered),
+                partition.replica.highWatermark.rawValue,
                 Int64(counts.acquired),
                 Int64(counts.available), Int64(counts.delayed), Int64(counts.archiving), Int64(counts.complete),
             ]
@@ -40,7 +41,7 @@ extension LocalShareGroup {
                 ]
                 entries.append(("oldest.\(name)", DiagnosticRpc.row(parts)))
             }
-            if settings.hasSingleActive, let member = partition.members.active.flatMap(sessions.member) {
+            if settings.hasSingleActiveConsumer, let member = partition.members.active.flatMap(sessions.member) {
                 entries.append(("active.\(name)", member))
             }
             if let problem = partition.deadLetters.problem { entries.append(("problem.\(name)", problem)) }
@@ -54,7 +55,7 @@ extension SharePartitionLeader {
     /// Why new records in the log are not being delivered; nil if they are.
     fileprivate var stallReason: String? {
         guard case .active = state, window.endOffset < readableEnd.rawValue, window.capacity == 0,
-            window.counts.fresh == 0
+            window.counts.undelivered == 0
         else {
             return nil
         }
@@ -65,7 +66,7 @@ extension SharePartitionLeader {
                 + " in the partition (max.message.bytes of __share_group_state)"
         }
         let maxDelayed = min(settings.maxDelayed, settings.maxUnfinished - settings.maxInFlight)
-        let delayed = settings.retry.freesWindow ? " and \(maxDelayed) delayed ones" : ""
+        let delayed = settings.retry.exemptsDelayedRecords ? " and \(maxDelayed) delayed ones" : ""
         return
             "new records wait, since the group has reached its limit of \(settings.maxInFlight) unfinished records\(delayed)"
             + " in the partition (share.partition.max.record.locks)"

@@ -18,7 +18,7 @@ final class LocalShareGroup {
     unowned let localGroups: LocalShareGroups
     private(set) var settings: ShareDeliverySettings
     var sessions = ShareSessions() {
-        didSet { countSessions() }
+        didSet { updateSessionCount() }
     }
     /// This group's contribution to the node's session count.
     private var countedSessions = 0
@@ -82,9 +82,9 @@ final class LocalShareGroup {
         partition.close()
         partitions[partition.key] = nil
         localGroups.updateCount(id, topicId: partition.key.topicId, change: -1)
-        localGroups.preloader.handleEnd(of: partition, hasFailed: hasFailed)
+        localGroups.preloader.handleUnload(of: partition, hasFailed: hasFailed)
         serveParked()
-        endIfEmpty()
+        removeIfEmpty()
     }
 
     // MARK: Sessions
@@ -92,27 +92,27 @@ final class LocalShareGroup {
     /// Opens, advances or closes the request's session, and applies its acknowledgements. `acknowledged` runs when all
     /// are stored or rejected, possibly synchronously.
     func apply(
-        _ request: ShareRequest, demand: ShareFetchParameters,
+        _ request: ShareRequest, parameters: ShareFetchParameters,
         acknowledged: @escaping ([(key: TopicIdPartition, ShareResult)]) -> Void
     )
         throws(ShareSessionError) -> ShareSession
     {
-        let session = try session(for: request, demand: demand)
+        let session = try session(for: request, parameters: parameters)
         acknowledge(request.acknowledgements, client: request.client, completion: acknowledged)
         if request.closesSession, let freed = try? sessions.close(request.client.memberId) { release(freed) }
         return session
     }
 
-    private func session(for request: ShareRequest, demand: ShareFetchParameters) throws(ShareSessionError)
+    private func session(for request: ShareRequest, parameters: ShareFetchParameters) throws(ShareSessionError)
         -> ShareSession
     {
         let member = request.client.memberId
-        if request.opensSession { return open(request.client, named: demand.added) }
+        if request.opensSession { return open(request.client, requestedPartitions: parameters.added) }
         guard request.closesSession else {
             let session = try sessions.advance(
-                member, epoch: request.epoch, adding: demand.added, removing: demand.removed)
-            for key in demand.removed { partitions[key]?.members.remove(session.holder) }
-            if !demand.removed.isEmpty { serveParked() }
+                member, epoch: request.epoch, adding: parameters.added, removing: parameters.removed)
+            for key in parameters.removed { partitions[key]?.members.remove(session.holder) }
+            if !parameters.removed.isEmpty { serveParked() }
             return session
         }
         guard let session = sessions[member] else { throw ShareSessionError(code: .shareSessionNotFound) }
@@ -121,12 +121,12 @@ final class LocalShareGroup {
 
     /// Opens a session. The group may have been empty and had its offsets reset, so a new member makes each loaded
     /// share partition verify its stored state.
-    private func open(_ client: ShareClient, named: [TopicIdPartition]) -> ShareSession {
+    private func open(_ client: ShareClient, requestedPartitions: [TopicIdPartition]) -> ShareSession {
         if sessions[client.memberId] == nil { for key in partitions.keys.sorted() { partitions[key]?.verify() } }
-        return sessions.open(client.memberId, partitions: named, connection: client.connection)
+        return sessions.open(client.memberId, partitions: requestedPartitions, connection: client.connection)
     }
 
-    private func countSessions() {
+    private func updateSessionCount() {
         guard sessions.count != countedSessions else { return }
         localGroups.loops.sessionCount.add(sessions.count - countedSessions, ordering: .relaxed)
         countedSessions = sessions.count
@@ -148,7 +148,7 @@ final class LocalShareGroup {
             for holder in holders { partition.release(holder) }
             removeIfUnused(partition)
         }
-        endIfEmpty()
+        removeIfEmpty()
     }
 
     /// Unloads a share partition that has no members, timers or pending dead letters.
@@ -156,7 +156,9 @@ final class LocalShareGroup {
         if sessions.isEmpty, parked.isEmpty, partition.mayUnload() { remove(partition) }
     }
 
-    private func endIfEmpty() { if sessions.isEmpty, parked.isEmpty, partitions.isEmpty { localGroups.remove(self) } }
+    private func removeIfEmpty() {
+        if sessions.isEmpty, parked.isEmpty, partitions.isEmpty { localGroups.remove(self) }
+    }
 
     /// Checks whether a group without sessions has had its offsets reset.
     func verifyUnused() { if sessions.isEmpty { for key in partitions.keys.sorted() { partitions[key]?.verify() } } }
@@ -169,9 +171,9 @@ final class LocalShareGroup {
         var outcome = ShareOutcome(.none)
         outcome.lockMilliseconds = settings.lockMilliseconds
         do throws(ShareSessionError) {
-            _ = try apply(request, demand: ShareFetchParameters()) { results in
+            _ = try apply(request, parameters: ShareFetchParameters()) { results in
                 outcome.parts = results.map {
-                    ShareOutcome.Part(key: $0, acknowledged: $1, leader: self.leader(of: $0, after: $1.code))
+                    ShareOutcome.Part(key: $0, acknowledged: $1, leader: self.leaderHint(of: $0, after: $1.code))
                 }
                 finish(outcome)
             }
@@ -182,7 +184,7 @@ final class LocalShareGroup {
 
     /// Returns the current leader as a hint for a leadership error. Never returns this node, which has just refused the
     /// request.
-    func leader(of key: TopicIdPartition, after code: ErrorCode) -> (id: NodeId, epoch: LeaderEpoch)? {
+    func leaderHint(of key: TopicIdPartition, after code: ErrorCode) -> (id: NodeId, epoch: LeaderEpoch)? {
         guard code == .notLeaderOrFollower || code == .fencedLeaderEpoch,
             let existing = context.view.topic(key.topicId)?.image.partitions[key.partition],
             existing.leader != context.node.nodeId
@@ -190,7 +192,7 @@ final class LocalShareGroup {
         return (existing.leader, existing.leaderEpoch)
     }
 
-    /// The results are in the order of the request.
+    /// Applies the acknowledgements and reports their results in request order.
     private func acknowledge(
         _ acknowledgements: [PartitionAcknowledgements], client: ShareClient,
         completion: @escaping ([(key: TopicIdPartition, ShareResult)]) -> Void
@@ -199,8 +201,8 @@ final class LocalShareGroup {
         let holders = sessions.holders(of: client.memberId)
         var results = [ShareResult?](repeating: nil, count: acknowledgements.count)
         var remaining = acknowledgements.count
-        for (index, wanted) in acknowledgements.enumerated() {
-            acknowledge(wanted, holders: holders, client: client) { result in
+        for (index, partitionAcks) in acknowledgements.enumerated() {
+            acknowledge(partitionAcks, holders: holders, client: client) { result in
                 assert(results[index] == nil, "an acknowledgement has one result")
                 results[index] = result
                 remaining -= 1
@@ -211,18 +213,20 @@ final class LocalShareGroup {
     }
 
     private func acknowledge(
-        _ wanted: PartitionAcknowledgements, holders: [Int32], client: ShareClient,
+        _ partitionAcks: PartitionAcknowledgements, holders: [Int32], client: ShareClient,
         completion: @escaping (ShareResult) -> Void
     ) {
-        guard let acknowledgements = wanted.list else { return completion(ShareResult(.invalidRequest)) }
-        guard let topic = context.view.topic(wanted.key.topicId) else {
+        guard let acknowledgements = partitionAcks.list else { return completion(ShareResult(.invalidRequest)) }
+        guard let topic = context.view.topic(partitionAcks.key.topicId) else {
             return completion(ShareResult(.unknownTopicId))
         }
         guard client.mayRead(topic.name, in: context.view) else {
             return completion(ShareResult(.topicAuthorizationFailed))
         }
         // This error makes the client refresh its metadata.
-        guard let partition = partitions[wanted.key] else { return completion(ShareResult(.unknownTopicOrPartition)) }
+        guard let partition = partitions[partitionAcks.key] else {
+            return completion(ShareResult(.unknownTopicOrPartition))
+        }
         partition.acknowledge(acknowledgements, by: holders, completion: completion)
     }
 

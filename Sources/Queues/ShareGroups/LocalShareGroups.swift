@@ -60,11 +60,11 @@ package final class LocalShareGroups {
     let loops: ShareLoops
     package let coordinators: ShareStateCoordinators
     /// The client for the share coordinators.
-    package let states: ShareStateClient
+    package let stateClient: ShareStateClient
     package let initializer: ShareStateInitializer
     private(set) var groups: [String: LocalShareGroup] = [:]
     /// The number of loaded share partitions, by topic and group.
-    private var windowCounts: [Uuid: [String: Int]] = [:]
+    private var loadedPartitionCounts: [Uuid: [String: Int]] = [:]
     private(set) lazy var preloader = SharePartitionPreloader(self)
     /// The AMQP engine; set only on the queue loop.
     package var queueFrontend: (any QueueFrontend)?
@@ -73,7 +73,7 @@ package final class LocalShareGroups {
     private(set) lazy var maxConfirmationAge = Duration.milliseconds(
         min(5000, context.node.configuration[BrokerKeys.brokerSessionTimeoutMs] * 2 / 3))
     var counters = ShareCounters()
-    var losses = DiscardedRecords()
+    var discardedRecords = DiscardedRecords()
     /// The size limit of a stored state; nil until the share state topic exists.
     private(set) var maxStateBytes: Int?
     private var hasView = false
@@ -86,8 +86,8 @@ package final class LocalShareGroups {
         self.context = context
         self.loops = loops
         coordinators = ShareStateCoordinators(context, among: loops.coordinators)
-        states = ShareStateClient(context, coordinators: coordinators)
-        initializer = ShareStateInitializer(groups: groupCoordinators, states: states, logger: context.logger)
+        stateClient = ShareStateClient(context, coordinators: coordinators)
+        initializer = ShareStateInitializer(groups: groupCoordinators, stateClient: stateClient, logger: context.logger)
         loops.groups.set(self, in: context.loop)
         context.onQueueChange = { [count = context.node.environment.loops.count] topicId in
             for owner in (0..<count).map({ loops.groups[$0] }) {
@@ -103,11 +103,11 @@ package final class LocalShareGroups {
 
     /// Handles ShareFetch, including its acknowledgements.
     package func fetch(
-        _ request: ShareRequest, demand: ShareFetchParameters, completion: @escaping (ShareOutcome) -> Void
+        _ request: ShareRequest, parameters: ShareFetchParameters, completion: @escaping (ShareOutcome) -> Void
     ) {
         runOnOwner(
             request.client.groupId,
-            work: { ShareFetchOperation.start(request, demand: demand, localGroups: $0, respondWith: $1) },
+            work: { ShareFetchOperation.start(request, parameters: parameters, localGroups: $0, respondWith: $1) },
             completion: completion)
     }
 
@@ -152,9 +152,9 @@ package final class LocalShareGroups {
             }, completion: completion)
     }
 
-    /// Makes the leader of a queue notice that its group was reset, by asking for an explanation. AMQP consumers stay
-    /// subscribed during a reset, so no new member triggers that check. If this request fails, the leader notices at
-    /// its next write.
+    /// Makes a queue's leader detect that its group was reset, by sending it a diagnostics request. AMQP consumers stay
+    /// subscribed during a reset, so no new member triggers that check. If the request fails, the leader detects the
+    /// reset at its next write.
     package func announceReset(of groupId: String, completion: @escaping () -> Void) {
         guard context.view.topic(groupId)?.configuration.queue.isQueue == true,
             let leader = context.peers.leader(of: TopicPartition(groupId, 0)),
@@ -173,7 +173,7 @@ package final class LocalShareGroups {
         let group = groups[groupId]
         guard group?.partitions.values.contains(where: \.isReading) ?? false, context.loop.now < deadline, !isDraining
         else {
-            return finish((group?.diagnostics ?? []) + losses.diagnostics(of: groupId))
+            return finish((group?.diagnostics ?? []) + discardedRecords.diagnostics(of: groupId))
         }
         _ = context.loop.schedule(at: context.loop.now + .milliseconds(5)) {
             self.explain(groupId, by: deadline, finish: finish)
@@ -185,8 +185,8 @@ package final class LocalShareGroups {
 
     private func owner(of groupId: String) -> Confined<LocalShareGroups> {
         let count = context.node.environment.loops.count
-        let isOfQueue = groupId.utf8.starts(with: "queue.".utf8) || groupId.utf8.starts(with: "queue-".utf8)
-        return loops.groups[isOfQueue ? count - 1 : Int(CoordinatorTopic.partition(of: groupId, count: count))]
+        let isQueueGroup = groupId.utf8.starts(with: "queue.".utf8) || groupId.utf8.starts(with: "queue-".utf8)
+        return loops.groups[isQueueGroup ? count - 1 : Int(CoordinatorTopic.partition(of: groupId, count: count))]
     }
 
     /// Runs `work` on the group's loop, and delivers its result on the calling loop.
@@ -196,8 +196,8 @@ package final class LocalShareGroups {
     ) {
         let owner = owner(of: groupId)
         guard !owner.confinement.isInside else { return work(self, completion) }
-        let back = Confined(completion, to: context.loop)
-        owner.confinement.post { work(owner.value) { value in back.confinement.post { back.value(value) } } }
+        let callback = Confined(completion, to: context.loop)
+        owner.confinement.post { work(owner.value) { value in callback.confinement.post { callback.value(value) } } }
     }
 
     // MARK: On the group's loop
@@ -215,9 +215,9 @@ package final class LocalShareGroups {
 
     /// Records that a group has loaded or unloaded a share partition.
     func updateCount(_ groupId: String, topicId: Uuid, change: Int) {
-        let updateCount = (windowCounts[topicId]?[groupId] ?? 0) + change
-        windowCounts[topicId, default: [:]][groupId] = updateCount > 0 ? updateCount : nil
-        if windowCounts[topicId]?.isEmpty ?? false { windowCounts[topicId] = nil }
+        let newCount = (loadedPartitionCounts[topicId]?[groupId] ?? 0) + change
+        loadedPartitionCounts[topicId, default: [:]][groupId] = newCount > 0 ? newCount : nil
+        if loadedPartitionCounts[topicId]?.isEmpty ?? false { loadedPartitionCounts[topicId] = nil }
     }
 
     /// Whether another session may open. The limit is node-wide, because one group can put all its members on one loop.
@@ -247,7 +247,7 @@ package final class LocalShareGroups {
     /// Applies new metadata to the affected groups and topics.
     package func updateView() {
         let view = context.view
-        let maxBytes = states.topic?.configuration.maxMessageBytes
+        let maxBytes = stateClient.topic?.configuration.maxMessageBytes
         let hasNewDefaults = view.changes.clusterSettingsChanged || maxBytes != maxStateBytes
         maxStateBytes = maxBytes
         for id in hasNewDefaults ? groups.keys.sorted() : view.changes.groups { groups[id]?.updateView() }
@@ -265,7 +265,7 @@ package final class LocalShareGroups {
     }
 
     private func updateTopic(_ id: Uuid) {
-        for groupId in windowCounts[id]?.keys.sorted() ?? [] { groups[groupId]?.updateView(topic: id) }
+        for groupId in loadedPartitionCounts[id]?.keys.sorted() ?? [] { groups[groupId]?.updateView(topic: id) }
         preloader.updateTopic(id)
     }
 

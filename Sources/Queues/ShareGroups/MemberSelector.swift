@@ -8,7 +8,7 @@ import Environment
 
 package struct MemberSelector: Sendable {
     /// A member that fetched within this time is expected to fetch again.
-    private static let maxPause = Duration.seconds(2)
+    private static let maxFetchInterval = Duration.seconds(2)
 
     /// The time of each holder's last fetch, or the deadline of its parked fetch.
     private var seenUntil: [Int32: Instant] = [:]
@@ -31,23 +31,24 @@ package struct MemberSelector: Sendable {
     }
 
     /// Whether another holder is fetching, or is still processing records.
-    package func hasOther(than holder: Int32, at now: Instant, holds: ([Int32]) -> Bool) -> Bool {
+    package func hasOther(than holder: Int32, at now: Instant, hasAcquiredRecords: ([Int32]) -> Bool) -> Bool {
         let others = seenUntil.filter { $0.key != holder }
-        return others.values.contains { now < $0 + MemberSelector.maxPause } || holds(Array(others.keys))
+        return others.values.contains { now < $0 + MemberSelector.maxFetchInterval }
+            || hasAcquiredRecords(Array(others.keys))
     }
 
     /// Activates the oldest holder if there is no active one, or it has been idle for `idleTimeout`. There is no
     /// failover while records are acquired, because they may be released and must then come first.
     package mutating func chooseActive(at now: Instant, idleTimeout: Duration, hasAcquired: Bool) {
         guard !hasAcquired, active.flatMap({ seenUntil[$0] }).map({ $0 + idleTimeout <= now }) ?? true else { return }
-        active = seenUntil.filter { now < $0.value + MemberSelector.maxPause }.keys.min()
+        active = seenUntil.filter { now < $0.value + MemberSelector.maxFetchInterval }.keys.min()
     }
 }
 
 extension SharePartitionLeader {
     /// Returns the part of `budget` that `holder` may use; nil for a standby consumer.
     func share(of holder: Int32, budget: ShareBudget) -> ShareBudget? {
-        guard !group.settings.hasSingleActive else {
+        guard !group.settings.hasSingleActiveConsumer else {
             let before = members.active
             members.chooseActive(
                 at: loop.now, idleTimeout: window.settings.lockDuration, hasAcquired: window.counts.acquired > 0)
@@ -63,9 +64,9 @@ extension SharePartitionLeader {
         return share.records < budget.records ? share : budget
     }
 
-    /// Returns `holder` if the records that it failed should go to other members.
+    /// Returns `holder` if records whose delivery to it failed should go to other members.
     func avoided(_ holder: Int32) -> Int32? {
-        guard window.counts.available > 0, !group.settings.hasSingleActive else { return nil }
+        guard window.counts.available > 0, !group.settings.hasSingleActiveConsumer else { return nil }
         return members.hasOther(than: holder, at: loop.now) { window.acquiredCount(by: $0) > 0 } ? holder : nil
     }
 }

@@ -1,4 +1,4 @@
-// The metrics of the share groups of one loop: counters, and the records of each group and topic by state.
+// Collects one event loop's share group metrics: counters, and record counts by group, topic and state.
 
 import Basics
 import DataPath
@@ -24,10 +24,10 @@ extension LocalShareGroups {
         var samples: [ShareSample] = []
         for group in groups.values { samples += group.samples }
         var counters = counters
-        for cause in DeadLetterCause.allCases { counters.discarded[cause.name] = losses.counts[cause] ?? 0 }
+        for cause in DeadLetterCause.allCases { counters.discarded[cause.name] = discardedRecords.counts[cause] ?? 0 }
         var shares = LoopShares(
             samples: samples, counters: counters, sessionCount: groups.values.reduce(0) { $0 + $1.sessions.count })
-        for (group, topic, count) in losses.failures(at: context.loop.now) {
+        for (group, topic, count) in discardedRecords.failures(at: context.loop.now) {
             shares.failures[[group, topic], default: 0] += count
         }
         shares.amqp = queueFrontend?.sample
@@ -49,14 +49,15 @@ extension LocalShareGroup {
             let counts = partition.window.counts
             var sample = found[topic] ?? ShareSample(group: id, topic: topic)
             let records = [
-                "acquired": counts.acquired, "available": counts.available + counts.fresh, "delayed": counts.delayed,
+                "acquired": counts.acquired, "available": counts.available + counts.undelivered,
+                "delayed": counts.delayed,
                 "archiving": counts.archiving,
             ]
             sample.records.merge(records, uniquingKeysWith: +)
             if partition.isActive {
                 sample.waitingCount += Int(max(0, partition.readableEnd.rawValue - partition.window.backlogStart))
             }
-            sample.nextAttemptDelay = max(sample.nextAttemptDelay, partition.nextTry)
+            sample.nextAttemptDelay = max(sample.nextAttemptDelay, partition.nextAttemptDelay)
             if partition.deadLetters.isFailing { sample.unwrittenDeadLetterCount += counts.archiving }
             found[topic] = sample
         }
@@ -66,7 +67,7 @@ extension LocalShareGroup {
 
 extension SharePartitionLeader {
     /// How long delivery stays blocked because the in-flight limit is filled by records in retry backoff.
-    fileprivate var nextTry: Duration {
+    fileprivate var nextAttemptDelay: Duration {
         guard case .active = state, window.endOffset < readableEnd.rawValue else { return .zero }
         return window.delayUntilCapacity(at: loop.now) ?? .zero
     }

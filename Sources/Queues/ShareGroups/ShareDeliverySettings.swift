@@ -8,17 +8,17 @@ import ReplicaManagement
 
 struct ShareDeliverySettings: Sendable {
     var window = ShareSettings()
-    /// Whether members see only records of committed transactions.
-    var isCommittedOnly = false
-    var start = ShareStart.latest
+    /// Whether the isolation level is read_committed.
+    var isReadCommitted = false
+    var start = ShareOffsetResetStrategy.latest
     /// Empty if the group has no dead-letter topic.
     var deadLetterTopic = ""
-    /// Whether a dead letter has the content of its record.
+    /// Whether dead letters include the original record's content.
     var copiesRecords = false
     /// The prefetch limit: records that one member may have acquired. Nil means no limit.
     var maxRecordsPerMember: Int?
-    /// Whether one member gets all records of a partition.
-    var hasSingleActive = false
+    /// Whether a single active consumer receives all of a partition's records.
+    var hasSingleActiveConsumer = false
 
     /// `maxStateBytes` is the size limit of a stored state.
     init(_ groupId: String, replicas: ReplicaService, maxStateBytes: Int?) {
@@ -36,20 +36,21 @@ struct ShareDeliverySettings: Sendable {
         states.maxRecordBytes = maxStateBytes ?? states.maxRecordBytes
         window.maxUnfinished = states.maxUnfinished
         window.allowsRenewal = GroupKeys.shareRenewAcknowledgeEnable.value(in: overrides)
-        isCommittedOnly = GroupKeys.shareIsolationLevel.value(in: overrides) == "read_committed"
+        isReadCommitted = GroupKeys.shareIsolationLevel.value(in: overrides) == "read_committed"
         // An earlier release accepted any text, and treated unknown values as `latest`.
-        start = ShareStart(GroupKeys.shareAutoOffsetReset.value(in: overrides)) ?? .latest
+        start = ShareOffsetResetStrategy(GroupKeys.shareAutoOffsetReset.value(in: overrides)) ?? .latest
         // Brokers at share.version 1 do not know the archiving state.
         if replicas.image.level(of: "share.version") >= 2 {
             deadLetterTopic = GroupKeys.errorsDeadletterqueueTopicName.value(in: overrides)
         }
         window.hasDeadLetters = !deadLetterTopic.isEmpty
-        window.retry = ShareRetryPolicy(overrides, longest: replicas.setting(BrokerKeys.groupShareMaxReleaseBackoffMs))
+        window.retry = ShareRetryPolicy(
+            overrides, maxBackoffMs: replicas.setting(BrokerKeys.groupShareMaxReleaseBackoffMs))
         window.isOrderedByKey = GroupKeys.shareKeyOrderEnable.value(in: overrides)
         window.hasPriorities = GroupKeys.sharePriorityEnable.value(in: overrides)
         let memberLimit = GroupKeys.shareMemberMaxRecords.value(in: overrides)
         maxRecordsPerMember = memberLimit > 0 ? memberLimit : nil
-        hasSingleActive = GroupKeys.shareSingleActive.value(in: overrides)
+        hasSingleActiveConsumer = GroupKeys.shareSingleActive.value(in: overrides)
         copiesRecords = GroupKeys.errorsDeadletterqueueCopyRecordEnable.value(in: overrides)
     }
 
@@ -57,9 +58,11 @@ struct ShareDeliverySettings: Sendable {
 }
 
 extension ShareRetryPolicy {
-    /// `text` looks up a setting. Martlet's delay list takes precedence over Kafka's backoff settings.
-    fileprivate init(_ overrides: [String: String], longest: Int) {
-        func delay(_ setting: Setting<Int>) -> Duration { .milliseconds(min(setting.value(in: overrides), longest)) }
+    /// Builds the policy from a group's overrides. Martlet's delay list takes precedence over Kafka's backoff settings.
+    fileprivate init(_ overrides: [String: String], maxBackoffMs: Int) {
+        func delay(_ setting: Setting<Int>) -> Duration {
+            .milliseconds(min(setting.value(in: overrides), maxBackoffMs))
+        }
         let levels = parseDelayList(overrides[GroupKeys.shareRetryDelays.name] ?? "") ?? []
         guard levels.isEmpty else {
             self = .levels(levels)
@@ -69,7 +72,7 @@ extension ShareRetryPolicy {
         switch GroupKeys.shareReleaseBackoffMode.value(in: overrides) {
         case "fixed": self = .fixed(min(delay(GroupKeys.shareReleaseBackoffMs), maximum))
         case "exponential": self = .exponential(delay(GroupKeys.shareReleaseBackoffMs), max: maximum)
-        default: self = .atOnce
+        default: self = .immediate
         }
     }
 }

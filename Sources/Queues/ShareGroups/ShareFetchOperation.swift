@@ -20,7 +20,7 @@ final class ShareFetchOperation {
         case parked
         /// The thread pool is loading records into the page cache.
         case onPool
-        /// The response waits for the acknowledgements to be stored.
+        /// Reading has finished. The response waits for the acknowledgements to be stored.
         case read
         case complete
     }
@@ -32,7 +32,7 @@ final class ShareFetchOperation {
 
     private let group: LocalShareGroup
     private let request: ShareRequest
-    private let demand: ShareFetchParameters
+    private let parameters: ShareFetchParameters
     /// A snapshot from when the request arrived; set by `start`.
     private var session = ShareSession(holder: 0, connection: 0)
     private let respondWith: (ShareOutcome) -> Void
@@ -42,57 +42,57 @@ final class ShareFetchOperation {
     private var deliveries: [TopicIdPartition: ShareDelivery] = [:]
     private var errors: [TopicIdPartition: ErrorCode] = [:]
     private var emptyConfirmations: Set<TopicIdPartition> = []
-    /// Nil until all acknowledgements are stored or refused.
+    /// Nil until all acknowledgements are stored or rejected.
     private var acknowledged: [(key: TopicIdPartition, ShareResult)]?
 
     var client: ShareClient { request.client }
 
     static func start(
-        _ request: ShareRequest, demand: ShareFetchParameters, localGroups: LocalShareGroups,
+        _ request: ShareRequest, parameters: ShareFetchParameters, localGroups: LocalShareGroups,
         respondWith: @escaping (ShareOutcome) -> Void
     ) {
         let client = request.client
         let opens = request.opensSession
-        func refuse(_ code: ErrorCode) { respondWith(ShareOutcome(code)) }
-        if opens, !request.acknowledgements.isEmpty { return refuse(.invalidRequest) }
+        func reject(_ code: ErrorCode) { respondWith(ShareOutcome(code)) }
+        if opens, !request.acknowledgements.isEmpty { return reject(.invalidRequest) }
         if opens, localGroups.groups[client.groupId]?.sessions[client.memberId] == nil, !localGroups.hasCapacity {
             // Clients retry this error without backoff, so delay it by the request's maximum wait.
-            return localGroups.delayError(client.connection, after: min(demand.wait, .seconds(30))) {
-                refuse(.shareSessionLimitReached)
+            return localGroups.delayError(client.connection, after: min(parameters.maxWait, .seconds(30))) {
+                reject(.shareSessionLimitReached)
             }
         }
         guard let group = localGroups.group(client.groupId, createsIfMissing: opens) else {
-            return refuse(.shareSessionNotFound)
+            return reject(.shareSessionNotFound)
         }
         do throws(ShareSessionError) {
-            try ShareFetchOperation(request, demand: demand, group: group, respondWith: respondWith).start()
+            try ShareFetchOperation(request, parameters: parameters, group: group, respondWith: respondWith).start()
         } catch {
-            refuse(error.code)
+            reject(error.code)
         }
     }
 
     private init(
-        _ request: ShareRequest, demand: ShareFetchParameters, group: LocalShareGroup,
+        _ request: ShareRequest, parameters: ShareFetchParameters, group: LocalShareGroup,
         respondWith: @escaping (ShareOutcome) -> Void
     ) {
         self.request = request
-        self.demand = demand
+        self.parameters = parameters
         self.group = group
         self.respondWith = respondWith
-        deadline = group.loop.now + demand.wait
+        deadline = group.loop.now + parameters.maxWait
     }
 
     private func start() throws(ShareSessionError) {
-        session = try group.apply(request, demand: demand) { results in
+        session = try group.apply(request, parameters: parameters) { results in
             self.acknowledged = results
             self.respond()
         }
-        if request.closesSession || demand.isRenewal { finishReading() } else { read() }
+        if request.closesSession || parameters.isRenewal { finishReading() } else { read() }
     }
 
     // MARK: Reading
 
-    /// Looks for records, unless the response is already on its way.
+    /// Tries to acquire records, unless a disk load is in progress or reading has finished.
     func read() {
         switch state {
         case .reading, .parked: break
@@ -103,12 +103,14 @@ final class ShareFetchOperation {
         let partitions = session.partitions.compactMap {
             errors[$0] == nil && deliveries[$0] == nil ? leader(of: $0) : nil
         }
-        guard isDue || !errors.isEmpty || !deliveries.isEmpty || hasEnough(partitions) else { return park(partitions) }
-        var isWaiting: [SharePartitionLeader] = []
+        guard isPastDeadline || !errors.isEmpty || !deliveries.isEmpty || hasMinBytes(partitions) else {
+            return park(partitions)
+        }
+        var emptyPartitions: [SharePartitionLeader] = []
         var budget = budget
         for partition in partitions {
             do throws(ShareReadError) {
-                if try !read(partition, budget: &budget) { isWaiting.append(partition) }
+                if try !read(partition, budget: &budget) { emptyPartitions.append(partition) }
             } catch {
                 switch error {
                 case .needsDisk(let offset): return load(partition, offset: offset, budget: budget)
@@ -116,31 +118,31 @@ final class ShareFetchOperation {
                 }
             }
         }
-        if isDue || !deliveries.isEmpty || !errors.isEmpty { finishReading() } else { park(isWaiting) }
+        if isPastDeadline || !deliveries.isEmpty || !errors.isEmpty { finishReading() } else { park(emptyPartitions) }
     }
 
     /// Returns the share partition, which may still be loading. On failure, records the cause in `errors`.
     private func leader(of key: TopicIdPartition) -> SharePartitionLeader? {
-        func refuse(_ code: ErrorCode) -> SharePartitionLeader? {
+        func reject(_ code: ErrorCode) -> SharePartitionLeader? {
             errors[key] = code
             group.partitions[key]?.members.remove(session.holder)
             return nil
         }
         let context = group.context
-        guard let topic = context.view.topic(key.topicId) else { return refuse(.unknownTopicId) }
-        guard client.mayRead(topic.name, in: context.view) else { return refuse(.topicAuthorizationFailed) }
+        guard let topic = context.view.topic(key.topicId) else { return reject(.unknownTopicId) }
+        guard client.mayRead(topic.name, in: context.view) else { return reject(.topicAuthorizationFailed) }
         do throws(PartitionError) {
             let replica = try context.replica(key.partition, of: topic)
-            guard let epoch = replica.leaderEpoch else { return refuse(.notLeaderOrFollower) }
+            guard let epoch = replica.leaderEpoch else { return reject(.notLeaderOrFollower) }
             let partition = group.leader(of: replica, in: epoch)
             partition.wasFetched = true
             return partition
         } catch {
-            return refuse(error.code)
+            return reject(error.code)
         }
     }
 
-    private var isDue: Bool { group.loop.now >= deadline }
+    private var isPastDeadline: Bool { group.loop.now >= deadline }
 
     private func needsConfirmation(_ partition: SharePartitionLeader) -> Bool {
         if partition.mayHaveRecords { return true }
@@ -160,11 +162,11 @@ final class ShareFetchOperation {
             throw .failed(code)
         case .active: if partition.isVerifying { return false }
         }
-        guard partition.isConfirmed else {
+        guard partition.isLeadershipConfirmed else {
             guard needsConfirmation(partition) else { return false }
-            partition.confirm()
+            partition.confirmLeadership()
             // Another broker may be the leader. Clients retry without backoff, so report that only at the deadline.
-            if isDue { throw .failed(.notLeaderOrFollower) }
+            if isPastDeadline { throw .failed(.notLeaderOrFollower) }
             return false
         }
         partition.members.recordFetch(session.holder, until: group.loop.now)
@@ -185,19 +187,19 @@ final class ShareFetchOperation {
             $0.records += $1.recordCount
             $0.bytes += $1.byteCount
         }
-        var records = demand.maxRecords - taken.records
+        var records = parameters.maxRecords - taken.records
         if let maximum = group.settings.maxRecordsPerMember {
             records = min(records, maximum - group.acquiredCount(by: client.memberId))
         }
         return ShareBudget(
-            records: records, bytes: demand.maxBytes - taken.bytes, batchSize: demand.batchSize,
-            isExact: demand.isExact || group.settings.maxRecordsPerMember != nil, isFirst: deliveries.isEmpty)
+            records: records, bytes: parameters.maxBytes - taken.bytes, batchSize: parameters.batchSize,
+            isExact: parameters.isExact || group.settings.maxRecordsPerMember != nil, isFirst: deliveries.isEmpty)
     }
 
     /// Whether the request's minimum bytes are available.
-    private func hasEnough(_ partitions: [SharePartitionLeader]) -> Bool {
-        guard demand.minBytes > 1 else { return true }
-        let wanted = min(demand.minBytes, demand.maxBytes, 1 << 20)
+    private func hasMinBytes(_ partitions: [SharePartitionLeader]) -> Bool {
+        guard parameters.minBytes > 1 else { return true }
+        let wanted = min(parameters.minBytes, parameters.maxBytes, 1 << 20)
         return partitions.reduce(0) { $0 + $1.availableByteCount(max: wanted) } >= wanted
     }
 
@@ -265,16 +267,16 @@ final class ShareFetchOperation {
         let results = Dictionary(acknowledged.map { ($0.key, $0.1) }) { first, _ in first }
         var outcome = ShareOutcome(.none)
         outcome.lockMilliseconds = group.settings.lockMilliseconds
-        var named = request.opensSession ? session.partitions : []
-        named += acknowledged.map(\.key) + deliveries.keys.sorted() + errors.keys.sorted()
-        var existing: Set<TopicIdPartition> = []
-        outcome.parts = named.filter { existing.insert($0).inserted }.map { key in
-            let code = (errors[key] ?? .none).forFetch
+        var responseKeys = request.opensSession ? session.partitions : []
+        responseKeys += acknowledged.map(\.key) + deliveries.keys.sorted() + errors.keys.sorted()
+        var seen: Set<TopicIdPartition> = []
+        outcome.parts = responseKeys.filter { seen.insert($0).inserted }.map { key in
+            let code = (errors[key] ?? .none).forShareFetch
             let delivery = deliveries[key]
             return ShareOutcome.Part(
                 key: key, code: code, acknowledged: results[key], ranges: delivery?.ranges ?? [],
                 chunks: delivery?.chunks ?? [],
-                leader: group.leader(of: key, after: code.isError ? code : results[key]?.code ?? .none))
+                leader: group.leaderHint(of: key, after: code.isError ? code : results[key]?.code ?? .none))
         }
         group.sessions.rotate(client.memberId, served: Set(deliveries.keys))
         respondWith(outcome)
@@ -284,7 +286,7 @@ final class ShareFetchOperation {
 extension ErrorCode {
     /// Maps a partition error to one that share consumers tolerate. The Java client and librdkafka treat any other code
     /// as fatal.
-    package var forFetch: ErrorCode {
+    package var forShareFetch: ErrorCode {
         switch self {
         case .none, .unknownServerError, .corruptMessage, .unknownTopicOrPartition, .notLeaderOrFollower,
             .replicaNotAvailable,

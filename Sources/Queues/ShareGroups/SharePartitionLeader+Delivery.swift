@@ -43,7 +43,7 @@ struct ShareBudget {
     var bytes: Int
     var batchSize: Int
     var isExact: Bool
-    /// Whether the response has no records yet: then one batch may be larger than `bytes`.
+    /// Whether the response is still empty, in which case one batch may exceed `bytes`.
     var isFirst = true
 
     mutating func subtract(_ delivery: ShareDelivery) {
@@ -54,7 +54,7 @@ struct ShareBudget {
 }
 
 enum ShareReadError: Error {
-    /// The pool must read the log from `offset` on first.
+    /// The data at this offset is not in the page cache and must first be loaded on the thread pool.
     case needsDisk(Offset)
     case failed(ErrorCode)
 }
@@ -64,7 +64,7 @@ extension SharePartitionLeader {
     private static let maxReads = 64
 
     /// The end offset of the deliverable records, under the group's isolation level.
-    var readableEnd: Offset { group.settings.isCommittedOnly ? replica.lastStableOffset : replica.highWatermark }
+    var readableEnd: Offset { group.settings.isReadCommitted ? replica.lastStableOffset : replica.highWatermark }
 
     /// False only if nothing is deliverable now. Records with unread expiries count as deliverable.
     var mayHaveRecords: Bool {
@@ -180,11 +180,11 @@ extension SharePartitionLeader {
         let limit = readableEnd
         let settings = group.settings
         context.runOnPool { () -> SparseBatches.Scan? in
-            // An error recurs on the event loop, which reports it.
+            // Errors are ignored here, because they recur on the event loop, which reports them.
             let batches = try? log.batches(
                 from: offset, limit: limit, maxRecords: max(1, budget.records), maxBytes: min(budget.bytes, 8 << 20),
                 access: .mayBlock)
-            if settings.isCommittedOnly, let last = batches?.last {
+            if settings.isReadCommitted, let last = batches?.last {
                 _ = try? log.abortedTransactions(in: offset..<last.header.nextOffset)
             }
             guard let batch = batches?.first, batch.isSparse else { return nil }
@@ -199,7 +199,7 @@ extension SharePartitionLeader {
     /// skipped.
     func describe(_ batches: [LoggedBatch]) throws(ShareReadError) -> [ShareLogBatch] {
         var aborted: [AbortedTransaction] = []
-        if group.settings.isCommittedOnly, batches.contains(where: \.header.isTransactional), let first = batches.first,
+        if group.settings.isReadCommitted, batches.contains(where: \.header.isTransactional), let first = batches.first,
             let last = batches.last
         {
             do throws(StorageError) {

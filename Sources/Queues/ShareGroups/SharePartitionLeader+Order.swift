@@ -48,7 +48,7 @@ extension SharePartitionLeader {
 
     /// Reads the keys and priorities of further records, if the in-flight limit allows.
     private func readKeys() {
-        guard let next = window.nextTraits, next <= window.expiriesEnd else { return }
+        guard let next = window.nextTraitReadOffset, next <= window.expiriesEnd else { return }
         readTraits(from: next, count: max(window.capacity, Int(window.endOffset - next)))
     }
 }

@@ -50,16 +50,16 @@ final class SharePartitionLeader {
     /// Each write stores the latest checkpoint.
     private(set) var checkpoint = ShareCheckpoint()
     private var encodedCheckpoint = ByteSlice.empty
-    /// While the state loads: the offset from which it was found invalid, and whether the coordinator has accepted its
-    /// truncation.
+    /// Used while loading: the offset from which the stored state is invalid. `hasTruncated` is set once the
+    /// coordinator has accepted the truncation.
     private var truncationEnd = Int64.max
     private var hasTruncated = false
-    /// When the oldest read or write of the state began that has not succeeded yet.
+    /// When the oldest state read or write that has not yet succeeded began.
     private(set) var waitingSince: Instant?
-    /// Completions of the acknowledgements that the next write stores.
-    private var waiting: [(ShareResult) -> Void] = []
-    /// Completions of the acknowledgements in the write in flight; empty unless `window.isWriting`.
-    private var inFlight: [(ShareResult) -> Void] = []
+    /// Completion handlers for the acknowledgements that the next write will store.
+    private var pendingCompletions: [(ShareResult) -> Void] = []
+    /// Completion handlers for the acknowledgements in the in-flight write; empty unless `window.isWriting`.
+    private var inFlightCompletions: [(ShareResult) -> Void] = []
     private lazy var timer = EarliestTimer(on: loop) { [weak self] in self?.expire() }
     private var writeBackoff = Backoff(from: .milliseconds(100), to: .seconds(10))
     /// Blocks writes during the backoff.
@@ -81,7 +81,7 @@ final class SharePartitionLeader {
     /// Whether the pool is reading record keys, priorities and TTLs.
     var isReadingTraits = false
     var hasReadTraits = false
-    /// The error of that read, until a fetch has reported it.
+    /// The error from the last `readTraits` call, kept until a fetch reports it.
     var traitsError: ErrorCode?
     var sparseBatches = SparseBatches()
 
@@ -98,7 +98,7 @@ final class SharePartitionLeader {
     }
 
     var context: LoopContext { group.context }
-    var states: ShareStateClient { group.localGroups.states }
+    var stateClient: ShareStateClient { group.localGroups.stateClient }
     var loop: any EventLoop { group.loop }
     var moment: Moment { Moment(now: loop.now, wallClock: context.node.wallClock) }
     var stateKey: SharePartitionKey {
@@ -115,21 +115,21 @@ final class SharePartitionLeader {
     func load() {
         state = .loading
         waitingSince = waitingSince ?? loop.now
-        states.read(stateKey, leaderEpoch: leaderEpoch.rawValue) { [self] result in
+        stateClient.read(stateKey, leaderEpoch: leaderEpoch.rawValue) { [self] result in
             guard !isClosed else { return }
             switch result {
-            case .success(let stored): begin(with: stored)
+            case .success(let stored): restore(with: stored)
             case .failure(let error) where error.code == .invalidRequest && retention != nil: initializeState()
             case .failure(let error) where error.code.invalidatesState: fail(error.code)
             case .failure(let error):
                 // Keep fetches parked, because some clients treat a coordinator error as fatal.
-                logProblem(error.code)
-                loadLater()
+                logLoadFailure(error.code)
+                scheduleLoadRetry()
             }
         }
     }
 
-    private func loadLater() {
+    private func scheduleLoadRetry() {
         _ = loop.schedule(at: loop.now + SharePartitionLeader.loadBackoff.delay) { [weak self] in
             if let self, !isClosed { load() }
         }
@@ -137,9 +137,9 @@ final class SharePartitionLeader {
 
     /// Initializes the state of a queue's required group before any member has joined.
     private func initializeState() {
-        states.initialize(stateKey, stateEpoch: ShareState.firstEpoch, startOffset: nil) { [self] code in
+        stateClient.initialize(stateKey, stateEpoch: ShareState.firstEpoch, startOffset: nil) { [self] code in
             guard !isClosed else { return }
-            if code.isError { loadLater() } else { load() }
+            if code.isError { scheduleLoadRetry() } else { load() }
         }
     }
 
@@ -149,18 +149,18 @@ final class SharePartitionLeader {
         cursor?.onChange()
         group.localGroups.preloader.finishLoading(stateKey)
         guard wasFetched, !group.sessions.isEmpty else { return group.remove(self) }
-        logProblem(code)
+        logLoadFailure(code)
         group.serveParked()
     }
 
-    private func logProblem(_ code: ErrorCode) {
+    private func logLoadFailure(_ code: ErrorCode) {
         context.logger.warning(
             "share", message: "cannot find where a share group is in a partition; trying again",
             fields: [("group", group.id), ("partition", "\(replica.id)"), ("code", "\(code)")],
             atMostEvery: .seconds(10))
     }
 
-    private func begin(with stored: ShareState) {
+    private func restore(with stored: ShareState) {
         let epochs = replica.log.epochs
         let offsets = replica.log.startOffset..<replica.log.endOffset
         // After a change of role, the log may already have been truncated for another leader.
@@ -168,43 +168,44 @@ final class SharePartitionLeader {
         checkpoint = ShareCheckpoint(stored.checkpoint) ?? ShareCheckpoint()
         let hasEpochs = !checkpoint.epochs.isEmpty
         let validEnd = min(truncationEnd, checkpoint.validEnd(in: epochs, offsets: offsets).rawValue)
-        changeCheckpoint {
+        updateCheckpoint {
             $0.recordEpochs(of: epochs)
             $0.deliveries?.truncate(to: validEnd)
             if stored.startOffset == nil { $0.deliveries = DeliveryBounds(end: 0) }
         }
         guard let start = stored.startOffset else {
             guard retention != nil || wasFetched else { return fail(.invalidRequest) }
-            return findStart(stored.stateEpoch)
+            return chooseStartOffset(stored.stateEpoch)
         }
         guard stored.endOffset <= validEnd else { return truncate(stored, to: validEnd) }
         var window = SharePartition(stored, startOffset: start, settings: group.settings.window, moment: moment)
-        // An offset that was reset, or stored by an older release, is protected only once the epochs are stored with
-        // it.
+        // A start offset that was reset, or stored by an older release, has no leader epochs. Store them now, so that a
+        // later log truncation can be detected.
         if !hasEpochs, stored.endOffset > 0 { window.requestWrite() }
         activate(window)
     }
 
     /// Discards the state of records that the log has lost. Nothing is delivered or deleted until the coordinator has
-    /// stored that.
+    /// stored the truncation.
     private func truncate(_ stored: ShareState, to end: Int64) {
         let start = min(stored.startOffset ?? end, end)
-        // Apache Kafka and older releases ignore a truncation. A reset also discards valid acknowledgements, but skips
-        // nothing.
+        // Apache Kafka and older Martlet coordinators ignore a truncation, so fall back to a reset. It also discards
+        // valid acknowledgements, but skips no records.
         guard !hasTruncated else {
-            return states.initialize(stateKey, stateEpoch: stored.stateEpoch &+ 1, startOffset: start) { [self] _ in
-                loadLater()
+            return stateClient.initialize(stateKey, stateEpoch: stored.stateEpoch &+ 1, startOffset: start) {
+                [self] _ in
+                scheduleLoadRetry()
             }
         }
-        // The log may grow until the state is read again.
+        // Remember the offset, because the log may grow before the state is read again.
         truncationEnd = end
-        states.write(
+        stateClient.write(
             stateKey, change: ShareWrite(startOffset: start, completeCount: 0, batches: []),
             stateEpoch: stored.stateEpoch,
             leaderEpoch: leaderEpoch.rawValue, checkpoint: encodedCheckpoint, truncatingAt: end
         ) { [self] code in
             guard !isClosed else { return }
-            guard code == .none else { return loadLater() }
+            guard code == .none else { return scheduleLoadRetry() }
             hasTruncated = true
             context.logger.warning(
                 "share",
@@ -217,7 +218,7 @@ final class SharePartitionLeader {
         }
     }
 
-    func changeCheckpoint(_ change: (inout ShareCheckpoint) -> Void) {
+    func updateCheckpoint(_ change: (inout ShareCheckpoint) -> Void) {
         change(&checkpoint)
         checkpoint.revision &+= 1
         encodedCheckpoint = checkpoint.encoded
@@ -225,7 +226,7 @@ final class SharePartitionLeader {
 
     private func activate(_ window: SharePartition) {
         self.window = window
-        self.window.forgetExpiries()
+        self.window.invalidateExpiries()
         state = .active
         waitingSince = nil
         group.localGroups.preloader.finishLoading(stateKey)
@@ -234,7 +235,7 @@ final class SharePartitionLeader {
     }
 
     /// Chooses the start offset. Delivery waits until it is stored, because another leader could choose differently.
-    private func findStart(_ stateEpoch: Int32) {
+    private func chooseStartOffset(_ stateEpoch: Int32) {
         let finish = { (offset: Offset) in
             self.activate(
                 SharePartition(
@@ -261,12 +262,13 @@ final class SharePartitionLeader {
     func verify() {
         guard case .active = state, !isVerifying else { return }
         isVerifying = true
-        states.read(stateKey, leaderEpoch: leaderEpoch.rawValue) { [self] result in
+        stateClient.read(stateKey, leaderEpoch: leaderEpoch.rawValue) { [self] result in
             guard !isClosed else { return }
             isVerifying = false
             switch result {
             case .success(let stored): if !window.matches(stored) { group.remove(self) }
-            // A reset needs the coordinator too, and each write checks the state epoch again.
+            // Other errors are safe to ignore: a reset also needs the coordinator, and each write rechecks the state
+            // epoch.
             case .failure(let error): if error.code.invalidatesState { group.remove(self) }
             }
             group.serveParked()
@@ -275,10 +277,10 @@ final class SharePartitionLeader {
 
     /// Whether this broker can be sure of its leadership. Without a controller session, only a recent state write
     /// proves it: the coordinator rejects writes once a newer leader has read the state.
-    var isConfirmed: Bool { loop.now < max(context.node.sessionEnd, confirmedUntil) }
+    var isLeadershipConfirmed: Bool { loop.now < max(context.node.sessionEnd, confirmedUntil) }
 
     /// Confirms leadership with a state write, and then wakes the parked fetches.
-    func confirm() {
+    func confirmLeadership() {
         guard !window.isWriting else { return }
         window.requestWrite()
         if !isWaitingToRetry { update() }
@@ -303,7 +305,7 @@ final class SharePartitionLeader {
                 acknowledgements, by: holders, mayWrite: !isWaitingToRetry, moment: moment)
             if case .none = needed { return completion(ShareResult(.none)) }
             for acknowledgement in acknowledgements { group.localGroups.counters.count(acknowledgement) }
-            waiting.append(completion)
+            pendingCompletions.append(completion)
             if case .begun(let write) = needed { send(write) }
             update()
         } catch {
@@ -314,7 +316,7 @@ final class SharePartitionLeader {
     /// Writes the pending changes, and reports the result.
     func store(_ completion: @escaping (ShareResult) -> Void) {
         guard case .active = state else { return completion(ShareResult(.notLeaderOrFollower)) }
-        waiting.append(completion)
+        pendingCompletions.append(completion)
         window.requestWrite()
         update()
     }
@@ -329,9 +331,9 @@ final class SharePartitionLeader {
     }
 
     func handle(_ effects: SharePartition.Effects) {
-        for records in effects.discarded { group.localGroups.losses.record(records, of: self) }
+        for records in effects.discarded { group.localGroups.discardedRecords.record(records, of: self) }
         update()
-        if effects.isDeliverable || group.settings.hasSingleActive { group.serveParked() }
+        if effects.isDeliverable || group.settings.hasSingleActiveConsumer { group.serveParked() }
     }
 
     /// Starts whatever the current state needs: a write, a timer, dead letters or an expiry scan.
@@ -353,12 +355,12 @@ final class SharePartitionLeader {
     }
 
     private func send(_ write: ShareWrite) {
-        precondition(inFlight.isEmpty, "one write of a window is in flight at a time")
-        inFlight = waiting
-        waiting = []
+        precondition(inFlightCompletions.isEmpty, "one write of a window is in flight at a time")
+        inFlightCompletions = pendingCompletions
+        pendingCompletions = []
         lastWrite = loop.now
         waitingSince = waitingSince ?? lastWrite
-        states.write(
+        stateClient.write(
             stateKey, change: write, stateEpoch: window.stateEpoch, leaderEpoch: leaderEpoch.rawValue,
             checkpoint: encodedCheckpoint
         ) { [self] code in
@@ -369,16 +371,16 @@ final class SharePartitionLeader {
     private func finishWrite(_ code: ErrorCode) {
         guard !isClosed else { return }
         precondition(window.isWriting, "a write ends once")
-        let finished = inFlight
-        inFlight = []
-        let result = ShareResult(code.forMembers)
+        let finished = inFlightCompletions
+        inFlightCompletions = []
+        let result = ShareResult(code.forShareAcknowledge)
         if code.invalidatesState {
             group.remove(self)
             for completion in finished { completion(result) }
             return group.serveParked()
         }
         if code == .none { waitingSince = nil }
-        let wasConfirmed = isConfirmed
+        let wasConfirmed = isLeadershipConfirmed
         let effects = window.finishWrite(isStored: code == .none, moment: moment)
         for completion in finished { completion(result) }
         if code == .none {
@@ -401,7 +403,7 @@ final class SharePartitionLeader {
         group.removeIfUnused(self)
     }
 
-    // MARK: Time
+    // MARK: Timers
 
     /// Does nothing if the timer is already early enough.
     private func scheduleTimer() {
@@ -457,7 +459,7 @@ final class SharePartitionLeader {
     }
 
     private func apply(_ topic: TopicView) {
-        if topic.configuration.queue.ttl != queue.ttl { window.forgetExpiries() }
+        if topic.configuration.queue.ttl != queue.ttl { window.invalidateExpiries() }
         queue = topic.configuration.queue
         guard queue.groups(ofTopic: topic.name).contains(group.id) else {
             retention?.close()
@@ -505,10 +507,10 @@ final class SharePartitionLeader {
         timer.cancel()
         if let appendWatch { replica.unwatch(appendWatch) }
         appendWatch = nil
-        let open = inFlight + waiting
-        inFlight = []
-        waiting = []
-        for completion in open { completion(ShareResult(.notLeaderOrFollower)) }
+        let pending = inFlightCompletions + pendingCompletions
+        inFlightCompletions = []
+        pendingCompletions = []
+        for completion in pending { completion(ShareResult(.notLeaderOrFollower)) }
     }
 }
 
@@ -520,7 +522,7 @@ extension ErrorCode {
     }
 
     /// Maps a coordinator error to the acknowledgement error for members.
-    fileprivate var forMembers: ErrorCode {
+    fileprivate var forShareAcknowledge: ErrorCode {
         switch self {
         case .none, .groupIdNotFound, .unknownTopicOrPartition, .kafkaStorageError: self
         case .coordinatorLoadInProgress, .coordinatorNotAvailable, .notCoordinator: .coordinatorNotAvailable
@@ -539,7 +541,7 @@ extension ShareResult {
             self.init(
                 .invalidRecordState,
                 message: "The member does not have the record at offset \(offset), or has acknowledged it already.")
-        case .renewalIsOff:
+        case .renewalDisabled:
             self.init(
                 .invalidRecordState, message: "The group renews no locks: share.renew.acknowledge.enable is false.")
         }

@@ -40,7 +40,7 @@ package struct ShareFetchParameters: Sendable {
     package var removed: Set<TopicIdPartition> = []
     /// The request only renews locks.
     package var isRenewal = false
-    package var wait = Duration.zero
+    package var maxWait = Duration.zero
     package var minBytes = 0
     package var maxBytes = 0
     package var maxRecords = 0
@@ -71,13 +71,13 @@ package struct ShareOutcome: Sendable {
         /// Nil if the request had no acknowledgements for this partition.
         package var acknowledged: ShareResult?
         package var ranges: [ShareAcquiredRange] = []
-        /// The record batches with the records of `ranges`.
+        /// The record batches that contain `ranges`.
         package var chunks: [Outgoing] = []
         /// A hint for a client that contacted the wrong broker.
         package var leader: (id: NodeId, epoch: LeaderEpoch)?
     }
 
-    /// An error of the whole request.
+    /// The top-level error code.
     package let code: ErrorCode
     /// The acquisition lock timeout.
     package var lockMilliseconds: Int32 = 0

@@ -16,8 +16,8 @@ struct SparseBatches {
         /// The offsets that have records, ascending.
         private(set) var stored: [ClosedRange<Int64>] = []
 
-        /// Scans from `batch` on. Blocks on the disk. A batch that cannot be decoded counts as full, so members can
-        /// still reject it.
+        /// Scans from `batch` on, blocking on disk I/O. An undecodable batch is treated as having no gaps, so members
+        /// can still reject it.
         init(from batch: LoggedBatch, below limit: Offset, in log: PartitionLog) {
             let first = batch.header.baseOffset
             let reader = TraitReader(
@@ -38,7 +38,7 @@ struct SparseBatches {
         }
     }
 
-    /// One scan serves the head of the queue; the others serve released records behind it.
+    /// One scan serves the head of the queue; the others serve released records at earlier offsets.
     private static let maxScans = 4
 
     private var scans: [Scan] = []
@@ -47,7 +47,7 @@ struct SparseBatches {
         scans = scans.filter { $0.covered != scan.covered }.suffix(SparseBatches.maxScans - 1) + [scan]
     }
 
-    /// Replaces the description of each sparse batch by its runs of records. Stops before the first one that no scan
+    /// Splits each sparse batch's range into its runs of records. Stops before the first sparse batch that no scan
     /// covers.
     func split(_ descriptions: [ShareLogBatch], of batches: [LoggedBatch]) -> [ShareLogBatch] {
         var parts: [ShareLogBatch] = []
@@ -73,6 +73,6 @@ struct SparseBatches {
 }
 
 extension LoggedBatch {
-    /// Whether the batch has records, but fewer than offsets.
+    /// Whether the batch is nonempty but has fewer records than offsets.
     var isSparse: Bool { header.recordCount > 0 && Int64(header.recordCount) < header.nextOffset - header.baseOffset }
 }

@@ -124,9 +124,9 @@ package final class S3Bucket: Bucket {
             }
         case .upload(let name, let upload): try self.upload(name, upload: upload)
         case .get(let name):
-            let response = try sendSigned("GET", name: name) { $0.maxBodyBytes = BucketResponse.maxBody }
+            let response = try sendSigned("GET", name: name) { $0.maxBodyBytes = BucketResponse.maxBodyBytes }
             result.body = ByteSlice(response.body)
-            result.tag = response.headers["etag"] ?? ""
+            result.etag = response.headers["etag"] ?? ""
         case .download(let name, let range, let file): try download(name, range: range, to: file)
         case .list(let prefix, let after, let byDirectories):
             var query = [("list-type", "2"), ("prefix", settings.keyPrefix + prefix)]

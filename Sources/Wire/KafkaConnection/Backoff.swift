@@ -2,23 +2,23 @@
 
 /// Computes the delay before each retry.
 package struct Backoff: Sendable {
-    private let lowest: Duration
-    private let highest: Duration
+    private let minDelay: Duration
+    private let maxDelay: Duration
     private let growthPercent: Int
-    /// The delay after the next failure, without jitter. `lowest <= delay <= highest`.
+    /// The delay after the next failure, without jitter. Always between `minDelay` and `maxDelay`.
     package private(set) var delay: Duration
     /// Consecutive failures.
     package private(set) var failures = 0
 
-    /// The delay starts at `lowest`, grows by `growthPercent` with each failure and ends at `highest`. By default it
-    /// doubles.
+    /// The delay starts at `minDelay`, grows by `growthPercent` after each failure and is capped at `maxDelay`. By
+    /// default it doubles.
     package init(
-        from lowest: Duration = .milliseconds(50), to highest: Duration = .seconds(1), growthPercent: Int = 100
+        from minDelay: Duration = .milliseconds(50), to maxDelay: Duration = .seconds(1), growthPercent: Int = 100
     ) {
-        self.lowest = min(lowest, highest)
-        self.highest = highest
+        self.minDelay = min(minDelay, maxDelay)
+        self.maxDelay = maxDelay
         self.growthPercent = growthPercent
-        delay = self.lowest
+        delay = self.minDelay
     }
 
     /// A delay that does not grow.
@@ -27,18 +27,18 @@ package struct Backoff: Sendable {
     /// Records a failure and returns the delay before the next attempt.
     package mutating func next() -> Duration {
         failures += 1
-        defer { delay = min(delay * (100 + growthPercent) / 100, highest) }
+        defer { delay = min(delay * (100 + growthPercent) / 100, maxDelay) }
         return delay
     }
 
-    /// Records a failure and returns the delay before the next attempt, varied by 20% (KIP-144, KIP-580).
+    /// Records a failure and returns the delay before the next attempt, with 20% jitter (KIP-144, KIP-580).
     package mutating func next(_ random: inout some RandomNumberGenerator) -> Duration {
         next() * Double.random(in: 0.8...1.2, using: &random)
     }
 
     /// Records a success.
     package mutating func reset() {
-        delay = lowest
+        delay = minDelay
         failures = 0
     }
 }

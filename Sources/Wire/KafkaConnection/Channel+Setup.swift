@@ -1,8 +1,7 @@
-// The setup of a channel: first the TCP connection, then ApiVersions.
+// Channel setup: connects, then negotiates API versions.
 //
-// The channel sends ApiVersions in version 4. A peer without that version responds with error 35 in the format of
-// version 0 and names the versions that it supports (KIP-511). Then the channel repeats the request in the highest of
-// those, or in version 0.
+// The channel sends ApiVersions v4. A peer that does not support v4 returns UNSUPPORTED_VERSION in a v0 response
+// listing its supported versions (KIP-511). The channel then retries with the highest listed version, or v0.
 
 import Basics
 import Bytes
@@ -10,11 +9,10 @@ import Environment
 import KafkaProtocol
 
 extension Channel {
-    /// The first version that the channel tries. Version 5 and later contain the id of the node, which is not always
-    /// known.
+    /// The version to try first. v5 and later include the node ID, which is not always known.
     static let firstApiVersionsVersion: Int16 = 4
 
-    /// Starts to connect. Must be called once.
+    /// Starts connecting. Must be called exactly once.
     package func open() {
         loop.assertInside()
         precondition(state == .connecting && transport == nil, "a channel is opened once")
@@ -39,7 +37,7 @@ extension Channel {
 
     private func connected(_ result: Result<any Transport, NetworkError>, deadline: Instant) {
         switch result {
-        case .failure(let error): end(.unreachable(address, error))
+        case .failure(let error): terminate(.unreachable(address, error))
         case .success(let transport):
             guard state == .connecting else { return transport.close() }
             self.transport = transport
@@ -69,21 +67,21 @@ extension Channel {
             var reader = ByteReader(frame.dropFirst(4))
             let code = ErrorCode(rawValue: try reader.readInteger(Int16.self, "ErrorCode"))
             if code == .unsupportedVersion, version > 0 {
-                return requestVersions(in: fallback(frame, below: version), deadline: deadline)
+                return requestVersions(in: fallbackVersion(frame, below: version), deadline: deadline)
             }
             guard !code.isError else { return close(.malformed(address, "ApiVersions failed with \(code)")) }
             let response = try Channel.decode(ApiVersionsResponse.self, frame: frame, version: version)
-            becomeReady(AnnouncedVersions(response))
+            becomeReady(PeerApiVersions(response))
         } catch {
             close(.malformed(address, "\(error)"))
         }
     }
 
-    /// Returns the highest version of ApiVersions that the response names below `version`, or 0 if it names none.
-    private func fallback(_ frame: ByteSlice, below version: Int16) -> Int16 {
+    /// Returns the peer's highest ApiVersions version if it is below `version`, otherwise 0.
+    private func fallbackVersion(_ frame: ByteSlice, below version: Int16) -> Int16 {
         guard let response = try? Channel.decode(ApiVersionsResponse.self, frame: frame, version: 0),
-            let theirs = AnnouncedVersions(response)[.apiVersions]
+            let peerRange = PeerApiVersions(response)[.apiVersions]
         else { return 0 }
-        return theirs.upperBound < version ? max(theirs.upperBound, 0) : 0
+        return peerRange.upperBound < version ? max(peerRange.upperBound, 0) : 0
     }
 }

@@ -1,11 +1,12 @@
-// One outgoing connection to a broker or controller. It connects, negotiates API versions, sends requests and matches
-// the responses to them.
+// An outgoing connection to a broker or controller. It connects, negotiates API versions, sends requests and correlates
+// their responses.
 //
 //     connecting -> negotiating -> ready -> closed      (each state may change to closed directly)
 //
-// Requests wait until the channel is ready. The numbers of waiting and in-flight requests and the unsent bytes have
-// limits. A channel is one connection: when it has closed, its owner makes a new channel after a backoff. Owner: its
-// event loop. The negotiation is in `Channel+Setup`.
+// Requests are queued until the channel is ready. Queued requests, in-flight requests and unsent bytes are all bounded.
+// A channel never reconnects; after it closes, its owner backs off and creates a new one.
+//
+// Owner: its event loop.
 
 import Basics
 package import Bytes
@@ -21,19 +22,19 @@ package final class Channel: TransportHandler {
     /// How long a closed channel may keep flushing requests that expect no response.
     private static let flushTimeout: Duration = .seconds(10)
 
-    /// A request that was not sent yet.
-    struct Queued {
+    /// A request waiting to be sent.
+    struct QueuedRequest {
         var deadline: Instant
         var apiKey: ApiKey
-        var begin: (Channel, AnnouncedVersions) -> Void
+        var begin: (Channel, PeerApiVersions) -> Void
         var fail: (ChannelError) -> Void
     }
 
     package let address: SocketAddress
     package let loop: any EventLoop
     package internal(set) var state = State.connecting
-    /// The versions that the peer announces. Nil until the channel is ready.
-    package internal(set) var announced: AnnouncedVersions?
+    /// The peer's supported API versions. Nil until the channel is ready.
+    package internal(set) var peerVersions: PeerApiVersions?
     /// Called once, when the channel is ready.
     package var onReady: (() -> Void)?
     /// Called once, on the first response after the channel is ready. A listener that requires authentication responds
@@ -46,12 +47,12 @@ package final class Channel: TransportHandler {
     let settings: ChannelSettings
     var transport: (any Transport)?
     var inFlight = InFlightRequests()
-    private var queue: [Queued] = []
+    private var queue: [QueuedRequest] = []
     private var assembler: FrameAssembler
-    /// Fires at the earliest deadline of a request.
+    /// Fires at the earliest request deadline.
     private lazy var timer = EarliestTimer(on: loop) { [weak self] in self?.failOverdue() }
-    private var isScheduled = false
-    /// Closes the channel when the setup takes too long. Nil after the setup.
+    private var isSendScheduled = false
+    /// Closes the channel if setup times out. Nil once setup has finished.
     var setupTimer: TimerToken?
 
     package init(
@@ -64,31 +65,31 @@ package final class Channel: TransportHandler {
         assembler = FrameAssembler(maxLength: settings.maxResponseBytes, buffers: loop.buffers)
     }
 
-    /// Requests that were not sent yet or have no response.
+    /// The number of queued and in-flight requests.
     package var pendingCount: Int { inFlight.count + queue.count }
 
     // MARK: Sending
 
-    /// Sends `request` and calls `completion` with the response, never before this function returns. A response with an
-    /// error code is a success here.
+    /// Sends `request` and calls `completion` asynchronously. A response that contains an error code is still a
+    /// success.
     ///
-    /// - Parameter idleTimeout: The longest time without bytes from the peer. A large response may still take up to
+    /// - Parameter idleTimeout: The maximum time without receiving bytes. A large response may still take up to
     ///   `timeout`.
     /// - Parameter requiresAllFields: If true and the negotiated version lacks a field that the request needs, the
     ///   request fails as `unsupported` without being sent.
-    /// - Parameter carriedKey: The API of a request embedded in this one. If the peer does not support it, the request
-    ///   fails as `unsupported` without being sent.
+    /// - Parameter embeddedApiKey: The API of a request embedded in this one. If the peer does not support it, the
+    ///   request fails as `unsupported` without being sent.
     package func send<Request: RequestMessage>(
         _ request: Request, timeout: Duration, idleTimeout: Duration? = nil, requiresAllFields: Bool = false,
-        carriedKey: ApiKey? = nil, completion: @escaping (Result<Request.Response, ChannelError>) -> Void
+        embeddedApiKey: ApiKey? = nil, completion: @escaping (Result<Request.Response, ChannelError>) -> Void
     ) {
         let deadline = loop.now + timeout
         enqueue(
-            Queued(deadline: deadline, apiKey: Request.apiKey) { channel, announced in
-                if let carriedKey, announced[carriedKey] == nil {
-                    return completion(.failure(.unsupported(carriedKey)))
+            QueuedRequest(deadline: deadline, apiKey: Request.apiKey) { channel, peerVersions in
+                if let embeddedApiKey, peerVersions[embeddedApiKey] == nil {
+                    return completion(.failure(.unsupported(embeddedApiKey)))
                 }
-                guard let version = announced.pick(Request.self),
+                guard let version = peerVersions.latestUsableVersion(Request.self),
                     !requiresAllFields || request.unsupportedField(version: version) == nil
                 else { return completion(.failure(.unsupported(Request.apiKey))) }
                 channel.transmit(
@@ -98,14 +99,14 @@ package final class Channel: TransportHandler {
             })
     }
 
-    /// Sends a request that has no response, such as Produce with acks=0. `completion` is called when the connection
-    /// has taken the request, with nil or an error.
+    /// Sends a request that expects no response, such as Produce with acks=0. `completion` receives nil once the
+    /// request is handed to the transport, or an error.
     package func sendWithoutResponse<Request: RequestMessage>(
         _ request: Request, timeout: Duration, completion: @escaping (ChannelError?) -> Void
     ) {
         enqueue(
-            Queued(deadline: loop.now + timeout, apiKey: Request.apiKey) { channel, announced in
-                guard let version = announced.pick(Request.self) else {
+            QueuedRequest(deadline: loop.now + timeout, apiKey: Request.apiKey) { channel, peerVersions in
+                guard let version = peerVersions.latestUsableVersion(Request.self) else {
                     return completion(.unsupported(Request.apiKey))
                 }
                 let id = channel.inFlight.makeCorrelationId()
@@ -117,32 +118,31 @@ package final class Channel: TransportHandler {
             })
     }
 
-    private func enqueue(_ queued: Queued) {
+    private func enqueue(_ queued: QueuedRequest) {
         loop.assertInside()
         if state == .closed {
             return loop.runNext { queued.fail(.closed(self.address, .closedHere)) }
         }
         guard queue.count < settings.maxQueued else { return loop.runNext { queued.fail(.full) } }
         queue.append(queued)
-        wake(at: queued.deadline)
+        armTimer(at: queued.deadline)
         scheduleSending()
     }
 
     private func scheduleSending() {
-        guard !isScheduled, state == .ready else { return }
-        isScheduled = true
+        guard !isSendScheduled, state == .ready else { return }
+        isSendScheduled = true
         loop.runNext { self.sendQueued() }
     }
 
-    /// Sends waiting requests up to the limits.
+    /// Sends queued requests until the in-flight or unsent-byte limit is reached.
     private func sendQueued() {
-        isScheduled = false
-        while !queue.isEmpty, state == .ready, let announced, inFlight.count < settings.maxInFlight,
-            (transport?.unsentCount ?? 0) < settings.maxUnsent
+        isSendScheduled = false
+        while !queue.isEmpty, state == .ready, let peerVersions, inFlight.count < settings.maxInFlight,
+            (transport?.unsentBytes ?? 0) < settings.maxUnsentBytes
         {
-            // The request leaves the queue first: its completion may close the channel, and that fails all queued
-            // requests.
-            queue.removeFirst().begin(self, announced)
+            // Dequeue first: the request's completion may close the channel, which fails everything still queued.
+            queue.removeFirst().begin(self, peerVersions)
         }
     }
 
@@ -168,7 +168,7 @@ package final class Channel: TransportHandler {
                 }
             }
         }
-        wake(at: min(deadline, idleTimeout.map { loop.now + $0 } ?? deadline))
+        armTimer(at: min(deadline, idleTimeout.map { loop.now + $0 } ?? deadline))
         transmit(request.frame(version: version, correlationId: id, clientId: settings.clientId))
     }
 
@@ -203,7 +203,8 @@ package final class Channel: TransportHandler {
         if let failure { close(failure) } else { scheduleSending() }
     }
 
-    /// Completes the request of a response. Returns an error if the response does not fit; the stream is unusable then.
+    /// Completes the request that matches a response frame. Returns an error on a mismatch, which makes the connection
+    /// unusable.
     private func handleFrame(_ frame: ByteSlice) -> ChannelError? {
         guard state != .closed else { return nil }
         settings.traffic?.countResponse()
@@ -226,7 +227,7 @@ package final class Channel: TransportHandler {
 
     // MARK: Timeouts
 
-    func wake(at instant: Instant) {
+    func armTimer(at instant: Instant) {
         if state != .closed { timer.set(instant) }
     }
 
@@ -241,34 +242,34 @@ package final class Channel: TransportHandler {
     private func failOverdue() {
         let now = loop.now
         while let index = queue.firstIndex(where: { $0.deadline <= now }) {
-            let late = queue.remove(at: index)
-            late.fail(timeoutError(of: late.apiKey))
+            let expired = queue.remove(at: index)
+            expired.fail(timeoutError(of: expired.apiKey))
         }
-        if let late = inFlight.removeOverdue(at: now) {
+        if let expired = inFlight.removeOverdue(at: now) {
             // Responses arrive in order, so later requests on this connection would fail, too.
-            late.handler(.failure(.timedOut(address, late.apiKey)), late.version)
-            return close(.timedOut(address, late.apiKey))
+            expired.handler(.failure(.timedOut(address, expired.apiKey)), expired.version)
+            return close(.timedOut(address, expired.apiKey))
         }
         let next = min(inFlight.nextDeadline ?? .distantFuture, queue.lazy.map(\.deadline).min() ?? .distantFuture)
-        if next < .distantFuture { wake(at: next) }
+        if next < .distantFuture { armTimer(at: next) }
     }
 
     // MARK: Closing
 
     package func closed(_ reason: CloseReason) {
-        guard !hasResponse, reason.isByPeer, let first = inFlight.oldestKey else {
-            return end(.closed(address, reason))
+        guard !hasResponse, reason.isClosedByPeer, let first = inFlight.oldestApiKey else {
+            return terminate(.closed(address, reason))
         }
-        end(.unanswered(address, first))
+        terminate(.unanswered(address, first))
     }
 
-    /// Closes the connection at once. All requests fail with `error`.
+    /// Closes the connection and fails all pending requests with `error`.
     package func close(_ error: ChannelError? = nil) {
         guard state != .closed else { return }
-        end(error ?? .closed(address, .closedHere))
+        terminate(error ?? .closed(address, .closedHere))
     }
 
-    func end(_ error: ChannelError) {
+    func terminate(_ error: ChannelError) {
         guard state != .closed else { return }
         state = .closed
         timer.cancel()
@@ -280,14 +281,14 @@ package final class Channel: TransportHandler {
         if mayFlush, let transport {
             transport.closeAfterSending()
             // The peer may have stopped reading.
-            if transport.unsentCount > 0 {
+            if transport.unsentBytes > 0 {
                 _ = loop.schedule(at: loop.now + Channel.flushTimeout) { transport.close() }
             }
         } else {
             transport?.close()
         }
         transport = nil
-        // The owner learns of the closing first, so that a repeated request does not get this channel.
+        // Notify the owner before failing requests, so that retries do not pick this channel.
         let notify = onClose
         onClose = nil
         onReady = nil
@@ -299,8 +300,8 @@ package final class Channel: TransportHandler {
         for queued in waiting { queued.fail(error) }
     }
 
-    func becomeReady(_ announced: AnnouncedVersions) {
-        self.announced = announced
+    func becomeReady(_ peerVersions: PeerApiVersions) {
+        self.peerVersions = peerVersions
         state = .ready
         if let setupTimer { loop.cancel(setupTimer) }
         setupTimer = nil
@@ -312,8 +313,8 @@ package final class Channel: TransportHandler {
 }
 
 extension CloseReason {
-    /// Whether the peer has ended the connection, without an error that has a reason of its own.
-    fileprivate var isByPeer: Bool {
+    /// Whether the peer closed or reset the connection, as opposed to a more specific failure.
+    fileprivate var isClosedByPeer: Bool {
         switch self {
         case .closedHere: false
         case .endOfStream: true

@@ -1,4 +1,4 @@
-// Errors of one outgoing connection. An error code inside a response is no error here: the caller gets the response.
+// Connection-level errors. Error codes inside a response are not channel errors; the caller receives the response.
 
 import Bytes
 package import Environment
@@ -18,7 +18,7 @@ package enum ChannelError: Error, Hashable, Sendable, CustomStringConvertible {
     /// The peer does not support the API in any version that this client can use for the request. The request was not
     /// sent.
     case unsupported(ApiKey)
-    /// The queue of the channel is full. The request was not sent.
+    /// The channel's request queue is full. The request was not sent.
     case full
     /// The peer violated the protocol. The channel closes.
     case malformed(SocketAddress, String)
@@ -33,14 +33,14 @@ package enum ChannelError: Error, Hashable, Sendable, CustomStringConvertible {
 
     /// Whether the peer rejects this client's configuration, which waiting will not fix.
     package var isRejection: Bool {
-        // A proxy without a broker behind it closes connections before any response, too.
+        // A disconnect during ApiVersions is not a rejection, because a proxy with no live broker behaves the same way.
         if case .unanswered(_, let key) = self { key != .apiVersions } else { isAuthenticationFailure || isTlsFailure }
     }
 
     /// Whether authentication failed.
     package var isAuthenticationFailure: Bool { networkError?.kind == .notAuthenticated }
 
-    /// Whether one side has refused the certificate of the other, or they cannot agree on encryption.
+    /// Whether TLS negotiation or certificate verification failed.
     package var isTlsFailure: Bool { networkError?.kind == .insecure }
 
     private var networkError: NetworkError? {

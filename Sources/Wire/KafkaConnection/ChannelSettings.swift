@@ -1,25 +1,25 @@
-// The settings of a channel.
+// Settings for outgoing Kafka connections.
 
 import Basics
 
-/// Names and limits of a channel.
+/// A channel's client identity and limits.
 package struct ChannelSettings: Sendable {
-    /// The client id in the header of each request.
+    /// The client ID sent in each request header.
     package var clientId: String?
     /// The client software in ApiVersions. Brokers accept letters, digits, dots and dashes.
     package var softwareName = "martlet"
     package var softwareVersion = programVersion
-    /// Limit of requests in flight. Further requests wait.
+    /// The maximum number of in-flight requests. Further requests are queued.
     package var maxInFlight = 16
-    /// Limit of waiting requests. Further requests fail with `ChannelError.full`.
+    /// The maximum number of queued requests. Further requests fail with `ChannelError.full`.
     package var maxQueued = 1024
-    /// Limit of unsent bytes. Above it, requests wait.
-    package var maxUnsent = 8 << 20
-    /// Limit of the size of a response. The channel closes when a response is larger.
+    /// Requests stay queued while the transport has this many unsent bytes.
+    package var maxUnsentBytes = 8 << 20
+    /// A larger response closes the channel.
     package var maxResponseBytes = 256 << 20
-    /// Limit of the time from `open` until the channel is ready.
+    /// The maximum time from `open` until the channel is ready.
     package var setupTimeout = Duration.seconds(10)
-    /// Counts what the channel sends and receives.
+    /// Traffic counters to update.
     package var traffic: ChannelTraffic?
 
     package init() {}

@@ -2,7 +2,7 @@
 
 import Synchronization
 
-/// Counts of one or more channels. Any thread may call.
+/// Thread-safe counters that several channels may share.
 package final class ChannelTraffic: Sendable {
     private let requests = Atomic(0)
     private let responses = Atomic(0)

@@ -1,45 +1,45 @@
-// The requests of one connection that have no response yet, as a plain value.
+// Tracks a connection's requests that are awaiting responses.
 //
-// A broker responds in the order of the requests. A response whose correlation id is not that of the oldest request is
-// a violation of the protocol.
+// Brokers respond in request order, so a response whose correlation ID does not match the oldest request is a protocol
+// violation.
 
 import Basics
 import Bytes
 import KafkaProtocol
 
-/// Gets the frame of a response and its version, or an error.
+/// Receives a response frame or an error, along with the request's API version.
 typealias ResponseHandler = (Result<ByteSlice, ChannelError>, _ version: Int16) -> Void
 
-/// Requests in flight in the order of sending.
+/// In-flight requests in send order.
 struct InFlightRequests {
     struct Entry {
         var correlationId: Int32
         var apiKey: ApiKey
         var version: Int16
         var deadline: Instant
-        /// The request fails when the peer sends no bytes until then. Nil if only the deadline counts.
+        /// The request times out if no bytes arrive by this time. Nil if there is no idle timeout.
         var idleDeadline: Instant?
         var idleTimeout: Duration?
         var handler: ResponseHandler
 
-        /// The instant when the request fails.
-        var end: Instant { min(deadline, idleDeadline ?? .distantFuture) }
+        /// When the request times out.
+        var effectiveDeadline: Instant { min(deadline, idleDeadline ?? .distantFuture) }
     }
 
     private var entries: [Entry] = []
     private var nextCorrelationId: Int32 = 0
 
     var count: Int { entries.count }
-    var oldestKey: ApiKey? { entries.first?.apiKey }
-    var nextDeadline: Instant? { entries.lazy.map(\.end).min() }
+    var oldestApiKey: ApiKey? { entries.first?.apiKey }
+    var nextDeadline: Instant? { entries.lazy.map(\.effectiveDeadline).min() }
 
-    /// Returns the id for the next request. The caller passes it to `add` if the request has a response.
+    /// Returns the next correlation ID. The caller passes it to `add` if the request expects a response.
     mutating func makeCorrelationId() -> Int32 {
         defer { nextCorrelationId = nextCorrelationId == .max ? 0 : nextCorrelationId + 1 }
         return nextCorrelationId
     }
 
-    /// Adds a request. `idleTimeout` is the time, from `now` on, in which the peer must send some bytes.
+    /// Adds a request. `idleTimeout`, measured from `now`, is the maximum time without receiving bytes.
     mutating func add(
         _ apiKey: ApiKey, version: Int16, correlationId: Int32, deadline: Instant, idleTimeout: Duration? = nil,
         now: Instant = .distantFuture, handler: @escaping ResponseHandler
@@ -50,7 +50,7 @@ struct InFlightRequests {
                 idleDeadline: idleTimeout.map { now + $0 }, idleTimeout: idleTimeout, handler: handler))
     }
 
-    /// Extends the time of each request after bytes have arrived.
+    /// Resets each request's idle deadline.
     mutating func recordReceived(at now: Instant) {
         for index in entries.indices {
             if let idleTimeout = entries[index].idleTimeout { entries[index].idleDeadline = now + idleTimeout }
@@ -63,9 +63,9 @@ struct InFlightRequests {
         return entries.removeFirst()
     }
 
-    /// Removes the oldest request whose time has run out.
+    /// Removes and returns the oldest request that has timed out.
     mutating func removeOverdue(at now: Instant) -> Entry? {
-        guard let index = entries.firstIndex(where: { $0.end <= now }) else { return nil }
+        guard let index = entries.firstIndex(where: { $0.effectiveDeadline <= now }) else { return nil }
         return entries.remove(at: index)
     }
 

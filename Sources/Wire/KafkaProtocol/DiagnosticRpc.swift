@@ -67,14 +67,14 @@ package enum DiagnosticRpc: Int8, Sendable {
         (row ?? "").unicodeScalars.split(separator: "\t", omittingEmptySubsequences: false).map { String($0) }
     }
 
-    // MARK: Long texts
+    // MARK: Chunked text
 
     /// Splits a text into entries. Their names are numbers of equal width, because clients sort entries by name.
     package static func entries(of text: String) -> [Entry] {
         text.wireChunks.enumerated().map { ("\(1_000_000 + $0)", $1) }
     }
 
-    /// Builds a command whose body is spread over the values of its changes.
+    /// Builds a command, splitting its body across the config values.
     package func command(name: String, body: String) -> IncrementalAlterConfigsRequest {
         var resource = IncrementalAlterConfigsRequest.AlterConfigsResource()
         resource.resourceType = rawValue

@@ -1,5 +1,5 @@
-// The present leader of a partition in the responses to Produce and Fetch (KIP-951): a client whose metadata are old
-// learns of it without another request. The responses to ShareFetch and ShareAcknowledge have the same fields.
+// Leader hints in Produce, Fetch, ShareFetch and ShareAcknowledge responses (KIP-951). They let a client with stale
+// metadata find the current leader without another request.
 
 package protocol CurrentLeader: WireStruct {
     var leaderId: Int32 { get set }
@@ -11,7 +11,7 @@ extension FetchResponse.LeaderIdAndEpoch: CurrentLeader {}
 extension ShareFetchResponse.LeaderIdAndEpoch: CurrentLeader {}
 extension ShareAcknowledgeResponse.LeaderIdAndEpoch: CurrentLeader {}
 
-/// Where clients reach the leader.
+/// The current leader's advertised endpoint.
 package protocol CurrentLeaderEndpoint: WireStruct {
     var nodeId: Int32 { get set }
     var host: String { get set }

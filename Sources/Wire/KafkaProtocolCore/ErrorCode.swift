@@ -1,13 +1,13 @@
-// The error codes of the protocol. Their names and texts are in `Protocol/error-codes.tsv`; a peer may send others.
+// Kafka error codes. Names and messages come from `Protocol/error-codes.tsv`; peers may send codes that are not listed.
 
-/// An error code of the protocol; 0 is success.
+/// A Kafka error code; 0 means success.
 @frozen
 package struct ErrorCode: RawRepresentable, Hashable, Sendable, CustomStringConvertible {
     package var rawValue: Int16
 
     @inlinable package init(rawValue: Int16) { self.rawValue = rawValue }
 
-    /// A line of the table of codes.
+    /// An entry in the error code table.
     struct Row: Sendable {
         let name: String
         let isRetriable: Bool
@@ -27,15 +27,14 @@ package struct ErrorCode: RawRepresentable, Hashable, Sendable, CustomStringConv
         return ErrorCode.table[Int(rawValue - ErrorCode.allKnown.lowerBound.rawValue)]
     }
 
-    /// Whether the code is an error.
     package var isError: Bool { rawValue != 0 }
     /// Whether the same request may succeed later; false for unknown codes.
     package var isRetriable: Bool { row?.isRetriable ?? false }
-    /// Whether a client should refresh its metadata before it tries again.
+    /// Whether a client should refresh its metadata before retrying.
     package var refreshesMetadata: Bool { row?.refreshesMetadata ?? false }
     /// A human-readable message.
     package var message: String { row?.message ?? "An error that this release does not know." }
-    /// The name in the documentation of the protocol, such as `NOT_COORDINATOR`.
+    /// Kafka's name for the error, such as `NOT_COORDINATOR`.
     package var description: String { row?.name ?? "ERROR_\(rawValue)" }
 }
 

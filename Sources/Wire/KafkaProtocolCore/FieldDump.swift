@@ -1,8 +1,7 @@
-// A message as a tree of named values, for `dump` commands and tests. Names, nulls, and the omission of tagged fields
-// at their defaults are those of Kafka's JSON form.
+// Represents a message as a tree of named values, for `dump` commands and tests. Follows Kafka's JSON format for names,
+// nulls and omitting tagged fields that have default values.
 //
-// Every generated struct adds its fields with one call each, so that there is no second description of the messages at
-// run time.
+// Generated structs add their fields one call at a time, so no runtime schema is needed.
 
 package import Basics
 package import Bytes
@@ -21,9 +20,9 @@ package indirect enum FieldValue: Sendable, Equatable {
     case object(FieldDump)
 }
 
-/// The fields of a struct in order.
+/// A struct's fields, in order.
 ///
-/// The generic functions are never specialized: for 580 structs that would cost more code than decoding does.
+/// The generic functions are never specialized: across 580 structs, that would produce more code than the decoders.
 package struct FieldDump: Sendable, Equatable {
     package struct Entry: Sendable, Equatable {
         package var name: String
@@ -67,7 +66,7 @@ package struct FieldDump: Sendable, Equatable {
     }
 }
 
-/// A primitive type that a dump can have.
+/// A primitive type that can be converted to a `FieldValue`.
 package protocol Dumpable {
     func dumped(_ version: Int16) -> FieldValue
 }
@@ -112,7 +111,7 @@ extension RecordsField: Dumpable {
         switch self {
         case .none: .null
         case .bytes(let slice): .records(slice)
-        case .pieces: .text("\(count) bytes in pieces")
+        case .chunks: .text("\(count) bytes in pieces")
         }
     }
 }

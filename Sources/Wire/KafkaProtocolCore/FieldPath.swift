@@ -1,6 +1,6 @@
-// Searches optional values and arrays for values that a version of a message does not have.
+// Finds fields in nested structs and arrays whose values cannot be encoded in a given message version.
 
-/// The paths that `unsupportedField` of a generated struct returns for the fields of its parts.
+/// Builds the nested field paths returned by the generated `unsupportedField` methods.
 package enum FieldPath {
     @inline(never)
     @_semantics("optimize.sil.specialize.generic.never")

@@ -1,5 +1,5 @@
-// Request and response headers. Every version of the request header begins with the same eight bytes, from which the
-// version of the header follows.
+// Request and response headers. All request header versions start with the same eight bytes, which determine the header
+// version.
 
 package import Bytes
 
@@ -15,10 +15,10 @@ extension ApiKey {
 }
 
 extension RequestHeader {
-    /// Reads the header of a request frame (without its length).
+    /// Reads the header from a request frame whose length prefix has been removed.
     ///
-    /// Throws `invalidValue` for an unknown API key. An unknown version of the API is no error here: the header is read
-    /// as that of the nearest known version, so that ApiVersions gets a response.
+    /// Throws `invalidValue` for an unknown API key. An unknown API version is read with the nearest known version's
+    /// header format, so that the broker can still respond to ApiVersions.
     package init(from reader: inout ByteReader) throws(DecodeError) {
         var probe = reader
         let number = try probe.readInteger(Int16.self, "RequestApiKey")
@@ -32,7 +32,7 @@ extension RequestHeader {
     /// Reads a request header, reusing `lastClientId` if it matches. This avoids a string allocation for most requests
     /// on a connection.
     package init(from reader: inout ByteReader, lastClientId: String?) throws(DecodeError) {
-        // API key, version and correlation id have 8 bytes, the length of the client id 2.
+        // The API key, version and correlation ID take 8 bytes, and the client ID length takes 2.
         let start = reader.position + 10
         guard let lastClientId, reader.remaining >= 10,
             let key = ApiKey(rawValue: reader.bytes.load(Int16.self, at: start - 10))
@@ -56,6 +56,6 @@ extension RequestHeader {
         if key.requestHeaderVersion(requestApiVersion) >= 2 { unknownTags = try reader.readUnknownTags() }
     }
 
-    /// The API of the request; nil if it is unknown.
+    /// Nil if the API key is unknown.
     package var apiKey: ApiKey? { ApiKey(rawValue: requestApiKey) }
 }

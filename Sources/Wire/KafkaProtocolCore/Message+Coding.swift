@@ -1,9 +1,9 @@
-// Decodes and encodes whole messages. The check of the version is here, since the generated code has none.
+// Encodes and decodes whole messages. Versions are validated here because the generated code does not check them.
 
 package import Bytes
 
 extension Message {
-    /// Reads a message of `version`. Bytes after its last field are not read, since some clients send too many.
+    /// Reads a message of `version`. Trailing bytes are ignored because some clients send them.
     ///
     /// Throws `unsupportedVersion` for a version outside of `versions`.
     package init(checking reader: inout ByteReader, version: Int16) throws(DecodeError) {
@@ -19,7 +19,7 @@ extension Message {
         try self.init(checking: &reader, version: version)
     }
 
-    /// The encoded message in one slice. Its record batches must not be ranges of files.
+    /// Encodes the message into one slice. Its record batches must not be file regions.
     package func encoded(version: Int16) -> ByteSlice {
         var writer = ByteWriter(capacity: Self.initialCapacity(encodedSize(version: version)))
         write(to: &writer, version: version)
@@ -53,7 +53,7 @@ extension ResponseMessage {
         frameWithErrors(version: version, correlationId: correlationId).chunks
     }
 
-    /// The same frame, and the codes of all errors in the response.
+    /// Encodes a response frame and also returns every error code in the response.
     package func frameWithErrors(version: Int16, correlationId: Int32) -> (chunks: [Outgoing], errorCodes: [Int16]) {
         let header = ResponseHeader { $0.correlationId = correlationId }
         return Frame.encode(
@@ -62,7 +62,7 @@ extension ResponseMessage {
     }
 }
 
-/// Frames: a four-byte length, a header, a message.
+/// Encodes frames: a four-byte length, a header and a message body.
 package enum Frame {
     static func encode(
         _ header: some WireStruct, version headerVersion: Int16, body: some WireStruct, version: Int16,

@@ -1,35 +1,35 @@
-// The functions that every generated struct and message has, and the kinds of messages. The generator writes the
-// conformances. `Message+Coding` decodes and encodes whole messages, and checks their versions.
+// The protocols that generated Kafka messages and their nested structs conform to. `Message+Coding` adds whole-message
+// encoding, decoding and version checks.
 
 package import Bytes
 
-/// A struct of the protocol: a message or a part of one.
+/// A Kafka message or a struct nested within one.
 ///
-/// `init(from:version:)`, `write` and `encodedSize` take the version of the message that the struct belongs to, which
-/// must be one that the message has; `Message.init(checking:version:)` checks it.
+/// The `version` parameters refer to the enclosing message and must be a version that it supports.
+/// `Message.init(checking:version:)` validates this.
 package protocol WireStruct: Sendable, Equatable {
-    /// All fields at their defaults.
+    /// Initializes all fields to their defaults.
     init()
-    /// Reads the fields of `version`. Throws with the path of the field, from this struct on.
+    /// Reads the fields of `version`. Errors include the field's path relative to this struct.
     init(from reader: inout ByteReader, version: Int16) throws(DecodeError)
-    /// Appends the fields of `version`. Values of fields that this version does not have are left out.
+    /// Writes the fields that exist in `version` and omits the rest.
     func write(to writer: inout ByteWriter, version: Int16)
-    /// The number of bytes that `write` appends, with the record batches.
+    /// The number of bytes that `write` produces, including record batches.
     func encodedSize(version: Int16) -> Int
     /// The fields of `version` by name, for tools and tests.
     func dump(version: Int16) -> FieldDump
-    /// The path of a field with a value that would be lost in `version` and must not be; nil if there is none.
+    /// Returns the path of a non-ignorable field whose value cannot be encoded in `version`, or nil.
     func unsupportedField(version: Int16) -> String?
 }
 
 extension WireStruct {
     package func unsupportedField(version: Int16) -> String? { nil }
 
-    /// Makes a value in which `fill` sets some fields. The others have their defaults.
+    /// Creates a value with default fields and passes it to `configure`.
     @inlinable
-    package init(_ fill: (inout Self) -> Void) {
+    package init(_ configure: (inout Self) -> Void) {
         self.init()
-        fill(&self)
+        configure(&self)
     }
 }
 
@@ -47,12 +47,12 @@ package struct ListenerKinds: OptionSet, Sendable {
     package static let controller = ListenerKinds(rawValue: 2)
 }
 
-/// A whole message with its own versions.
+/// A top-level, versioned message.
 package protocol Message: WireStruct {
     static var messageName: String { get }
     static var kind: MessageKind { get }
     static var versions: ClosedRange<Int16> { get }
-    /// The first flexible version (KIP-482); `Int16.max` for never.
+    /// The first flexible version (KIP-482), or `Int16.max` if there is none.
     static var flexibleFrom: Int16 { get }
     /// Whether the message can contain record batches. A writer does not copy them, so it reserves no capacity for
     /// them.

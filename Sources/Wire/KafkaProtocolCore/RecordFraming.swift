@@ -1,4 +1,4 @@
-// The bytes before the fields of a record, in the metadata log and in the logs of coordinators.
+// The type and version prefixes of records in the metadata log and coordinator logs.
 //
 //   metadata record    frame version (varint, 1) | record type (varint) | version (varint) | fields
 //   coordinator key    record type (int16) | fields, always version 0
@@ -10,10 +10,10 @@ extension MetadataRecord {
     /// The version of the framing itself.
     static let frameVersion: UInt32 = 1
 
-    /// Reads the value of a record of the metadata log.
+    /// Decodes the value of a metadata log record.
     ///
-    /// Throws `unsupportedVersion` for a version of the record that has no schema here, `invalidValue` for an unknown
-    /// type or framing.
+    /// Throws `unsupportedVersion` for an unknown record version, or `invalidValue` for an unknown type or frame
+    /// version.
     package init(decoding bytes: ByteSlice) throws(DecodeError) {
         var reader = ByteReader(bytes)
         let frame = try reader.readUnsignedVarint("FrameVersion")
@@ -28,7 +28,7 @@ extension MetadataRecord {
         try self.init(type: type, from: &reader, version: version)
     }
 
-    /// The value of the record in the log.
+    /// Encodes the record as it is stored in the log.
     package func encoded(version: Int16) -> ByteSlice { MetadataRecord.encode(message, version: version) }
 
     private static func encode(_ message: some MetadataMessage, version: Int16) -> ByteSlice {
@@ -43,7 +43,7 @@ extension MetadataRecord {
         return writer.finishSlice()
     }
 
-    /// Returns the version of the record whose framed value is `bytes`; nil if they are too short.
+    /// Returns the record version from an encoded value, or nil if the value is truncated.
     package static func version(of bytes: ByteSlice) -> Int16? {
         var reader = ByteReader(bytes)
         guard (try? reader.readUnsignedVarint("")) != nil, (try? reader.readUnsignedVarint("")) != nil,
@@ -54,7 +54,7 @@ extension MetadataRecord {
 }
 
 extension RecordKeyMessage {
-    /// The key with its type in front.
+    /// Encodes the key, prefixed with its record type.
     package func encodedKey() -> ByteSlice {
         let version = Self.versions.upperBound
         var writer = ByteWriter(capacity: 2 + encodedSize(version: version))
@@ -63,8 +63,8 @@ extension RecordKeyMessage {
         return writer.finishSlice()
     }
 
-    /// Reads a key with its type in front; throws `invalidValue` for another type. `RecordKey.type(of:)` returns the
-    /// type.
+    /// Decodes a type-prefixed key. Throws `invalidValue` if the type differs; use `RecordKey.type(of:)` to check it
+    /// first.
     package init(decodingKey bytes: ByteSlice) throws(DecodeError) {
         var reader = ByteReader(bytes)
         let type = try reader.readInteger(Int16.self, "RecordType")
@@ -74,7 +74,7 @@ extension RecordKeyMessage {
 }
 
 extension RecordValueMessage {
-    /// The value with its version in front.
+    /// Encodes the value, prefixed with its version.
     package func encodedValue(version: Int16) -> ByteSlice {
         precondition(Self.versions.contains(version), "a record is written in a version that it has")
         var writer = ByteWriter(capacity: 2 + encodedSize(version: version))
@@ -83,7 +83,7 @@ extension RecordValueMessage {
         return writer.finishSlice()
     }
 
-    /// Reads a value with its version in front; throws `unsupportedVersion` for one without a schema.
+    /// Decodes a version-prefixed value. Throws `unsupportedVersion` for an unknown version.
     package init(decodingValue bytes: ByteSlice) throws(DecodeError) {
         var reader = ByteReader(bytes)
         let version = try reader.readInteger(Int16.self, "Version")
@@ -91,7 +91,7 @@ extension RecordValueMessage {
     }
 }
 
-/// Reads the type of a coordinator's key.
+/// Inspects encoded coordinator record keys.
 package enum RecordKey {
     /// The type of the record, the first two bytes of `key`.
     package static func type(of key: ByteSlice) throws(DecodeError) -> Int16 {

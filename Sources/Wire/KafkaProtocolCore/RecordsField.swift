@@ -1,5 +1,5 @@
-// Record batches in a message. This module does not decode them. A received field is a view of the frame; a field to
-// send has slices and ranges of files, which are never copied.
+// Opaque record batches within a message. A received field is a slice of the frame. An outgoing field holds slices and
+// file regions, which are never copied.
 
 package import Bytes
 
@@ -7,26 +7,26 @@ package import Bytes
 package enum RecordsField: Sendable {
     /// Null on the wire.
     case none
-    /// Batches in memory, one after the other.
+    /// Contiguous batches in memory.
     case bytes(ByteSlice)
     /// Batches in several chunks, some of which may be file regions.
-    case pieces([Outgoing])
+    case chunks([Outgoing])
 
     package var isNone: Bool {
         if case .none = self { return true }
         return false
     }
 
-    /// Bytes of all batches; 0 for none.
+    /// The total size in bytes; 0 if null.
     package var count: Int {
         switch self {
         case .none: 0
         case .bytes(let slice): slice.count
-        case .pieces(let pieces): pieces.reduce(0) { $0 + $1.count }
+        case .chunks(let chunks): chunks.reduce(0) { $0 + $1.count }
         }
     }
 
-    /// The batches if they are in memory in one slice; else nil.
+    /// The batches if they form one in-memory slice, otherwise nil.
     package var slice: ByteSlice? {
         if case .bytes(let slice) = self { return slice }
         return nil
@@ -39,12 +39,12 @@ extension RecordsField: Equatable {
         switch (left, right) {
         case (.none, .none): return true
         case (.bytes(let left), .bytes(let right)): return left == right
-        case (.pieces(let left), .pieces(let right)): return left.elementsEqual(right, by: same)
+        case (.chunks(let left), .chunks(let right)): return left.elementsEqual(right, by: areEqual)
         default: return false
         }
     }
 
-    private static func same(_ left: Outgoing, _ right: Outgoing) -> Bool {
+    private static func areEqual(_ left: Outgoing, _ right: Outgoing) -> Bool {
         switch (left, right) {
         case (.bytes(let left), .bytes(let right)): left == right
         case (.file(let left), .file(let right)):

@@ -1,9 +1,8 @@
-// Responses that have one error for the whole request.
+// A common interface for responses that have a top-level error code.
 
-/// A response with one error for the whole request.
 package protocol ResponseWithErrorCode: ResponseMessage {
     var errorCode: ErrorCode { get set }
-    /// The error in words; always nil where the response has no field for it.
+    /// Always nil if the response has no error message field.
     var errorMessage: String? { get set }
 }
 

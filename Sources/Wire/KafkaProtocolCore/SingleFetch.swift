@@ -42,14 +42,14 @@ package struct FetchPosition: Hashable, Sendable {
 
     fileprivate init() {}
 
-    package init(_ given: FetchRequest.FetchPartition) {
-        partition = given.partition
-        currentLeaderEpoch = given.currentLeaderEpoch
-        fetchOffset = given.fetchOffset
-        lastFetchedEpoch = given.lastFetchedEpoch
-        logStartOffset = given.logStartOffset
-        partitionMaxBytes = given.partitionMaxBytes
-        highWatermark = given.highWatermark
+    package init(_ requested: FetchRequest.FetchPartition) {
+        partition = requested.partition
+        currentLeaderEpoch = requested.currentLeaderEpoch
+        fetchOffset = requested.fetchOffset
+        lastFetchedEpoch = requested.lastFetchedEpoch
+        logStartOffset = requested.logStartOffset
+        partitionMaxBytes = requested.partitionMaxBytes
+        highWatermark = requested.highWatermark
     }
 }
 
@@ -65,7 +65,8 @@ package struct SingleFetchRequest {
 
     package var hasTopicName: Bool { name.start >= 0 }
 
-    /// The name in UTF-8; nil if the client names the topic by its id. `reader` is the one that was read.
+    /// Returns the UTF-8 topic name, or nil if the request uses a topic ID. `reader` must be the reader passed to
+    /// `init`.
     package func topicName(in reader: ByteReader) -> ByteSlice? {
         hasTopicName ? reader.bytes[Int(name.start)..<Int(name.start) + Int(name.count)] : nil
     }
@@ -87,7 +88,7 @@ package struct SingleFetchRequest {
         let topicCount = fields.length()
         fields.require(topicCount == 0 || topicCount == 1)
         if topicCount == 1 {
-            if version < SingleFetchResponse.firstVersionWithIds {
+            if version < SingleFetchResponse.firstVersionWithTopicIds {
                 let range = fields.skip(fields.stringLength())
                 name = (Int32(clamping: range.lowerBound), Int32(clamping: range.count))
             } else {
@@ -100,11 +101,11 @@ package struct SingleFetchRequest {
         if version >= 7 { fields.require(fields.length() == 0) }
         if version >= 11 { fields.require(fields.stringLength() == 0) }
         var tagCount = fields.tagCount()
-        // The id of the cluster, which only the quorum checks.
-        if let size = fields.begin(tag: 0, of: &tagCount) {
+        // The cluster ID, which only the metadata quorum checks.
+        if let size = fields.beginTaggedField(tag: 0, of: &tagCount) {
             fields.require(size < 128 && fields.skip(fields.stringLength()).count == size - 1)
         }
-        if version >= 15, let size = fields.begin(tag: 1, of: &tagCount) {
+        if version >= 15, let size = fields.beginTaggedField(tag: 1, of: &tagCount) {
             parameters.replicaId = fields.integer()
             parameters.replicaEpoch = fields.integer()
             fields.require(size == 13 && fields.tagCount() == 0)
@@ -123,10 +124,10 @@ package struct SingleFetchRequest {
         position.partitionMaxBytes = fields.integer()
         var tagCount = fields.tagCount()
         // The replica's directory ID, which only the metadata quorum checks.
-        if version >= 17, let size = fields.begin(tag: 0, of: &tagCount) {
+        if version >= 17, let size = fields.beginTaggedField(tag: 0, of: &tagCount) {
             fields.require(fields.skip(size).count == 16)
         }
-        if version >= 18, let size = fields.begin(tag: 1, of: &tagCount) {
+        if version >= 18, let size = fields.beginTaggedField(tag: 1, of: &tagCount) {
             position.highWatermark = fields.integer()
             fields.require(size == 8)
         }
@@ -135,9 +136,9 @@ package struct SingleFetchRequest {
     }
 }
 
-/// The response for one partition that was read without an error, and has no aborted transactions to name.
+/// A successful single-partition Fetch response with no aborted transactions.
 package struct SingleFetchResponse {
-    fileprivate static let firstVersionWithIds: Int16 = 13
+    fileprivate static let firstVersionWithTopicIds: Int16 = 13
 
     package var sessionId: Int32 = 0
     package var topicName = ""
@@ -146,8 +147,8 @@ package struct SingleFetchResponse {
     package var highWatermark: Int64 = 0
     package var lastStableOffset: Int64 = -1
     package var logStartOffset: Int64 = -1
-    /// Whether the list of aborted transactions is empty. Else it is null.
-    package var listsAborted = false
+    /// Whether to encode the aborted transaction list as empty rather than null.
+    package var includesAbortedList = false
     package var records: FileRegion?
 
     package init() {}
@@ -156,9 +157,10 @@ package struct SingleFetchResponse {
     package func frame(version: Int16, correlationId: Int32, spare: inout Memory) -> [Outgoing] {
         let isFlexible = version >= FetchResponse.flexibleFrom
         let recordBytes = records?.count ?? 0
-        let name = version < SingleFetchResponse.firstVersionWithIds ? WireSize.string(topicName, isFlexible) : 16
+        let topicBytes =
+            version < SingleFetchResponse.firstVersionWithTopicIds ? WireSize.string(topicName, isFlexible) : 16
         let lengths = isFlexible ? 3 + sizeOfUnsignedVarint(UInt32(truncatingIfNeeded: recordBytes + 1)) + 4 : 16
-        let size = 30 + name + lengths + (version >= 5 ? 8 : 0) + (version >= 7 ? 6 : 0) + (version >= 11 ? 4 : 0)
+        let size = 30 + topicBytes + lengths + (version >= 5 ? 8 : 0) + (version >= 7 ? 6 : 0) + (version >= 11 ? 4 : 0)
         var writer = ByteWriter(capacity: 4 + size, reusing: &spare)
         writer.writeInteger(Int32(clamping: size + recordBytes))
         writer.writeInteger(correlationId)
@@ -170,7 +172,7 @@ package struct SingleFetchResponse {
             writer.writeInteger(sessionId)
         }
         writer.writeLength(1, flexible: isFlexible)
-        if version < SingleFetchResponse.firstVersionWithIds {
+        if version < SingleFetchResponse.firstVersionWithTopicIds {
             writer.writeString(topicName, isFlexible)
         } else {
             writer.writeUuid(topicId)
@@ -181,12 +183,12 @@ package struct SingleFetchResponse {
         writer.writeInteger(highWatermark)
         writer.writeInteger(lastStableOffset)
         if version >= 5 { writer.writeInteger(logStartOffset) }
-        writer.writeLength(listsAborted ? 0 : -1, flexible: isFlexible)
+        writer.writeLength(includesAbortedList ? 0 : -1, flexible: isFlexible)
         // No preferred read replica.
         if version >= 11 { writer.writeInteger(Int32(-1)) }
         writer.writeLength(recordBytes, flexible: isFlexible)
         if let records { writer.splice(records) }
-        // Partition, topic and response end without tagged fields.
+        // Empty tagged fields for the partition, topic and response.
         for _ in 0..<(isFlexible ? 3 : 0) { writer.writeInteger(UInt8(0)) }
         return writer.finish()
     }

@@ -5,11 +5,11 @@
 package import Basics
 package import Bytes
 
-/// A Produce request with the data of one partition.
+/// A Produce request for a single partition.
 package struct SingleProduceRequest {
     package private(set) var acks: Int16 = 0
     package private(set) var timeoutMs: Int32 = 0
-    /// The name in UTF-8; nil if the client names the topic by its id.
+    /// The UTF-8 topic name, or nil if the request uses a topic ID.
     package private(set) var topicName: ByteSlice?
     package private(set) var topicId = Uuid.zero
     package private(set) var partition: Int32 = 0
@@ -24,7 +24,7 @@ package struct SingleProduceRequest {
         acks = fields.integer()
         timeoutMs = fields.integer()
         fields.require(fields.length() == 1)
-        if version < SingleProduceResponse.firstVersionWithIds {
+        if version < SingleProduceResponse.firstVersionWithTopicIds {
             topicName = reader.bytes[fields.skip(fields.stringLength())]
         } else {
             topicId = fields.uuid()
@@ -37,9 +37,9 @@ package struct SingleProduceRequest {
     }
 }
 
-/// The response to a request whose data was appended, all of it to one partition, for a client that is not throttled.
+/// A successful, unthrottled, single-partition Produce response.
 package struct SingleProduceResponse {
-    fileprivate static let firstVersionWithIds: Int16 = 13
+    fileprivate static let firstVersionWithTopicIds: Int16 = 13
 
     package var topicName = ""
     package var topicId = Uuid.zero
@@ -53,9 +53,9 @@ package struct SingleProduceResponse {
     /// Encodes the response frame. `spare` is a buffer that `ByteWriter` may reuse.
     package func frame(version: Int16, correlationId: Int32, spare: inout Memory) -> [Outgoing] {
         let isFlexible = version >= ProduceResponse.flexibleFrom
-        let usesIds = version >= SingleProduceResponse.firstVersionWithIds
-        let name = usesIds ? 16 : WireSize.string(topicName, isFlexible)
-        let size = 30 + name + (version >= 5 ? 8 : 0) + (isFlexible ? 8 : version >= 8 ? 14 : 8)
+        let usesIds = version >= SingleProduceResponse.firstVersionWithTopicIds
+        let topicBytes = usesIds ? 16 : WireSize.string(topicName, isFlexible)
+        let size = 30 + topicBytes + (version >= 5 ? 8 : 0) + (isFlexible ? 8 : version >= 8 ? 14 : 8)
         var writer = ByteWriter(capacity: 4 + size, reusing: &spare)
         writer.writeInteger(Int32(clamping: size))
         writer.writeInteger(correlationId)

@@ -1,12 +1,12 @@
-// Tagged fields (KIP-482). Every flexible struct ends with a section of them:
+// Tagged fields (KIP-482). Every flexible struct ends with a tagged field section:
 //
 //     count | { tag | size | bytes }      all numbers are varints, and the tags ascend
 //
-// Fields with tags that this release does not know are kept, and written again in the same order.
+// Unknown tagged fields are preserved and re-encoded in their original order.
 
 package import Bytes
 
-/// The tagged fields of a struct that this release does not know, in ascending order of tags.
+/// A struct's unrecognized tagged fields.
 package struct UnknownTags: Sendable, Equatable {
     /// One tagged field with its undecoded bytes.
     package struct Entry: Sendable, Equatable {
@@ -14,17 +14,17 @@ package struct UnknownTags: Sendable, Equatable {
         package var bytes: ByteSlice
     }
 
-    /// Ascending, no tag twice.
+    /// Strictly ascending by tag.
     package private(set) var entries: [Entry] = []
 
     package init() {}
 
     package var isEmpty: Bool { entries.isEmpty }
 
-    /// Adds a field whose tag is above all others.
+    /// Appends a field. Its tag must be greater than all existing tags.
     mutating func append(_ tag: UInt32, bytes: ByteSlice) { entries.append(Entry(tag: tag, bytes: bytes)) }
 
-    /// The bytes of the count and of these fields in a section that also has `known` other fields.
+    /// The encoded size of these fields plus the section's field count, which also covers `known` recognized fields.
     package func sectionSize(known: Int) -> Int {
         if entries.isEmpty { return sizeOfUnsignedVarint(UInt32(truncatingIfNeeded: known)) }
         var size = sizeOfUnsignedVarint(UInt32(truncatingIfNeeded: known + entries.count))
@@ -35,7 +35,7 @@ package struct UnknownTags: Sendable, Equatable {
 
 /// Reads a tag section field by field.
 package struct TagReader {
-    private var left: UInt32
+    private var remainingFields: UInt32
     private var previous: Int64 = -1
     private var tag: UInt32 = 0
     private var size = 0
@@ -43,15 +43,18 @@ package struct TagReader {
 
     @inline(never)
     package init(_ reader: inout ByteReader) throws(DecodeError) {
-        left = try reader.readUnsignedVarint("tags")
-        if Int64(left) * 2 > Int64(reader.remaining) { throw reader.failure(.lengthTooLarge(Int(left)), "tags") }
+        remainingFields = try reader.readUnsignedVarint("tags")
+        if Int64(remainingFields) * 2 > Int64(reader.remaining) {
+            throw reader.failure(.lengthTooLarge(Int(remainingFields)), "tags")
+        }
     }
 
-    /// Returns the next tag; nil at the end. The caller reads the field and calls `end`, or calls `keep`.
+    /// Returns the next tag, or nil at the end. The caller must then either read the field and call `end`, or call
+    /// `keep`.
     @inline(never)
     package mutating func next(_ reader: inout ByteReader) throws(DecodeError) -> UInt32? {
-        if left == 0 { return nil }
-        left -= 1
+        if remainingFields == 0 { return nil }
+        remainingFields -= 1
         tag = try reader.readUnsignedVarint("tag")
         guard Int64(tag) > previous else { throw reader.failure(.tagOutOfOrder(tag), "tag") }
         previous = Int64(tag)
@@ -61,7 +64,7 @@ package struct TagReader {
         return tag
     }
 
-    /// Checks that a known field had as many bytes as its size says.
+    /// Verifies that decoding a known field consumed exactly its declared size.
     @inline(never)
     package func end(_ reader: inout ByteReader, _ field: StaticString) throws(DecodeError) {
         guard reader.position == start + size else {
@@ -77,7 +80,7 @@ package struct TagReader {
     }
 }
 
-/// Writes a section of tagged fields, the unknown ones between the known ones.
+/// Writes a tagged field section, merging known and unknown fields in tag order.
 package struct TagWriter {
     private var unknown: ArraySlice<UnknownTags.Entry>
 
@@ -108,7 +111,7 @@ package struct TagWriter {
 }
 
 extension ByteReader {
-    /// Reads a section without known tags.
+    /// Reads the tagged field section of a struct that defines no tags.
     package mutating func readUnknownTags() throws(DecodeError) -> UnknownTags {
         var kept = UnknownTags()
         var tags = try TagReader(&self)
@@ -118,7 +121,7 @@ extension ByteReader {
 }
 
 extension ByteWriter {
-    /// Writes a section without known tags.
+    /// Writes the tagged field section of a struct that defines no tags.
     package mutating func writeTags(_ tags: UnknownTags) {
         writeUnsignedVarint(UInt32(truncatingIfNeeded: tags.entries.count))
         for entry in tags.entries { TagWriter.write(entry, to: &self) }

@@ -3,8 +3,8 @@
 package import Basics
 
 extension Principal {
-    /// The user with the name `name`. A name that is too long is rejected: if it were shortened, it could be that of
-    /// another user.
+    /// Creates a user principal. Overlong names are rejected rather than truncated, because a truncated name could
+    /// match another user.
     package init(checked name: String) throws(SecurityError) {
         let count = name.utf8.count
         guard count <= Principal.maxNameBytes else {

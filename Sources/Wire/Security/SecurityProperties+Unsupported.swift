@@ -20,26 +20,29 @@ extension SecurityProperties {
         "ssl.secure.random.implementation", "ssl.trustmanager.algorithm",
     ]
 
-    private static let javaClass = "a class of Java cannot be loaded; remove the key"
-    private static let module = "modules of OpenSSL are chosen in its own configuration, openssl.cnf; remove the key"
+    private static let javaClassError = "a class of Java cannot be loaded; remove the key"
+    private static let openSslModuleError =
+        "modules of OpenSSL are chosen in its own configuration, openssl.cnf; remove the key"
 
-    private static let assertion =
+    private static let assertionError =
         "tokens are asked for by a client id and a secret, and not by an assertion; remove the key, or give a token in"
         + " sasl.oauthbearer.token"
 
     /// Unsupported settings, each with the error message to report.
-    package static let refused: [String: String] = [
-        "sasl.client.callback.handler.class": javaClass, "sasl.login.callback.handler.class": javaClass,
-        "sasl.login.class": javaClass,
-        "sasl.oauthbearer.assertion.algorithm": assertion, "sasl.oauthbearer.assertion.claim.aud": assertion,
-        "sasl.oauthbearer.assertion.claim.exp.seconds": assertion, "sasl.oauthbearer.assertion.claim.iss": assertion,
-        "sasl.oauthbearer.assertion.claim.jti.include": assertion,
-        "sasl.oauthbearer.assertion.claim.nbf.seconds": assertion,
-        "sasl.oauthbearer.assertion.claim.sub": assertion, "sasl.oauthbearer.assertion.file": assertion,
-        "sasl.oauthbearer.assertion.private.key.file": assertion,
-        "sasl.oauthbearer.assertion.private.key.passphrase": assertion,
-        "sasl.oauthbearer.assertion.template.file": assertion,
-        "security.providers": javaClass, "ssl.engine.factory.class": javaClass, "ssl.engine.id": module,
-        "ssl.engine.location": module, "ssl.providers": module,
+    package static let unsupported: [String: String] = [
+        "sasl.client.callback.handler.class": javaClassError, "sasl.login.callback.handler.class": javaClassError,
+        "sasl.login.class": javaClassError,
+        "sasl.oauthbearer.assertion.algorithm": assertionError, "sasl.oauthbearer.assertion.claim.aud": assertionError,
+        "sasl.oauthbearer.assertion.claim.exp.seconds": assertionError,
+        "sasl.oauthbearer.assertion.claim.iss": assertionError,
+        "sasl.oauthbearer.assertion.claim.jti.include": assertionError,
+        "sasl.oauthbearer.assertion.claim.nbf.seconds": assertionError,
+        "sasl.oauthbearer.assertion.claim.sub": assertionError, "sasl.oauthbearer.assertion.file": assertionError,
+        "sasl.oauthbearer.assertion.private.key.file": assertionError,
+        "sasl.oauthbearer.assertion.private.key.passphrase": assertionError,
+        "sasl.oauthbearer.assertion.template.file": assertionError,
+        "security.providers": javaClassError, "ssl.engine.factory.class": javaClassError,
+        "ssl.engine.id": openSslModuleError,
+        "ssl.engine.location": openSslModuleError, "ssl.providers": openSslModuleError,
     ]
 }

@@ -28,11 +28,11 @@ package enum SecurityProperties {
         }
         let isEncrypted = name.hasSuffix("SSL")
         let usesSasl = name.hasPrefix("SASL")
-        for (prefix, isUsed, wanted) in [
+        for (prefix, isUsed, requiredProtocols) in [
             ("ssl.", isEncrypted, "SSL or SASL_SSL"), ("sasl.", usesSasl, "SASL_SSL or SASL_PLAINTEXT"),
         ] {
             guard !isUsed, let key = properties.keys.filter({ $0.hasPrefix(prefix) }).min() else { continue }
-            throw SecurityError("\(key) has an effect only with security.protocol=\(wanted)")
+            throw SecurityError("\(key) has an effect only with security.protocol=\(requiredProtocols)")
         }
         var network = environment.network
         if isEncrypted {
@@ -83,44 +83,47 @@ package enum SecurityProperties {
         _ properties: [String: String], files: any FileSystem
     ) throws(SecurityError) -> TlsSettings {
         var settings = TlsSettings()
-        settings.trusted = try store(
+        settings.truststore = try store(
             properties, files: files, in: ["ssl.truststore.location", "ssl.ca.location"],
-            texts: ["ssl.truststore.certificates", "ssl.ca.pem"])
-        settings.trusted?.password = properties["ssl.truststore.password"]
+            inlineKeys: ["ssl.truststore.certificates", "ssl.ca.pem"])
+        settings.truststore?.password = properties["ssl.truststore.password"]
         settings.identity = try store(
             properties, files: files, in: ["ssl.keystore.location", "ssl.certificate.location"],
-            texts: ["ssl.keystore.certificate.chain", "ssl.certificate.pem"])
+            inlineKeys: ["ssl.keystore.certificate.chain", "ssl.certificate.pem"])
         if let key = try store(
-            properties, files: files, in: ["ssl.key.location"], texts: ["ssl.keystore.key", "ssl.key.pem"])
+            properties, files: files, in: ["ssl.key.location"], inlineKeys: ["ssl.keystore.key", "ssl.key.pem"])
         {
             settings.identity?.key = key.content
         }
         settings.identity?.password = properties["ssl.keystore.password"]
         settings.identity?.keyPassword = properties["ssl.key.password"]
-        settings.checksHostName = !["", "none"].contains(
+        settings.verifiesHostName = !["", "none"].contains(
             properties["ssl.endpoint.identification.algorithm"]?.lowercased())
-        settings.checksServer = properties["enable.ssl.certificate.verification"]?.lowercased() != "false"
+        settings.verifiesServer = properties["enable.ssl.certificate.verification"]?.lowercased() != "false"
         if let protocols = properties["ssl.enabled.protocols"] { settings.protocols = items(protocols) }
-        // Java separates names by commas, OpenSSL by colons.
+        // Java separates names with commas, OpenSSL with colons.
         let ciphers = properties["ssl.cipher.suites"] ?? ""
         settings.ciphers = items(ciphers)
         settings.curves = properties["ssl.curves.list"]
-        settings.signatures = properties["ssl.sigalgs.list"]
-        settings.revoked = try store(properties, files: files, in: ["ssl.crl.location"], texts: [])
+        settings.signatureAlgorithms = properties["ssl.sigalgs.list"]
+        settings.revocationLists = try store(properties, files: files, in: ["ssl.crl.location"], inlineKeys: [])
         return settings
     }
 
-    /// Returns the content of the first file in `locations`, or the first of `texts`, that is set.
+    /// Loads a store from the first setting that has a value, trying file paths (`locations`) before inline PEM
+    /// (`inlineKeys`).
     private static func store(
-        _ properties: [String: String], files: any FileSystem, in locations: [String], texts: [String]
+        _ properties: [String: String], files: any FileSystem, in locations: [String], inlineKeys: [String]
     ) throws(SecurityError) -> TlsStore? {
         for name in locations {
             // In librdkafka, "probe" selects the system's CA certificates.
             guard let path = properties[name], !path.isEmpty, path != "probe" else { continue }
             return try TlsStore(key: name, path: path, files: files)
         }
-        for name in texts {
-            if let text = properties[name], !text.isEmpty { return TlsStore(source: name, content: pemLines(text)) }
+        for name in inlineKeys {
+            if let text = properties[name], !text.isEmpty {
+                return TlsStore(source: name, content: normalizedPem(text))
+            }
         }
         return nil
     }

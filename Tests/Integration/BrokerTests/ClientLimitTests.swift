@@ -58,7 +58,8 @@ import Testing
         let pool = DeferredPool()
         let clock = TestClock()
         let log = LogLines()
-        let limits = ClientLimits(network, pool: pool, clock: clock, logger: Logger(clock: clock) { log.add($0) })
+        let limits = PerAddressConnectionLimits(
+            network, pool: pool, clock: clock, logger: Logger(clock: clock) { log.add($0) })
         let setting = "client:9,10.0.0.1:3,gone:5"
         network.names.withLock { $0 = ["client": ["10.0.0.7", "::1"]] }
         limits.update(setting)

@@ -29,8 +29,7 @@ import Testing
 
     @Test(arguments: [
         "", " , ", "default", "DEFAULT/L", "RULE:a/b", "rule:a/b/", "RULE:a/b/L/U", "RULE:a/b/l", "RULE:(/b/",
-        "RULE:a/$1/", "RULE:a/$/",
-        "RULE:[a-z&&[^b]]/b/", "RULE:[a[b]]/b/", "DEFAULT DEFAULT",
+        "RULE:a/$1/", "RULE:a/$/", "RULE:[a-z&&[^b]]/b/", "RULE:[a[b]]/b/", "DEFAULT DEFAULT",
     ])
     func `an invalid or unsupported rule is rejected`(text: String) {
         #expect(throws: SecurityError.self) { try PrincipalRules(text) }

@@ -9,14 +9,14 @@ import Testing
         let broker = try RunningBroker(["auto.create.topics.enable=false"])
         try broker.create("shop.orders")
         #expect(try broker.martlet("consume", "shop.orders", "-g", "billings", "-e").code == 0)
-        for words in [
+        for arguments in [
             ["topic", "describe", "shop.order"], ["consume", "shop.order", "-e"],
             ["topic", "delete", "shop.order", "-y"],
             ["topic", "set", "shop.order", "flush.ms=1s"], ["produce", "shop.order"], ["offsets", "shop.order"],
         ] {
-            let run = try Program.run(words, variables: ["MARTLET_BROKERS": "127.0.0.1:\(broker.port)"])
-            #expect(run.code == 3 && run.errors.contains("did you mean shop.orders?"), "\(words): \(run.errors)")
-            #expect(!run.errors.contains("topic create"), "\(words): \(run.errors)")
+            let run = try Program.run(arguments, variables: ["MARTLET_BROKERS": "127.0.0.1:\(broker.port)"])
+            #expect(run.code == 3 && run.errors.contains("did you mean shop.orders?"), "\(arguments): \(run.errors)")
+            #expect(!run.errors.contains("topic create"), "\(arguments): \(run.errors)")
         }
         let group = try broker.martlet("group", "describe", "bilings", "--sample", "0")
         #expect(group.code == 3 && group.errors.contains("did you mean billings?"), "\(group.errors)")
@@ -30,8 +30,8 @@ import Testing
         (["kafka-console-consumer.sh", "--topic", "t"], "martlet consume"),
         (["topic", "alter-config", "t"], "martlet topic set"),
     ])
-    func `commands of other tools suggest the Martlet equivalent`(words: [String], replacement: String) throws {
-        let run = try Program.run(words)
+    func `commands of other tools suggest the Martlet equivalent`(arguments: [String], replacement: String) throws {
+        let run = try Program.run(arguments)
         #expect(run.code == 2 && run.errors.contains("; \(replacement) does that"), "\(run.errors)")
     }
 
@@ -47,7 +47,7 @@ import Testing
         #expect(run.code == 2 && run.errors.contains("without quotation marks"), "\(run.errors)")
     }
 
-    @Test func `non-record JSON objects are stored verbatim without the option`() throws {
+    @Test func `the error for JSON that is not a record suggests omitting --input json`() throws {
         let broker = try RunningBroker()
         let run = try broker.martlet("produce", "t", "--input", "json", input: Data("{\"id\":5}\n".utf8))
         #expect(run.code == 1 && run.errors.contains("leave out --input json"), "\(run.errors)")

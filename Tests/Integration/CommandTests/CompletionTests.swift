@@ -6,12 +6,12 @@ import Testing
 
 @Suite struct CompletionTests {
     /// Returns the candidates for the last word.
-    private func offered(_ words: String..., broker: RunningBroker? = nil) throws -> [String] {
+    private func completions(_ words: String..., broker: RunningBroker? = nil) throws -> [String] {
         try candidates(words, broker)
     }
 
     /// Completion gives up on the cluster after half a second, so retry as a user would.
-    private func offeredByCluster(_ words: String..., broker: RunningBroker? = nil) throws -> [String] {
+    private func clusterCompletions(_ words: String..., broker: RunningBroker? = nil) throws -> [String] {
         for _ in 0..<30 {
             let found = try candidates(words, broker)
             if !found.isEmpty { return found }
@@ -26,62 +26,62 @@ import Testing
         return run.lines.map { String($0.prefix { $0 != "\t" }) }
     }
 
-    @Test func `commands, options and their values are offered`() throws {
-        #expect(try offered("clu") == ["cluster"])
-        #expect(try offered("topic", "add") == ["add-partitions"])
-        #expect(try offered("topic", "create", "--if") == ["--if-not-exists"])
-        #expect(try offered("produce", "t", "-z", "zs") == ["zstd"])
-        #expect(try offered("group", "list", "--output=j") == ["--output=json"])
-        #expect(try offered("cluster", "elect", "un") == ["unclean"])
-        #expect(try offered("completion", "") == ["bash", "zsh", "fish"])
-        #expect(try offered("nonsense", "").isEmpty)
+    @Test func `completes commands, options and option values`() throws {
+        #expect(try completions("clu") == ["cluster"])
+        #expect(try completions("topic", "add") == ["add-partitions"])
+        #expect(try completions("topic", "create", "--if") == ["--if-not-exists"])
+        #expect(try completions("produce", "t", "-z", "zs") == ["zstd"])
+        #expect(try completions("group", "list", "--output=j") == ["--output=json"])
+        #expect(try completions("cluster", "elect", "un") == ["unclean"])
+        #expect(try completions("completion", "") == ["bash", "zsh", "fish"])
+        #expect(try completions("nonsense", "").isEmpty)
     }
 
     @Test func `completes setting names and enumerated values`() throws {
-        #expect(try offered("topic", "set", "t", "retention.") == ["retention.bytes=", "retention.ms="])
-        #expect(try offered("topic", "unset", "t", "min.ins") == ["min.insync.replicas"])
+        #expect(try completions("topic", "set", "t", "retention.") == ["retention.bytes=", "retention.ms="])
+        #expect(try completions("topic", "unset", "t", "min.ins") == ["min.insync.replicas"])
         #expect(
-            try offered("topic", "create", "t", "-c", "cleanup.policy=") == [
+            try completions("topic", "create", "t", "-c", "cleanup.policy=") == [
                 "cleanup.policy=delete", "cleanup.policy=compact",
             ])
-        #expect(try offered("group", "set", "g", "consumer.session") == ["consumer.session.timeout.ms="])
-        #expect(try offered("cluster", "set", "num.part").isEmpty)
-        #expect(try offered("broker", "--set", "num.part") == ["num.partitions="])
+        #expect(try completions("group", "set", "g", "consumer.session") == ["consumer.session.timeout.ms="])
+        #expect(try completions("cluster", "set", "num.part").isEmpty)
+        #expect(try completions("broker", "--set", "num.part") == ["num.partitions="])
     }
 
-    @Test func `files are offered where a file is wanted, and nowhere else`() throws {
-        #expect(try offered("group", "reset", "g", "--from-file", "") == [":files"])
-        #expect(try offered("produce", "t", "") == [":files"])
-        #expect(try offered("log", "verify", "") == [":files"])
-        #expect(try offered("topic", "create", "").first == "--topic")
+    @Test func `completes file names only where a file is expected`() throws {
+        #expect(try completions("group", "reset", "g", "--from-file", "") == [":files"])
+        #expect(try completions("produce", "t", "") == [":files"])
+        #expect(try completions("log", "verify", "") == [":files"])
+        #expect(try completions("topic", "create", "").first == "--topic")
     }
 
-    @Test func `topics, groups and brokers of the cluster are offered`() throws {
+    @Test func `completes topics, groups and brokers from the cluster`() throws {
         let broker = try RunningBroker()
         for topic in ["logs", "lists", "users"] { try broker.create(topic) }
         #expect(try broker.martlet("consume", "logs", "-g", "readers", "-e", "-q").code == 0)
-        #expect(try offeredByCluster("topic", "describe", "l", broker: broker) == ["lists", "logs"])
-        #expect(try offeredByCluster("topic", "describe", "logs", "l", broker: broker) == ["lists"])
-        #expect(try offeredByCluster("consume", "--topic", "us", broker: broker) == ["users"])
-        #expect(try offeredByCluster("group", "describe", "", broker: broker) == ["readers"])
-        #expect(try offeredByCluster("group", "reset", "readers", "u", broker: broker) == ["users"])
-        #expect(try offeredByCluster("cluster", "drain", "", broker: broker) == ["1"])
-        #expect(try offeredByCluster("topic", "describe", "-b", "127.0.0.1:\(broker.port)", "us") == ["users"])
+        #expect(try clusterCompletions("topic", "describe", "l", broker: broker) == ["lists", "logs"])
+        #expect(try clusterCompletions("topic", "describe", "logs", "l", broker: broker) == ["lists"])
+        #expect(try clusterCompletions("consume", "--topic", "us", broker: broker) == ["users"])
+        #expect(try clusterCompletions("group", "describe", "", broker: broker) == ["readers"])
+        #expect(try clusterCompletions("group", "reset", "readers", "u", broker: broker) == ["users"])
+        #expect(try clusterCompletions("cluster", "drain", "", broker: broker) == ["1"])
+        #expect(try clusterCompletions("topic", "describe", "-b", "127.0.0.1:\(broker.port)", "us") == ["users"])
         let file = broker.directory.url.appendingPathComponent("client.properties")
         try Data("bootstrap.servers=127.0.0.1:\(broker.port)\n".utf8).write(to: file)
-        #expect(try offeredByCluster("topic", "describe", "--command-config", file.path, "us") == ["users"])
+        #expect(try clusterCompletions("topic", "describe", "--command-config", file.path, "us") == ["users"])
         #expect(
-            try offeredByCluster("consume", "-X", "bootstrap.servers=127.0.0.1:\(broker.port)", "--topic", "us") == [
+            try clusterCompletions("consume", "-X", "bootstrap.servers=127.0.0.1:\(broker.port)", "--topic", "us") == [
                 "users"
             ])
-        #expect(try offered("topic", "describe", "--unknown", "us", broker: broker).isEmpty)
+        #expect(try completions("topic", "describe", "--unknown", "us", broker: broker).isEmpty)
     }
 
     @Test func `completion is empty and silent without a broker`() throws {
-        #expect(try offered("topic", "describe", "l").isEmpty)
+        #expect(try completions("topic", "describe", "l").isEmpty)
     }
 
-    /// Returns the COMPREPLY of the bash script for these words, after bash has split them.
+    /// Checks the bash script's COMPREPLY for command lines that are split into words as bash would split them.
     @Test func `the bash script completes`() throws {
         let broker = try RunningBroker()
         try broker.create("logs")

@@ -1,4 +1,4 @@
-// `martlet log` from the command line.
+// End-to-end tests of the `martlet log` commands.
 
 import Foundation
 import RunningProgram
@@ -14,33 +14,35 @@ import Testing
         let data = broker.directory.url.appendingPathComponent("data")
         let online = try Program.run(["log", "verify", "--online", data.path])
         #expect(online.code == 0 && online.output.isEmpty, "\(online.text)")
-        let refused = try Program.run(["log", "verify", data.path])
-        #expect(refused.code == 1 && refused.errors.contains("is used by a broker"))
+        let whileInUse = try Program.run(["log", "verify", data.path])
+        #expect(whileInUse.code == 1 && whileInUse.errors.contains("is used by a broker"))
         #expect(try Program.run(["log", "repair", data.path, "--truncate", "--execute"]).code == 1)
 
         let copy = broker.directory.url.appendingPathComponent("copy")
         try FileManager.default.copyItem(at: data, to: copy)
         let log = copy.appendingPathComponent("s-0/00000000000000000000.log")
         var bytes = try Data(contentsOf: log)
-        let place = bytes.count / 2
-        bytes[place] ^= 1
+        let position = bytes.count / 2
+        bytes[position] ^= 1
         try bytes.write(to: log)
-        let found = try Program.run(["log", "verify", copy.path])
-        #expect(found.code == 1 && found.lines.count == 1)
-        #expect(found.text.contains("damaged-batch") && found.text.contains("1 good batches with 1 records after it"))
+        let verification = try Program.run(["log", "verify", copy.path])
+        #expect(verification.code == 1 && verification.lines.count == 1)
+        #expect(
+            verification.text.contains("damaged-batch")
+                && verification.text.contains("1 good batches with 1 records after it"))
         let json = try Program.run(["log", "verify", copy.path, "-o", "json", "-q"])
         #expect(json.text.contains("\"recordsBehind\":1") && json.errors.isEmpty)
         #expect(try Program.run(["log", "verify", log.path]).code == 1)
 
-        let offer = try Program.run(["log", "repair", copy.path])
-        #expect(offer.code == 0 && offer.text.contains("--drop-damaged removes"))
+        let dryRun = try Program.run(["log", "repair", copy.path])
+        #expect(dryRun.code == 0 && dryRun.text.contains("--drop-damaged removes"))
         #expect(try Data(contentsOf: log) == bytes, "without --execute nothing is changed")
-        let open = try Program.run(["log", "repair", copy.path, "--execute"])
+        let withoutStrategy = try Program.run(["log", "repair", copy.path, "--execute"])
         #expect(
-            open.code == 2 && open.text.contains("damaged-batch"),
-            "what is damaged is said before the question: \(open.text)")
-        let partly = try Program.run(["log", "verify", copy.path, "/nowhere"])
-        #expect(partly.code == 3 && partly.text == found.text, "\(partly.text)")
+            withoutStrategy.code == 2 && withoutStrategy.text.contains("damaged-batch"),
+            "what is damaged is said before the question: \(withoutStrategy.text)")
+        let withMissingPath = try Program.run(["log", "verify", copy.path, "/nowhere"])
+        #expect(withMissingPath.code == 3 && withMissingPath.text == verification.text, "\(withMissingPath.text)")
         #expect(try Program.run(["log", "repair", copy.path, "--drop-damaged", "--execute"]).code == 0)
         #expect(try Program.run(["log", "verify", copy.path]).code == 0)
         #expect(try Data(contentsOf: log).count < bytes.count)

@@ -1,4 +1,4 @@
-// Options that other tools spell differently must never lose or misdate records.
+// Tests that options written in the style of other tools never cause lost records or wrong timestamps.
 
 import Foundation
 import RunningProgram

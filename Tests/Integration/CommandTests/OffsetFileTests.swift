@@ -7,17 +7,19 @@ import Testing
 @Suite struct OffsetFileTests {
     private static let plain = "g,t,0,5\ng,t,1,7\n"
 
-    private static func swapped(_ separator: String) -> String { plain.replacingOccurrences(of: ",", with: separator) }
+    private static func withSeparator(_ separator: String) -> String {
+        plain.replacingOccurrences(of: ",", with: separator)
+    }
 
-    /// The same offsets in UTF-8 files of different programs.
+    /// The same offsets as different programs save them in UTF-8.
     private static let variants: [(name: String, text: String)] = [
         ("plain", plain),
         ("with a byte order mark", "\u{feff}" + plain),
         ("of Windows", plain.replacingOccurrences(of: "\n", with: "\r\n")),
         ("without a last line end", String(plain.dropLast())),
-        ("with semicolons", swapped(";")),
-        ("with tabs", swapped("\t")),
-        ("with a separator line", "sep=;\n" + swapped(";")),
+        ("with semicolons", withSeparator(";")),
+        ("with tabs", withSeparator("\t")),
+        ("with a separator line", "sep=;\n" + withSeparator(";")),
         ("with headings", "Group,Topic,Partition,Offset\n" + plain),
         ("in another order", "offset;group;partition;topic\n5;g;0;t\n7;g;1;t\n"),
         ("with empty cells and rows", "g,t,0,5,,\n,,,,,\n\ng,t,1,7,,\n"),
@@ -27,14 +29,14 @@ import Testing
         ("of rpk", "t 0 5\nt   1\t7\n"),
     ]
 
-    /// The encoding "Unicode text" of Windows.
+    /// Encodes text as Windows "Unicode text": UTF-16LE with a byte order mark.
     private static func utf16(_ text: String) -> Data {
         var bytes: [UInt8] = [0xff, 0xfe]
         for unit in text.utf16 { bytes += [UInt8(truncatingIfNeeded: unit), UInt8(truncatingIfNeeded: unit >> 8)] }
         return Data(bytes)
     }
 
-    @Test func `offsets are read whatever program saved them`() throws {
+    @Test func `offset files are accepted in all common formats`() throws {
         let broker = try RunningBroker()
         try broker.create("t", partitions: 2)
         let lines = Data((0..<10).map { "\($0)\n" }.joined().utf8)
@@ -54,7 +56,7 @@ import Testing
     }
 
     @Test(arguments: ["a\"\u{301}b", "\"", "a,\u{301}b", "a\r\nb"])
-    func `an exported group is read back under its own name`(group: String) throws {
+    func `a group name with special characters survives export and import`(group: String) throws {
         let broker = try RunningBroker()
         try broker.create("t")
         #expect(try broker.martlet("produce", "t", input: Data("1\n2\n".utf8)).code == 0)
@@ -83,7 +85,7 @@ import Testing
         #expect(run.code == 2 && run.errors.contains(reason), "\(run.errors)")
     }
 
-    @Test func `characters in another encoding are not silently changed`() throws {
+    @Test func `a file with invalid UTF-8 is rejected`() throws {
         let directory = try TemporaryDirectory()
         let file = directory.url.appendingPathComponent("offsets.csv")
         try Data([0x67, 0xfc, 0x2c, 0x74, 0x2c, 0x30, 0x2c, 0x35, 0x0a]).write(to: file)

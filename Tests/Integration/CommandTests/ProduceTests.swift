@@ -1,4 +1,4 @@
-// `martlet produce` with typical files, and its messages.
+// Tests `martlet produce` with typical input files, including its notices and errors.
 
 import Foundation
 import RunningProgram
@@ -57,13 +57,13 @@ import Testing
         #expect(try broker.martlet("produce", "t", "-K", ":", "--text", input: utf16).code == 0)
         #expect(try values() == "k=v\r|l=w\r|k=v|l=w|ä=1|b=2|")
         #expect(try broker.martlet("produce", "t", input: utf16).errors.contains("is UTF-16"))
-        let marked = Data([0xef, 0xbb, 0xbf]) + Data("a\n".utf8)
-        #expect(try broker.martlet("produce", "t", input: marked).errors.contains("byte order mark"))
+        let withByteOrderMark = Data([0xef, 0xbb, 0xbf]) + Data("a\n".utf8)
+        #expect(try broker.martlet("produce", "t", input: withByteOrderMark).errors.contains("byte order mark"))
         #expect(try broker.martlet("produce", "t", "--text", input: Data("a\nb\r\n".utf8)).errors.isEmpty)
     }
 
     @Test(arguments: [String.Encoding.utf8, .utf16, .utf16LittleEndian, .utf16BigEndian])
-    func `JSON lines are read in every encoding that can be recognized`(encoding: String.Encoding) throws {
+    func `JSON lines are read in every detectable encoding`(encoding: String.Encoding) throws {
         let lines = (0..<20_000).map { #"{"key":"\#($0)","value":"ä€😀"}"# }
         let input = try #require(lines.joined(separator: "\r\n").data(using: encoding))
         let run = try broker.martlet("produce", "t", "--input", "json", input: input)
@@ -81,7 +81,7 @@ import Testing
         #expect(try values() == "=a|")
     }
 
-    @Test func `records for missing partitions stop the copy or are partitioned by key`() throws {
+    @Test func `a record for a missing partition fails unless --ignore-partition is set`() throws {
         let lines = [0, 0, 5, 0].map { #"{"key":"k","value":"\#($0)","partition":\#($0)}"# + "\n" }.joined()
         let run = try broker.martlet("produce", "t", "--input", "json", input: Data(lines.utf8))
         #expect(run.code == 1 && run.errors.contains("2 records stored, up to line 2 of the input"), "\(run.errors)")
@@ -119,10 +119,10 @@ import Testing
             "produce", "t", "--reader-property", "parse.key=true", "--property", "key.separator=:",
             input: Data("k:v\n".utf8))
         #expect(produced.code == 0, "\(produced.errors)")
-        let shown = try broker.martlet(
+        let consumed = try broker.martlet(
             "consume", "t", "--from-beginning", "-n", "1", "--property", "print.key=true", "--property",
             "print.headers=true", "--property", "print.offset=true", "--property", "key.separator=|")
-        #expect(shown.text == "Offset:0|NO_HEADERS|k|v\n")
+        #expect(consumed.text == "Offset:0|NO_HEADERS|k|v\n")
         let keys = try broker.martlet(
             "consume", "t", "--from-beginning", "-n", "1", "--property", "print.key=true", "--property",
             "print.value=false")

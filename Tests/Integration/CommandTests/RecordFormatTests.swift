@@ -1,4 +1,4 @@
-// Formats and options of rpk and kcat.
+// Tests compatibility with rpk and kcat format strings and options.
 
 import Foundation
 import RunningProgram
@@ -12,22 +12,24 @@ import Testing
         return broker
     }
 
-    @Test func `bytes are encoded and times written as rpk does it`() throws {
+    @Test func `byte encodings and time formats match rpk`() throws {
         let broker = try broker(
             #"{"key":"key","value":"a\u00e9","timestamp":1700000000123}"# + "\n" + #"{"value":null}"# + "\n")
-        func shown(_ format: String) throws -> String {
+        func formatted(_ format: String) throws -> String {
             try broker.martlet("consume", "t", "--offset", "start", "-n", "1", "-f", format).text
         }
-        #expect(try shown("%k{hex} %k{base64} %v{hex} %s{base64} %t{hex}") == "6b6579 a2V5 61c3a9 YcOp 74")
-        #expect(try shown("%d %d{strftime[%F %T]} {%k}%k{x}") == "1700000000123 2023-11-14 22:13:20 {key}key{x}")
-        #expect(try shown("%d{strftime##%a %A %d %b %B %y %j##}") == "Tue Tuesday 14 Nov November 23 318")
+        #expect(try formatted("%k{hex} %k{base64} %v{hex} %s{base64} %t{hex}") == "6b6579 a2V5 61c3a9 YcOp 74")
+        #expect(try formatted("%d %d{strftime[%F %T]} {%k}%k{x}") == "1700000000123 2023-11-14 22:13:20 {key}key{x}")
+        #expect(try formatted("%d{strftime##%a %A %d %b %B %y %j##}") == "Tue Tuesday 14 Nov November 23 318")
         #expect(
-            try shown("%d{strftime[[%Y[%m]%H%M%S %R%n%t%%%s %z %Z]]}")
+            try formatted("%d{strftime[[%Y[%m]%H%M%S %R%n%t%%%s %z %Z]]}")
                 == "2023[11]221320 22:13\n\t%1700000000 +0000 UTC")
         #expect(
             try broker.martlet("consume", "t", "--offset", "1", "-n", "1", "-f", "<%v{hex}%k{base64}>").text == "<>")
-        for (wrong, reason) in [("%d{strftime[%Q]}", "cannot contain %Q"), ("%d{strftime[%F}", "%d{strftime[%F %T]}")] {
-            let run = try broker.martlet("consume", "t", "-e", "-f", wrong)
+        for (invalidFormat, reason) in [
+            ("%d{strftime[%Q]}", "cannot contain %Q"), ("%d{strftime[%F}", "%d{strftime[%F %T]}"),
+        ] {
+            let run = try broker.martlet("consume", "t", "-e", "-f", invalidFormat)
             #expect(run.code == 2 && run.errors.contains(reason), "\(run.errors)")
         }
     }
@@ -40,10 +42,10 @@ import Testing
         #expect(try broker.martlet("consume", "t", "-e", "-K%", "-D", ";\\t").text == "k%a;\tl%;\t%50%;\t")
         #expect(try broker.martlet("consume", "t", "-e", "-K", ":", "-f", "%s ").text == "a  50% ")
         #expect(try broker.martlet("produce", "-P", "-t", "t", input: Data("x\n".utf8)).code == 0)
-        for (words, command) in [
+        for (arguments, command) in [
             (["consume", "t", "-P"], "produce"), (["produce", "t", "-C"], "consume"), (["-L"], "topic list"),
         ] {
-            let run = try Program.run(words)
+            let run = try Program.run(arguments)
             #expect(run.code == 2 && run.errors.contains("martlet \(command)"), "\(run.errors)")
         }
     }

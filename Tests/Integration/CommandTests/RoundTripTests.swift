@@ -1,4 +1,4 @@
-// Records that `produce` writes are the same bytes in `consume`, and offsets mean what the help says.
+// Tests that `consume` returns exactly the bytes that `produce` wrote, and that offset options behave as documented.
 
 import Foundation
 import RunningProgram
@@ -9,7 +9,7 @@ import Testing
 
     init() throws { broker = try RunningBroker() }
 
-    /// Lines with all lengths and bytes, including empty lines and carriage returns, but without line ends.
+    /// Generates lines of varying length, including empty ones. They may contain any byte except a line feed.
     private func content(_ count: Int) -> Data {
         var data = Data()
         var state: UInt64 = 42
@@ -45,7 +45,7 @@ import Testing
         #expect(try broker.martlet("consume", "long", "-e").output == input + Data([10]))
     }
 
-    @Test func `records in JSON keep key, headers, time and bytes`() throws {
+    @Test func `JSON records preserve keys, headers, timestamps and binary data`() throws {
         try broker.create("a", partitions: 3)
         try broker.create("b", partitions: 3)
         let input = """
@@ -71,13 +71,13 @@ import Testing
         #expect(renamed.split(separator: "\n").sorted() == first.text.split(separator: "\n").sorted())
     }
 
-    @Test func `keys, headers and tombstones are made from options`() throws {
+    @Test func `options set keys, headers and tombstones`() throws {
         try broker.create("t")
         _ = try broker.martlet(
             "produce", "t", "-K", ":", "-H", "a=1", "-H", "b:2", "-Z", input: Data("k:v\nx:\nplain\n".utf8))
-        let shown = try broker.martlet("consume", "t", "-e", "-f", "%t %p %o %k=%s %K %S [%h] %%\\t|\\n")
+        let consumed = try broker.martlet("consume", "t", "-e", "-f", "%t %p %o %k=%s %K %S [%h] %%\\t|\\n")
         #expect(
-            shown.text
+            consumed.text
                 == "t 0 0 k=v 1 1 [a=1,b=2] %\t|\nt 0 1 x= 1 -1 [a=1,b=2] %\t|\nt 0 2 =plain -1 5 [a=1,b=2] %\t|\n")
         _ = try broker.martlet(
             "produce", "t", "-H", "a:b=c", "-H", "d:e:f", "-H", "none", "-H", "g=", input: Data("x\n".utf8))
@@ -87,7 +87,7 @@ import Testing
         #expect(json.contains(headers), "\(json)")
     }
 
-    @Test func `files become records, and reports tell where each went`() throws {
+    @Test func `each file becomes one record, and --report prints its partition and offset`() throws {
         try broker.create("t")
         let file = broker.directory.url.appendingPathComponent("file")
         try Data("two\nlines".utf8).write(to: file)
@@ -125,13 +125,13 @@ import Testing
         #expect(try broker.martlet("consume", "t", "-e", "-f", "%k %s %T").text == "c b 1577836800000")
     }
 
-    @Test func `offsets mean what the help says`() throws {
+    @Test func `offset options behave as documented`() throws {
         try broker.create("n")
         let numbers = (0..<100).map { "\($0)\n" }.joined()
         let early = try broker.martlet("produce", "n", "--timestamp", "2020-01-01", input: Data(numbers.utf8))
         #expect(early.code == 0, "\(early.errors)")
         _ = try broker.martlet("produce", "n", "--timestamp", "2021-01-01T00:00:00Z", input: Data(numbers.utf8))
-        func shown(_ arguments: String...) throws -> String {
+        func consumed(_ arguments: String...) throws -> String {
             let run = try Program.run(
                 ["consume", "n", "-f", "%o "] + arguments, variables: ["MARTLET_BROKERS": "127.0.0.1:\(broker.port)"])
             #expect(run.code == 0, "\(arguments): \(run.errors)")
@@ -140,37 +140,37 @@ import Testing
             #expect(offsets == Array(first...last))
             return "\(first)...\(last)"
         }
-        #expect(try shown("-e") == "0...199")
-        #expect(try shown("--offset", "start", "-e", "-n", "3") == "0...2")
-        #expect(try shown("--offset", "beginning", "--max-messages", "1") == "0...0")
-        #expect(try shown("--from-beginning", "-n", "200") == "0...199")
-        #expect(try shown("--offset", "150", "-e") == "150...199")
-        #expect(try shown("--offset", "+20", "-e") == "20...199")
-        #expect(try shown("--offset", "+9223372036854775807", "-e") == "")
-        #expect(try shown("--offset", "-5", "-e") == "195...199")
-        #expect(try shown("--offset", ":end") == "0...199")
-        #expect(try shown("--offset", "10:20") == "10...19")
-        #expect(try shown("--offset", "-10:end") == "190...199")
-        #expect(try shown("--offset", "@2020-06-01", "-e") == "100...199")
-        #expect(try shown("--offset", "@2019-01-01:@2020-06-01T00:00:00Z") == "0...99")
-        #expect(try shown("--offset", "s@1600000000000", "-e") == "100...199")
-        #expect(try shown("--offset", "e@1600000000000") == "0...99")
-        #expect(try shown("-o", "s@1600000000000", "-o", "e@1700000000000") == "100...199")
-        #expect(try shown("-o", "e@1600000000000", "-o", "s@1500000000000") == "0...99")
-        #expect(try shown("--offset", "190", "--until", "195") == "190...194")
-        #expect(try shown("--offset", "190:300") == "190...199")
-        #expect(try shown("--offset", "300", "-e", "--out-of-range", "latest") == "")
-        #expect(try shown("--offset", "300:400", "--out-of-range", "latest") == "")
+        #expect(try consumed("-e") == "0...199")
+        #expect(try consumed("--offset", "start", "-e", "-n", "3") == "0...2")
+        #expect(try consumed("--offset", "beginning", "--max-messages", "1") == "0...0")
+        #expect(try consumed("--from-beginning", "-n", "200") == "0...199")
+        #expect(try consumed("--offset", "150", "-e") == "150...199")
+        #expect(try consumed("--offset", "+20", "-e") == "20...199")
+        #expect(try consumed("--offset", "+9223372036854775807", "-e") == "")
+        #expect(try consumed("--offset", "-5", "-e") == "195...199")
+        #expect(try consumed("--offset", ":end") == "0...199")
+        #expect(try consumed("--offset", "10:20") == "10...19")
+        #expect(try consumed("--offset", "-10:end") == "190...199")
+        #expect(try consumed("--offset", "@2020-06-01", "-e") == "100...199")
+        #expect(try consumed("--offset", "@2019-01-01:@2020-06-01T00:00:00Z") == "0...99")
+        #expect(try consumed("--offset", "s@1600000000000", "-e") == "100...199")
+        #expect(try consumed("--offset", "e@1600000000000") == "0...99")
+        #expect(try consumed("-o", "s@1600000000000", "-o", "e@1700000000000") == "100...199")
+        #expect(try consumed("-o", "e@1600000000000", "-o", "s@1500000000000") == "0...99")
+        #expect(try consumed("--offset", "190", "--until", "195") == "190...194")
+        #expect(try consumed("--offset", "190:300") == "190...199")
+        #expect(try consumed("--offset", "300", "-e", "--out-of-range", "latest") == "")
+        #expect(try consumed("--offset", "300:400", "--out-of-range", "latest") == "")
         #expect(try broker.martlet("consume", "n", "--offset", "300:400").errors.contains("OFFSET_OUT_OF_RANGE"))
-        #expect(try shown("--offset", "@-1h", "-e") == "")
-        #expect(try shown("-o", "-2", "-e") == "198...199")
-        #expect(try shown("--offset", "end", "-e") == "")
+        #expect(try consumed("--offset", "@-1h", "-e") == "")
+        #expect(try consumed("-o", "-2", "-e") == "198...199")
+        #expect(try consumed("--offset", "end", "-e") == "")
     }
 
     @Test func `topics are created, altered and deleted`() throws {
         #expect(try broker.martlet("topic", "create", "t", "-p", "2", "-c", "retention.ms=1000").code == 0)
-        let again = try broker.martlet("topic", "create", "t")
-        #expect(again.code == 1 && again.errors.contains("TOPIC_ALREADY_EXISTS"))
+        let duplicate = try broker.martlet("topic", "create", "t")
+        #expect(duplicate.code == 1 && duplicate.errors.contains("TOPIC_ALREADY_EXISTS"))
         #expect(try broker.martlet("topic", "create", "t", "--if-not-exists").code == 0)
         #expect(try broker.martlet("topic", "list", "--no-headers").text == "t  2  1\n")
         #expect(try broker.martlet("topic", "describe", "t").text.contains("retention.ms=1000"))

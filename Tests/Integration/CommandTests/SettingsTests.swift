@@ -1,11 +1,11 @@
-// Configurations of topics, groups and brokers, and deletion of records, from the command line.
+// Tests the commands that change topic, group and broker settings and that delete records.
 
 import Foundation
 import RunningProgram
 import Testing
 
 @Suite struct SettingsTests {
-    /// Returns the stored value of a configuration key.
+    /// Returns the stored value of a topic setting.
     private func value(_ key: String, _ topic: String, _ broker: RunningBroker) throws -> String? {
         let run = try broker.martlet("topic", "settings", topic, key, "-o", "json")
         let rows = try JSONSerialization.jsonObject(with: run.output) as? [[String: Any]]
@@ -88,18 +88,19 @@ import Testing
             #expect(try broker.martlet("produce", "t", "-p", partition, input: lines).code == 0)
         }
         // A user who assumes that the unit is days would write this.
-        let shown = try broker.martlet("topic", "set", "t", "retention.ms=7")
+        let unconfirmed = try broker.martlet("topic", "set", "t", "retention.ms=7")
         #expect(
-            shown.code == 2 && shown.errors.contains("retention.ms=7 (7 ms) deletes all 200 records"), "\(shown.errors)"
+            unconfirmed.code == 2 && unconfirmed.errors.contains("retention.ms=7 (7 ms) deletes all 200 records"),
+            "\(unconfirmed.errors)"
         )
         #expect(try value("retention.ms", "t", broker) == "604800000")
         let small = try broker.martlet("topic", "set", "t", "retention.bytes=100")
         #expect(small.code == 2 && small.errors.contains("of 200 records"), "\(small.errors)")
         #expect(try broker.martlet("topic", "set", "t", "retention.ms=7d", "retention.bytes=1GiB").code == 0)
-        let meant = try broker.martlet("topic", "set", "t", "retention.ms=7", "-y")
-        #expect(meant.code == 0 && meant.errors.contains("retention.ms=7 (7 ms)"), "\(meant.errors)")
+        let confirmed = try broker.martlet("topic", "set", "t", "retention.ms=7", "-y")
+        #expect(confirmed.code == 0 && confirmed.errors.contains("retention.ms=7 (7 ms)"), "\(confirmed.errors)")
         #expect(try broker.martlet("topic", "unset", "t", "retention.ms").code == 0)
-        // A compacted topic loses old records when it also deletes.
+        // A compacted topic loses old records once its cleanup policy also includes "delete".
         #expect(try broker.martlet("topic", "set", "t", "cleanup.policy=compact", "retention.ms=7").code == 0)
         #expect(try broker.martlet("topic", "set", "t", "cleanup.policy=compact,delete").code == 2)
         #expect(try broker.martlet("topic", "set", "t", "retention.ms=-1").code == 0)
@@ -114,10 +115,10 @@ import Testing
             #expect(try broker.martlet("produce", topic, input: Data("1\n2\n".utf8)).code == 0)
         }
         #expect(try broker.martlet("topic", "set", "kept", "retention.ms=30d").code == 0)
-        let shown = try broker.martlet("cluster", "set", "log.retention.ms=7")
+        let unconfirmed = try broker.martlet("cluster", "set", "log.retention.ms=7")
         #expect(
-            shown.code == 2 && shown.errors.contains("deletes all 4 records in 2 topics within minutes"),
-            "\(shown.errors)")
+            unconfirmed.code == 2 && unconfirmed.errors.contains("deletes all 4 records in 2 topics within minutes"),
+            "\(unconfirmed.errors)")
         #expect(try value("retention.ms", "a", broker) == "86400000")
         #expect(try broker.martlet("cluster", "set", "log.retention.bytes=10", "log.retention.ms=2d").code == 2)
         #expect(try broker.martlet("cluster", "set", "log.retention.ms=2d").code == 0)
@@ -140,21 +141,22 @@ import Testing
         for partition in ["0", "1"] {
             #expect(try broker.martlet("produce", "t", "-p", partition, input: lines).code == 0)
         }
-        let shown = try broker.martlet("topic", "delete-records", "t", "--before", "30")
+        let unconfirmed = try broker.martlet("topic", "delete-records", "t", "--before", "30")
         #expect(
-            shown.code == 0 && shown.lines.last == "t      1          0      30         30"
-                && shown.errors.contains("--execute"))
+            unconfirmed.code == 0 && unconfirmed.lines.last == "t      1          0      30         30"
+                && unconfirmed.errors.contains("--execute"))
         #expect(try startOffsets("t", broker) == ["0", "0"])
         #expect(try broker.martlet("topic", "delete-records", "t:0", "--before", "30", "--execute").code == 0)
         #expect(try startOffsets("t", broker) == ["30", "0"])
-        // The name in rpk. All records are younger than an hour.
+        // `trim-prefix` is rpk's name for this command. All records are less than an hour old.
         #expect(try broker.martlet("topic", "trim-prefix", "t", "-p", "1", "--offset", "@-1h", "--execute").code == 0)
         #expect(try startOffsets("t", broker) == ["30", "0"])
         let saved = broker.directory.url.appendingPathComponent("offsets.csv")
         try Data("readers,t,0,50\n".utf8).write(to: saved)
-        let ofGroup = try broker.martlet("topic", "delete-records", "--from-file", saved.path, "--execute")
+        let groupOffsets = try broker.martlet("topic", "delete-records", "--from-file", saved.path, "--execute")
         #expect(
-            ofGroup.code == 2 && ofGroup.errors.contains("offsets of groups, such as 'readers'"), "\(ofGroup.errors)")
+            groupOffsets.code == 2 && groupOffsets.errors.contains("offsets of groups, such as 'readers'"),
+            "\(groupOffsets.errors)")
         let file = broker.directory.url.appendingPathComponent("offsets.json")
         try Data(
             #"{"partitions":[{"topic":"t","partition":0,"offset":-1},{"topic":"t","partition":1,"offset":7}],"version":1}"#

@@ -1,4 +1,4 @@
-// Command lines, exit codes, and commands that need no broker.
+// Tests argument parsing, exit codes, and commands that need no broker.
 
 import Foundation
 import RunningProgram
@@ -7,7 +7,7 @@ import Testing
 @Suite struct UsageTests {
     private func run(_ arguments: String...) throws -> Run { try Program.run(arguments) }
 
-    @Test func `without a command the help is shown as an error`() throws {
+    @Test func `running without a command prints usage to stderr and fails`() throws {
         let run = try run()
         #expect(run.code == 2 && run.output.isEmpty && run.errors.contains("Usage: martlet COMMAND"))
     }
@@ -69,7 +69,7 @@ import Testing
         #expect(try broker.martlet("transaction", "list", "--state", "prepare-commit", "--state", "Ongoing").code == 0)
     }
 
-    @Test func `properties that would have no effect are refused`() throws {
+    @Test func `invalid or ineffective client properties are rejected`() throws {
         let run = try run("produce", "t", "-X", "linger.msec=5")
         #expect(run.code == 2 && run.errors.contains("did you mean linger.ms?"), "\(run.errors)")
         let linger = try self.run("produce", "t", "-X", "linger.ms=5ms")
@@ -110,7 +110,7 @@ import Testing
         #expect(try run("--version").text.hasPrefix("martlet "))
     }
 
-    @Test func `a broker that cannot be reached is exit code 5`() throws {
+    @Test func `an unreachable broker results in exit code 5`() throws {
         let run = try run("topic", "list", "-b", "127.0.0.1:1", "--timeout", "300ms")
         #expect(run.code == 5 && run.errors.contains("cannot connect to 127.0.0.1:1"), "\(run.errors)")
         #expect(try self.run("consume", "t", "-e", "-b", "127.0.0.1:1", "--timeout", "300ms").code == 5)
@@ -138,12 +138,12 @@ import Testing
     }
 
     @Test func `a configuration check hides passwords, including listener and plug-in ones`() throws {
-        let login = "org.apache.kafka.common.security.plain.PlainLoginModule required user_ann=\"secret-1\";"
+        let jaasConfig = "org.apache.kafka.common.security.plain.PlainLoginModule required user_ann=\"secret-1\";"
         let settings = [
             "listeners=PLAINTEXT://127.0.0.1:9192,CLIENTS://127.0.0.1:9193", "inter.broker.listener.name=PLAINTEXT",
             "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CLIENTS:SASL_PLAINTEXT",
             "sasl.enabled.mechanisms=PLAIN",
-            "listener.name.clients.plain.sasl.jaas.config=\(login)", "rsm.config.access.key=secret-2",
+            "listener.name.clients.plain.sasl.jaas.config=\(jaasConfig)", "rsm.config.access.key=secret-2",
         ]
         for format in ["table", "json"] {
             let run = try Program.run(
@@ -158,8 +158,8 @@ import Testing
         ["config", "check", "--set", "ssl.keystore.password secret"], ["topic", "list", "-X", "sasl.password:secret"],
         ["cluster", "set", "listener.name.clients.ssl.key.password secret"],
     ])
-    func `a value without its = is not repeated, since it may be a password`(words: [String]) throws {
-        let run = try Program.run(words)
+    func `a setting without an equals sign is not echoed, since it may hold a password`(arguments: [String]) throws {
+        let run = try Program.run(arguments)
         #expect(run.code == 2 && run.errors.contains("password") && !run.errors.contains("secret"), "\(run.errors)")
     }
 

@@ -50,8 +50,8 @@ import Testing
         let inbox = BlockingQueue<Int, CancellationError>()
         inbox.put(2)
         inbox.put(1, before: { _ in true })
-        inbox.end(CancellationError())
-        inbox.end()
+        inbox.finish(CancellationError())
+        inbox.finish()
         #expect(try await inbox.next() == 1)
         #expect(try await inbox.next() == 2)
         await #expect(throws: CancellationError.self) { try await inbox.next() }

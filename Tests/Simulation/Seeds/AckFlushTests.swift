@@ -5,10 +5,12 @@ import Testing
 
 @Suite struct AckFlushTests {
     @Test(arguments: zip([2, 20, 60], [Int64(20), 80, 200]))
-    func `acks are flushed together after 4 ms per queue, clamped to 20 to 200 ms`(queueCount: Int, wait: Int64)
+    func `acks are flushed together after 4 ms per queue, clamped to 20 to 200 ms`(
+        queueCount: Int, expectedDelayMs: Int64
+    )
         throws
     {
-        let waits = try #require(AmqpAcknowledgements.persistDelays(queueCount: queueCount))
-        #expect(waits.first >= wait && waits.last < wait + 10, "\(waits)")
+        let delays = try #require(AmqpAcknowledgements.persistDelays(queueCount: queueCount))
+        #expect(delays.first >= expectedDelayMs && delays.last < expectedDelayMs + 10, "\(delays)")
     }
 }

@@ -1,18 +1,18 @@
-// A stream of AMQP publishes with and without `martlet.amqp.linger.ms`, see `AmqpStream`.
+// Tests a stream of AMQP publishes with and without `martlet.amqp.linger.ms`. See `AmqpStream`.
 
 import Simulation
 import Testing
 
 @Suite struct LingerTests {
     @Test func `publishes share batches, respect the linger limit and survive leader failures`() {
-        let without = AmqpStream.run(perSecond: 10_000, lingerMs: 0)
-        let with = AmqpStream.run(perSecond: 10_000, lingerMs: 40)
-        let disturbed = AmqpStream.run(perSecond: 10_000, lingerMs: 40, killsBroker: true)
-        for outcome in [without, with, disturbed] {
+        let withoutLinger = AmqpStream.run(perSecond: 10_000, lingerMs: 0)
+        let withLinger = AmqpStream.run(perSecond: 10_000, lingerMs: 40)
+        let withBrokerFailure = AmqpStream.run(perSecond: 10_000, lingerMs: 40, killsBroker: true)
+        for outcome in [withoutLinger, withLinger, withBrokerFailure] {
             #expect(outcome.sentCount >= 10_000 && outcome.confirmedCount == outcome.sentCount)
             #expect(outcome.isInOrder)
         }
-        #expect(with.batchCount * 3 < without.batchCount * 2, "\(with), \(without)")
-        #expect(with.longestWait < without.longestWait + 40_000_000, "\(with), \(without)")
+        #expect(withLinger.batchCount * 3 < withoutLinger.batchCount * 2, "\(withLinger), \(withoutLinger)")
+        #expect(withLinger.longestWait < withoutLinger.longestWait + 40_000_000, "\(withLinger), \(withoutLinger)")
     }
 }

@@ -15,27 +15,27 @@ import Testing
     private static func run(_ seed: UInt64, _ faults: QuorumScenario.Faults, voters: Int, observers: Int)
         -> QuorumScenario
     {
-        var world = QuorumScenario(seed: seed, voters: voters, observers: observers, faults: faults)
+        var scenario = QuorumScenario(seed: seed, voters: voters, observers: observers, faults: faults)
         for _ in 0..<10 {
-            world.run(for: .seconds(3))
-            world.checkMatching()
+            scenario.run(for: .seconds(3))
+            scenario.checkMatching()
         }
-        world.heal()
-        let before = world.committedCount
-        world.run(for: .seconds(30))
-        world.checkMatching()
-        #expect(world.violations.isEmpty, "seed \(seed): \(world.violations.first ?? "")")
-        let hasMoved = world.committedCount > before + 20
-        #expect(hasMoved, "seed \(seed): commits nothing any more: \(world.summary)")
-        let isSettled = world.isSettled
-        #expect(isSettled, "seed \(seed): no leader that all follow: \(world.summary)")
-        return world
+        scenario.heal()
+        let before = scenario.committedCount
+        scenario.run(for: .seconds(30))
+        scenario.checkMatching()
+        #expect(scenario.violations.isEmpty, "seed \(seed): \(scenario.violations.first ?? "")")
+        let madeProgress = scenario.committedCount > before + 20
+        #expect(madeProgress, "seed \(seed): commits nothing any more: \(scenario.summary)")
+        let isSettled = scenario.isSettled
+        #expect(isSettled, "seed \(seed): no leader that all follow: \(scenario.summary)")
+        return scenario
     }
 
-    @Test func `a lone voter leads at once and commits`() {
-        var world = QuorumScenario(seed: 1, voters: 1, observers: 0, faults: QuorumScenario.Faults())
-        world.run(for: .milliseconds(100))
-        #expect(world.elections == 1 && world.committedCount > 0)
+    @Test func `a single voter becomes leader immediately and commits`() {
+        var scenario = QuorumScenario(seed: 1, voters: 1, observers: 0, faults: QuorumScenario.Faults())
+        scenario.run(for: .milliseconds(100))
+        #expect(scenario.elections == 1 && scenario.committedCount > 0)
     }
 
     @Test(arguments: TestLevel.seeds(standard: 3, release: 25))
@@ -70,11 +70,11 @@ import Testing
                 $0.changes = true
                 $0.snapshots = true
             }
-            let world = Self.run(seed, faults, voters: Int(seed % 5) + 1, observers: 2)
-            elections += world.elections
-            changes += world.changesDone
-            installs += world.installs
-            truncations += world.truncations
+            let scenario = Self.run(seed, faults, voters: Int(seed % 5) + 1, observers: 2)
+            elections += scenario.elections
+            changes += scenario.changesDone
+            installs += scenario.installs
+            truncations += scenario.truncations
         }
         // The full set of seeds must exercise every kind of event.
         guard TestLevel.isRelease else { return }

@@ -4,7 +4,7 @@ import Simulation
 import Testing
 
 @Suite struct ReadAheadTests {
-    @Test func `a connection reads 448 KiB ahead for one queue, and 1 MiB while its publishes go to several`() {
+    @Test func `a connection reads ahead 448 KiB for one queue and 1 MiB for several`() {
         let counts = AmqpReadAhead.readCounts(queueCounts: [1, 2, 1])
         #expect(counts.count == 3)
         // A message is charged slightly more bytes than its frames contain.

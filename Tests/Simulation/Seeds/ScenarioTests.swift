@@ -22,7 +22,7 @@ import Testing
             scenario, seeds: TestLevel.seeds(standard: scenario.standardSeeds, release: scenario.releaseSeeds))
     }
 
-    @Test func `a kill or power loss at any disk operation loses nothing that was promised`() throws {
+    @Test func `durability guarantees hold after a kill or power loss at any disk operation`() throws {
         let crashPoints = UInt64(2 * CrashSweep.operations(of: 1))
         #expect(crashPoints > 1000)
         // Kills and power losses alternate, so an odd step samples both.
@@ -53,8 +53,8 @@ import Testing
         ("transactions", 4, ["committed x", "aborted x", "older protocol", "has copied"]),
     ]
 
-    /// Each process hashes differently, so this finds code that depends on the order of a set or dictionary. The
-    /// standard level leaves out the two scenarios with whole clusters, which take the most time.
+    /// Each process has a different hash seed, so this finds code that depends on set or dictionary order. The standard
+    /// level skips the two full-cluster scenarios, which are the slowest.
     @Test(arguments: tracedScenarios.filter { TestLevel.isRelease || !["cluster", "transactions"].contains($0.0) })
     func `two processes print identical traces`(name: String, releaseSeeds: Int, events: [String]) throws {
         let seeds = TestLevel.isRelease ? releaseSeeds : 1

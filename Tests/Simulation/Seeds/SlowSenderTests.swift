@@ -1,4 +1,4 @@
-// How long a node waits for the rest of a request.
+// Tests how long a node waits for the rest of a partially received request.
 
 import Simulation
 import Testing

@@ -14,7 +14,7 @@ package final class Inbox<Value: Sendable>: Sendable {
 
     package func put(_ value: Value) {
         stored.withLock { $0.append(value) }
-        point.locked { point.wakeAll() }
+        point.withLock { point.wakeAll() }
     }
 
     package var values: [Value] { stored.withLock { $0 } }
@@ -23,7 +23,7 @@ package final class Inbox<Value: Sendable>: Sendable {
     @discardableResult
     package func wait(seconds: Int64 = 120, until condition: ([Value]) -> Bool) -> Bool {
         let deadline = SystemClock().now.nanoseconds + seconds * 1_000_000_000
-        return point.locked {
+        return point.withLock {
             while !condition(values) {
                 if !point.wait(untilNanoseconds: deadline) { return condition(values) }
             }

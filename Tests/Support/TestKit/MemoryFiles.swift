@@ -88,11 +88,11 @@ package final class MemoryFile: File {
         owner.files.withLock { $0[path] = kept }
     }
 
-    package func window(count: Int) throws(FileError) -> any ReadWindow { MemoryWindow(self, count: count) }
+    package func mapping(count: Int) throws(FileError) -> any FileMapping { MemoryWindow(self, count: count) }
     package func willNeed(_ range: Range<Int>) {}
 }
 
-private final class MemoryWindow: ReadWindow {
+private final class MemoryWindow: FileMapping {
     let count: Int
     private let file: MemoryFile
 

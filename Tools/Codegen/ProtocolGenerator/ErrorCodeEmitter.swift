@@ -1,4 +1,4 @@
-// Writes `ErrorCode` from the table `Protocol/error-codes.tsv`: code, name, retriable, refresh, message.
+// Generates `ErrorCode` from `Protocol/error-codes.tsv`, whose columns are code, name, retriable, refresh and message.
 
 enum ErrorCodeEmitter {
     private struct Row {
@@ -8,7 +8,7 @@ enum ErrorCodeEmitter {
         var refreshes: Bool
         var message: String
 
-        /// `UNKNOWN_TOPIC_ID` as `unknownTopicId`.
+        /// The name in lower camel case: `UNKNOWN_TOPIC_ID` becomes `unknownTopicId`.
         var caseName: String {
             let words = name.split(separator: "_").map { $0.lowercased() }
             return words[0] + words.dropFirst().map { $0.prefix(1).uppercased() + $0.dropFirst() }.joined()

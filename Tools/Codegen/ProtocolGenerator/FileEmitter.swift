@@ -1,4 +1,4 @@
-// Writes one Swift file for one schema file: each message as a struct with its nested structs inside.
+// Generates one Swift file per schema file. Each message becomes a struct with nested structs.
 
 import ProtocolSchema
 

@@ -1,7 +1,7 @@
-// The command line of the generator. It writes a file only if its content has changed.
+// The generator's command-line interface. Output files are rewritten only if their content changes.
 //
-//   ProtocolGenerator --generate <input and output files> writes the named Swift files from the schemas and the error
-//   table ProtocolGenerator --lock <schema files> the lock of `Protocol/evolution.lock`, to stdout
+// - `--generate <input and output files>` generates the named Swift files from the schemas and the error code table.
+// - `--lock <schema files>` prints the contents of `Protocol/evolution.lock` to stdout.
 
 import Foundation
 import ProtocolSchema
@@ -22,7 +22,7 @@ func write(_ text: String, to path: String) {
     if !FileManager.default.createFile(atPath: path, contents: data) { fail("\(path): error: cannot be written") }
 }
 
-/// The messages of each schema file, checked.
+/// Parses and validates the schema files.
 func load(_ paths: [String]) -> [(path: String, messages: [Message])] {
     do throws(SchemaError) {
         var files: [(path: String, messages: [Message])] = []

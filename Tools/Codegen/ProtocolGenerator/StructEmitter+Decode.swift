@@ -1,4 +1,5 @@
-// The decoding initializer: plain fields in order, then the tag section of flexible versions.
+// Generates the decoding initializer, which reads the untagged fields in order and then, in flexible versions, the
+// tagged fields.
 
 import ProtocolSchema
 
@@ -7,7 +8,7 @@ extension StructEmitter {
         text.block("package init(from reader: inout ByteReader, version: Int16) throws(DecodeError)") { text in
             text.line("self.init()")
             declaringFlexible(&text) { text in
-                forEachVersionRun(plainFields, &text) { text, run in
+                forEachVersionRun(untaggedFields, &text) { text, run in
                     for field in run { text.line("self.\(field.swiftName) = \(decode(field, flexible(for: field)))") }
                 }
                 guard isFlexible else { return }
@@ -41,12 +42,12 @@ extension StructEmitter {
         VersionRange(max(message.flexibleFrom ?? 0, structure.versions.lower), structure.versions.upper)
     }
 
-    /// A condition on `range` where the version is known to be flexible.
+    /// Returns the version check for `range`, for code that runs only in flexible versions.
     func condition(_ range: VersionRange, afterFlexible: Bool) -> String? {
         ProtocolGenerator.condition(range, in: flexibleVersions)
     }
 
-    private var readInteger: String { readsInline ? "readInteger" : "readCalled" }
+    private var readInteger: String { inlinesIntegers ? "readInteger" : "readCalled" }
 
     /// The expression that reads `field`.
     func decode(_ field: Field, _ flexible: String) -> String {
@@ -80,7 +81,7 @@ extension StructEmitter {
         }
     }
 
-    /// The fewest bytes that a struct takes in any of `versions`: what an array count is checked against.
+    /// Returns a struct's minimum encoded size across `versions`, used to validate array lengths.
     func minimumSize(of name: String, in versions: VersionRange) -> Int {
         let range = versions.intersection(structure.versions) ?? versions
         return max(1, (range.lower...range.upper).map { minimumSize(of: name, at: $0) }.min() ?? 1)

@@ -1,9 +1,11 @@
-// Encoding and the exact size. Fixed sizes of a run are added up here, so that the generated code adds a constant.
+// Generates the encoding and size methods. The sizes of adjacent fixed-size fields are summed at generation time into
+// one constant.
 
 import ProtocolSchema
 
 extension StructEmitter {
-    /// A bit per tagged field that is to be written: bit `n` for the n-th in tag order.
+    /// Emits a method that returns a bitmask of the tagged fields to write. Bit `n` represents the nth field in tag
+    /// order.
     func emitPresentTags(_ text: inout SwiftText) {
         text.block("private func presentTags(_ version: Int16) -> UInt32") { text in
             text.line("var present: UInt32 = 0")
@@ -18,7 +20,7 @@ extension StructEmitter {
     func emitWrite(_ text: inout SwiftText) {
         text.block("package func write(to writer: inout ByteWriter, version: Int16)") { text in
             declaringFlexible(&text) { text in
-                forEachVersionRun(plainFields, &text) { text, run in
+                forEachVersionRun(untaggedFields, &text) { text, run in
                     for field in run { text.line(write(field, flexible(for: field))) }
                 }
                 guard isFlexible else { return }
@@ -44,7 +46,7 @@ extension StructEmitter {
         text.line("tags.finish(&writer)")
     }
 
-    private var writeInteger: String { readsInline ? "writeInteger" : "writeCalled" }
+    private var writeInteger: String { inlinesIntegers ? "writeInteger" : "writeCalled" }
 
     /// The statement that writes `field`.
     private func write(_ field: Field, _ flexible: String) -> String {
@@ -83,13 +85,13 @@ extension StructEmitter {
     func emitSize(_ text: inout SwiftText) {
         text.block("package func encodedSize(version: Int16) -> Int") { text in
             declaringFlexible(&text) { text in
-                var always = 0
-                for field in plainFields where condition(field.versions) == nil { always += fixedSize(field) ?? 0 }
+                var baseSize = 0
+                for field in untaggedFields where condition(field.versions) == nil { baseSize += fixedSize(field) ?? 0 }
                 let varies =
-                    isFlexible || plainFields.contains { condition($0.versions) != nil || fixedSize($0) == nil }
-                guard varies else { return text.line("return \(always)") }
-                text.line("var size = \(always)")
-                forEachVersionRun(plainFields, &text) { text, run in
+                    isFlexible || untaggedFields.contains { condition($0.versions) != nil || fixedSize($0) == nil }
+                guard varies else { return text.line("return \(baseSize)") }
+                text.line("var size = \(baseSize)")
+                forEachVersionRun(untaggedFields, &text) { text, run in
                     let fixed = run.compactMap(fixedSize).reduce(0, +)
                     if fixed > 0, condition(run[0].versions) != nil { text.line("size += \(fixed)") }
                     for field in run where fixedSize(field) == nil {

@@ -51,7 +51,7 @@ extension StructEmitter {
         }
     }
 
-    /// The call that shows `field` to the visitor.
+    /// Returns the call that passes `field` to the visitor.
     private func visit(_ field: Field) -> String {
         let null = field.nullable.map { ProtocolGenerator.condition($0, in: field.versions) ?? "true" }
         func call(_ name: String, _ arguments: String?...) -> String {

@@ -1,14 +1,15 @@
-// Writes one Swift struct for one struct of a schema: its fields, its unknown tags, and what `WireStruct` asks for.
-// Decoding is in `StructEmitter+Decode`, encoding in `StructEmitter+Encode`, the rest in `StructEmitter+Aspects`.
+// Generates the Swift struct for one schema struct: its fields, its unknown tagged fields and its `WireStruct`
+// conformance. Extensions generate the decoding, encoding and inspection methods.
 
 import ProtocolSchema
 
-/// One struct of a message, or the message itself.
+/// Emits a message's root struct or one of its nested structs.
 struct StructEmitter {
     let message: Message
     let structure: Structure
 
-    /// `flexible` as the generated code spells it: a constant where all versions agree.
+    /// The expression that tests for a flexible version in generated code. A literal if the result is the same for all
+    /// versions.
     var flexible: String {
         guard let from = message.flexibleFrom, from <= structure.versions.upper else { return "false" }
         return from <= structure.versions.lower ? "true" : "flexible"
@@ -16,8 +17,8 @@ struct StructEmitter {
 
     var isFlexible: Bool { flexible != "false" }
     /// Produce and Fetch inline integer coding. Elsewhere, a call per field is fast enough and halves the code size.
-    var readsInline: Bool { message.name.hasPrefix("Produce") || message.name.hasPrefix("Fetch") }
-    var plainFields: [Field] { structure.fields.filter { $0.tag == nil } }
+    var inlinesIntegers: Bool { message.name.hasPrefix("Produce") || message.name.hasPrefix("Fetch") }
+    var untaggedFields: [Field] { structure.fields.filter { $0.tag == nil } }
     var taggedFields: [(tag: Int, field: Field)] {
         structure.fields.compactMap { field in field.tag.map { ($0, field) } }.sorted { $0.tag < $1.tag }
     }
@@ -26,7 +27,7 @@ struct StructEmitter {
 
     func condition(_ range: VersionRange) -> String? { ProtocolGenerator.condition(range, in: structure.versions) }
 
-    /// Calls `body` for each run of neighbouring fields of the same versions, inside of their condition.
+    /// Calls `body` for each run of adjacent fields with the same versions, wrapped in a version check if needed.
     func forEachVersionRun(_ fields: [Field], _ text: inout SwiftText, _ body: (inout SwiftText, [Field]) -> Void) {
         var rest = fields[...]
         while let first = rest.first {
@@ -40,7 +41,7 @@ struct StructEmitter {
         }
     }
 
-    /// Adds the declaration of `flexible` if the lines that `body` adds use it.
+    /// Emits `body`, preceded by a `flexible` variable if the emitted code uses it.
     func declaringFlexible(_ text: inout SwiftText, _ body: (inout SwiftText) -> Void) {
         var probe = SwiftText()
         body(&probe)
@@ -50,8 +51,8 @@ struct StructEmitter {
         body(&text)
     }
 
-    /// Stored properties and the empty initializer. It assigns the defaults: as initial values of the properties they
-    /// would be a function each.
+    /// Emits the stored properties and the default initializer. Defaults are assigned in the initializer, because each
+    /// property initial value would compile to a separate function.
     func emitFields(_ text: inout SwiftText) {
         for field in structure.fields {
             text.line("/// \(field.text)")

@@ -15,7 +15,7 @@ struct SwiftText {
         }
     }
 
-    /// Adds `head {`, what `body` adds one step deeper, and the closing brace.
+    /// Appends `head {`, the indented output of `body`, and a closing brace.
     mutating func block(_ head: String, _ body: (inout SwiftText) -> Void) {
         line(head + " {")
         depth += 1
@@ -37,10 +37,10 @@ extension Field {
 
     var swiftType: String { type.swiftType + (isOptional ? "?" : "") }
 
-    /// The argument of the functions for structs that may be null.
+    /// The `isTagged` argument for the functions that encode and decode nullable structs.
     var taggedArgument: String { tag == nil ? "" : ", isTagged: true" }
 
-    /// The value of a field that is not on the wire.
+    /// The default value, used when the field is absent on the wire.
     var swiftDefault: String {
         if let defaultValue {
             if defaultValue == "null" { return type == .primitive(.records) ? ".none" : "nil" }
@@ -112,7 +112,8 @@ extension Primitive {
     }
 }
 
-/// The condition under which `range` holds for a `version` of `whole`; nil when it always does.
+/// Returns an expression that tests whether `version` is in `range`, given that it is in `whole`. Returns nil if no
+/// check is needed.
 func condition(_ range: VersionRange, in whole: VersionRange) -> String? {
     let low = range.lower > whole.lower
     let high = range.upper < whole.upper

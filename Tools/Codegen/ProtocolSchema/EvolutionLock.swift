@@ -5,9 +5,9 @@
 // Changing a locked version's encoding or meaning, or reusing a tag, is rejected. After a release, regenerate the lock
 // by running `swift run ProtocolGenerator --lock` on the schema files.
 
-/// Writes and compares the digest of a set of messages.
+/// Generates the schema lock file and checks schemas against it.
 public enum EvolutionLock {
-    /// The lock of `messages`, as text.
+    /// Returns the lock file contents for `messages`.
     public static func text(of messages: [Message]) -> String {
         messages.sorted { $0.name < $1.name }.map(text).joined()
     }

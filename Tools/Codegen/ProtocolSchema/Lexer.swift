@@ -10,7 +10,7 @@ struct Line: Equatable {
 }
 
 enum Lexer {
-    /// The lines of `source` that hold anything but comments.
+    /// Tokenizes `source`, skipping blank lines and comments.
     static func lines(_ source: String) -> [Line] {
         var lines: [Line] = []
         var number = 0

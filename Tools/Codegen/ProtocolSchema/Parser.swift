@@ -12,7 +12,7 @@ public struct Parser {
         lines = Lexer.lines(source)[...]
     }
 
-    /// The messages of `source`; `file` is named in errors.
+    /// Parses the messages in `source`. `file` is used in error messages.
     public static func parse(_ source: String, file: String) throws(SchemaError) -> [Message] {
         var parser = Parser(source, file: file)
         var messages: [Message] = []
@@ -71,7 +71,7 @@ public struct Parser {
         return value
     }
 
-    /// The fields up to the closing brace; structs declared on the way are collected.
+    /// Parses fields up to the closing brace, adding any nested struct declarations to `structs`.
     private mutating func block(within versions: VersionRange) throws(SchemaError) -> [Field] {
         var fields: [Field] = []
         while let line = lines.popFirst() {
@@ -89,17 +89,18 @@ public struct Parser {
         guard line.opensBlock, line.tokens.count >= 2 else {
             throw SchemaError(file, line.number, "expected 'struct <Name> {'")
         }
-        var own = versions
+        var effectiveVersions = versions
         if line.tokens.count > 2 {
             guard line.tokens.count == 3, let range = VersionRange(line.tokens[2])?.intersection(versions) else {
                 throw SchemaError(
                     file, line.number, "'\(line.tokens.dropFirst(2).joined(separator: " "))' are no versions here")
             }
-            own = range
+            effectiveVersions = range
         }
-        let fields = try block(within: own)
+        let fields = try block(within: effectiveVersions)
         structs.append(
-            Structure(name: line.tokens[1], versions: own, fields: fields, text: line.text, line: line.number))
+            Structure(
+                name: line.tokens[1], versions: effectiveVersions, fields: fields, text: line.text, line: line.number))
     }
 
     private mutating func field(_ line: Line, within versions: VersionRange) throws(SchemaError) -> Field {
@@ -147,10 +148,10 @@ public struct Parser {
                 guard let range = VersionRange(token) else {
                     throw SchemaError(file, field.line, "unknown word '\(token)'")
                 }
-                guard let own = range.intersection(versions) else {
+                guard let effectiveVersions = range.intersection(versions) else {
                     throw SchemaError(file, field.line, "no version of the struct is in \(range)")
                 }
-                field.versions = own
+                field.versions = effectiveVersions
             }
         }
     }

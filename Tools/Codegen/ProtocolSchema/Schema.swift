@@ -1,8 +1,8 @@
 // The model of the schema files under `Protocol/`: messages, structs and fields with their versions.
 //
-// Invariant after `Validation`: every struct type that a field names is in `Message.structs`, versions of a field lie
-// within those of its struct, and every name is unique where it stands. The notation is described in
-// `Protocol/README.md`; `Parser` reads it, `Tools/Codegen/ProtocolGenerator` turns the model into Swift.
+// Invariant after `Validation`: every referenced struct type is in `Message.structs`, a field's versions are a subset
+// of its struct's versions, and every name is unique in its scope. `Protocol/README.md` describes the syntax, `Parser`
+// parses it, and `Tools/Codegen/ProtocolGenerator` generates Swift from the model.
 
 /// A closed range of versions; an open end is `VersionRange.open`.
 public struct VersionRange: Hashable, Sendable, CustomStringConvertible {
@@ -45,7 +45,7 @@ public struct VersionRange: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// The primitive types of the wire; `error` is an int16 that holds an error code.
+/// The primitive wire types. `error` is an int16 error code.
 public enum Primitive: String, Sendable, CaseIterable {
     case bool, int8, int16, uint16, int32, uint32, int64, double, string, bytes, uuid, records, error
 
@@ -75,7 +75,7 @@ public indirect enum FieldType: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// The struct that the field is or that its elements are.
+    /// The name of the struct type, or of an array's struct element type.
     public var structName: String? {
         switch self {
         case .primitive: nil
@@ -88,11 +88,11 @@ public indirect enum FieldType: Hashable, Sendable, CustomStringConvertible {
 public struct Field: Sendable {
     public var name: String
     public var type: FieldType
-    /// The versions that carry the field: within those of its struct.
+    /// The versions that include the field, a subset of its struct's versions.
     public var versions: VersionRange
-    /// The versions in which it may be null; nil for never.
+    /// The versions in which the field is nullable, if any.
     public var nullable: VersionRange?
-    /// The default as written: a number, `true`, `""`, `null`; nil for the type's zero.
+    /// The default as written in the schema: a number, `true`, `""` or `null`. Nil means the type's zero value.
     public var defaultValue: String?
     public var tag: Int?
     public var ignorable = false
@@ -102,7 +102,7 @@ public struct Field: Sendable {
     public var entity: String?
     /// For an array in a response, the type of the request element to which each entry corresponds.
     public var answers: FieldType?
-    /// The value in a result that has an error, as written; nil for the default.
+    /// The field's value in an error response, as written in the schema. Nil means the default.
     public var refusedValue: String?
     public var text: String
     public var line: Int
@@ -126,13 +126,13 @@ public enum MessageKind: String, Sendable, CaseIterable {
 public struct Message: Sendable {
     public var kind: MessageKind
     public var name: String
-    /// The api key of a request or response, the record type of a record.
+    /// The API key of a request or response, or the type of a record.
     public var key: Int?
     public var versions: VersionRange
     /// The first flexible version; nil when there is none.
     public var flexibleFrom: Int?
     public var listeners: [String] = []
-    /// The first version that is not announced unless unstable versions are switched on.
+    /// The first version that is advertised only if unstable versions are enabled.
     public var unstableFrom: Int?
     public var text: String
     public var root: Structure
@@ -144,7 +144,7 @@ public struct Message: Sendable {
     public func isFlexible(_ version: Int) -> Bool { flexibleFrom.map { version >= $0 } ?? false }
 }
 
-/// What is wrong with a schema, and where.
+/// A schema error and its source location.
 public struct SchemaError: Error, Equatable, Sendable, CustomStringConvertible {
     public var file: String
     public var line: Int

@@ -2,7 +2,7 @@
 
 /// Checks messages against the rules of `Protocol/README.md`.
 public enum Validation {
-    /// Throws the first violation in `messages`, which are all messages of the protocol.
+    /// Throws the first violation. `messages` must include every message in the protocol.
     public static func check(_ messages: [Message]) throws(SchemaError) {
         var names: Set<String> = []
         var keys: Set<String> = []

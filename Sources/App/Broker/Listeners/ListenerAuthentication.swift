@@ -51,7 +51,7 @@ extension SaslListenerSettings {
             }
         }
         let mechanisms = configuration.mechanisms(of: listener).compactMap { SaslMechanism($0) }
-        if mechanisms.contains(.bearer) { users.tokens = try TokenValidator(node, listener: listener) }
+        if mechanisms.contains(.bearer) { users.tokenValidator = try TokenValidator(node, listener: listener) }
         self.init(
             mechanisms: mechanisms, users: users,
             maxMessageBytes: configuration.value(BrokerKeys.saslServerMaxReceiveSize.name, for: listener).flatMap {

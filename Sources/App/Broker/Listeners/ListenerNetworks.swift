@@ -19,7 +19,7 @@ final class ListenerNetworks: ListenerSecurity {
 
     private struct State: Sendable {
         var contexts: [String: Contexts] = [:]
-        /// Dynamic overrides of the settings selected by `ListenerKey.isStore`.
+        /// Dynamic overrides of the settings selected by `ListenerKey.isKeystoreSetting`.
         var changes: [String: String] = [:]
         var failureCounts: [String: Int] = [:]
     }
@@ -46,13 +46,13 @@ final class ListenerNetworks: ListenerSecurity {
         let state = SharedState()
         self.state = state
         var tlsNetworks: [String: SecureNetwork] = [:]
-        for listener in node.encryptedListeners {
+        for listener in node.tlsListeners {
             do throws(SecurityError) {
                 let contexts = try ListenerNetworks.load(environment, node: node, listener: listener, changes: [:])
                 state.value.withLock { $0.contexts[listener] = contexts }
                 tlsNetworks[listener] = SecureNetwork(
                     environment.network, server: contexts.server, client: contexts.client,
-                    identify: try ListenerNetworks.principalMapper(node, listener: listener)
+                    principalMapper: try ListenerNetworks.principalMapper(node, listener: listener)
                 ) { peer, reason in
                     state.value.withLock { $0.failureCounts[listener, default: 0] += 1 }
                     logger.warning(
@@ -116,9 +116,9 @@ final class ListenerNetworks: ListenerSecurity {
         guard tlsNetworks[listener] != nil else { return nil }
         let changes = state.value.withLock { $0.changes }
         var settings = try TlsSettings(node, listener: listener, changes: changes, files: environment.fileSystem)
-        if settings.trusted == nil {
-            settings.trusted = settings.identity
-            settings.checksHostName = false
+        if settings.truststore == nil {
+            settings.truststore = settings.identity
+            settings.verifiesHostName = false
         }
         return try TlsContext(settings, isServer: false)
     }
@@ -145,7 +145,9 @@ final class ListenerNetworks: ListenerSecurity {
 
     /// Applies this node's dynamic certificate settings. `isStart` means the node is not accepting connections yet.
     func apply(_ image: ClusterImage, isStart: Bool = false) {
-        let changes = image.configuration(.broker, name: String(node.nodeId)).filter { ListenerKey.isStore($0.key) }
+        let changes = image.configuration(.broker, name: String(node.nodeId)).filter {
+            ListenerKey.isKeystoreSetting($0.key)
+        }
         let previous = state.value.withLock { state in
             defer { state.changes = changes }
             return state.changes
@@ -199,12 +201,12 @@ final class ListenerNetworks: ListenerSecurity {
         func isAllowed(_ key: String) -> Bool { node.value(key, for: listener).map { isTrue($0.value) } ?? false }
         if let old = previous.server?.certificate, let new = next.server?.certificate,
             let rejection = old.rejection(
-                of: new, allowsOtherName: isAllowed(BrokerKeys.sslAllowDnChanges.name),
-                allowsFewerHostNames: isAllowed(BrokerKeys.sslAllowSanChanges.name))
+                of: new, allowsDnChanges: isAllowed(BrokerKeys.sslAllowDnChanges.name),
+                allowsSanChanges: isAllowed(BrokerKeys.sslAllowSanChanges.name))
         {
             throw SecurityError(rejection)
         }
-        if next.client.hasTrusted, !previous.client.hasTrusted {
+        if next.client.hasTruststore, !previous.client.hasTruststore {
             throw SecurityError("the listener \(listener) has no trust store; one can only be added with a restart")
         }
         // During a rolling change, nodes with old and new certificates must be able to connect to each other.
@@ -214,8 +216,8 @@ final class ListenerNetworks: ListenerSecurity {
             return
         }
         do throws(SecurityError) {
-            try TlsContext.requireHandshake(client: next.client, server: oldServer)
-            try TlsContext.requireHandshake(client: previous.client, server: newServer)
+            try TlsContext.verifyHandshake(client: next.client, server: oldServer)
+            try TlsContext.verifyHandshake(client: previous.client, server: newServer)
         } catch {
             throw SecurityError(
                 "nodes with the present and with the new certificates could not connect to each other: \(error)")
@@ -236,7 +238,7 @@ extension TlsSettings {
         func name(_ key: String) -> String { node.value(key, for: listener, changes: changes)?.name ?? key }
         func store(_ location: String, _ text: String) throws(SecurityError) -> TlsStore? {
             guard let path = value(location) else {
-                return value(text).map { TlsStore(source: name(text), content: pemLines($0)) }
+                return value(text).map { TlsStore(source: name(text), content: normalizedPem($0)) }
             }
             guard value(text) == nil else {
                 throw SecurityError("\(name(location)) and \(name(text)) are both set; keep one")
@@ -245,14 +247,14 @@ extension TlsSettings {
         }
         identity = try store("ssl.keystore.location", "ssl.keystore.certificate.chain")
         if value(BrokerKeys.sslKeystoreLocation.name) == nil {
-            identity?.key = value(BrokerKeys.sslKeystoreKey.name).map(pemLines)
+            identity?.key = value(BrokerKeys.sslKeystoreKey.name).map(normalizedPem)
         }
         identity?.password = value(BrokerKeys.sslKeystorePassword.name)
         identity?.keyPassword = value(BrokerKeys.sslKeyPassword.name)
-        trusted = try store("ssl.truststore.location", "ssl.truststore.certificates")
-        trusted?.password = value(BrokerKeys.sslTruststorePassword.name)
+        truststore = try store("ssl.truststore.location", "ssl.truststore.certificates")
+        truststore?.password = value(BrokerKeys.sslTruststorePassword.name)
         clientCertificate = node.sslClientAuth(for: listener).flatMap { ClientCertificate(rawValue: $0) } ?? .none
-        checksHostName = value(BrokerKeys.sslEndpointIdentificationAlgorithm.name) != nil
+        verifiesHostName = value(BrokerKeys.sslEndpointIdentificationAlgorithm.name) != nil
         protocols = splitList(value(BrokerKeys.sslEnabledProtocols.name) ?? "TLSv1.2,TLSv1.3")
         ciphers = splitList(value(BrokerKeys.sslCipherSuites.name) ?? "")
     }

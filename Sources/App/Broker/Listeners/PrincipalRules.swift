@@ -42,7 +42,7 @@ package struct PrincipalRules: Sendable {
                     throw SecurityError(
                         "'\(start)' lacks a /; expected RULE:PATTERN/REPLACEMENT/, and \\/ for a / in them")
                 }
-                let compiled = try PrincipalRules.checked { () throws(NamePatternProblem) in try JavaPattern(pattern) }
+                let compiled = try PrincipalRules.checked { () throws(PatternError) in try JavaPattern(pattern) }
                 let parts = try PrincipalRules.parts(replacement, groupCount: compiled.groupCount)
                 let letterCase: LetterCase = rest.first == "L" ? .lower : rest.first == "U" ? .upper : .unchanged
                 if letterCase != .unchanged { rest = rest.dropFirst() }
@@ -117,7 +117,7 @@ package struct PrincipalRules: Sendable {
         let bytes = Array(name.utf8)
         for rule in rules {
             guard case .pattern(let pattern, let parts, let letterCase) = rule else { return name }
-            let wholeMatch = try PrincipalRules.checked { () throws(NamePatternProblem) in
+            let wholeMatch = try PrincipalRules.checked { () throws(PatternError) in
                 try pattern.match(bytes, isAnchored: true)
             }
             guard wholeMatch != nil else { continue }
@@ -128,7 +128,7 @@ package struct PrincipalRules: Sendable {
         throw SecurityError("no rule of ssl.principal.mapping.rules is for the certificate of \(name)")
     }
 
-    private static func checked<Value>(_ body: () throws(NamePatternProblem) -> Value) throws(SecurityError) -> Value {
+    private static func checked<Value>(_ body: () throws(PatternError) -> Value) throws(SecurityError) -> Value {
         do {
             return try body()
         } catch {
@@ -144,7 +144,7 @@ package struct PrincipalRules: Sendable {
         var copiedEnd = 0
         var start = 0
         while start <= name.count,
-            let groups = try checked({ () throws(NamePatternProblem) in try pattern.match(name, from: start) }),
+            let groups = try checked({ () throws(PatternError) in try pattern.match(name, from: start) }),
             let match = groups[0]
         {
             result += name[copiedEnd..<match.lowerBound]

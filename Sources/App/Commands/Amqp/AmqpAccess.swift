@@ -141,8 +141,7 @@ enum AmqpAccess {
             ]
         return try arguments.printList(
             path, .field("vhost"), .field("user"), .field(listsTopicPermissions ? "exchange" : "configure"),
-            .field("write"),
-            .field("read"))
+            .field("write"), .field("read"))
     }
 
     private static let deletePermissions = CommandSpec(

@@ -60,7 +60,7 @@ extension AclCommand {
         let isJson = try arguments.wantsJson()
         let session = try Session(arguments)
         let rules = try session.admin { $0.listAcls(AclFilter(type: resource.type), completion: $1) }
-        let policy = try session.admin { $0.accessPolicy(completion: $1) }
+        let policy = try session.admin { $0.authorizerSettings(completion: $1) }
         let decision = Authorizer(AclIndex(rules), policy: policy).authorize(
             user, from: host.flatMap(HostAddress.init), operation: operation, resource: resource)
         if isJson {

@@ -67,8 +67,8 @@ enum ClusterDrain {
         guard try moves.electPreferredLeaders(session) else {
             throw Failure("broker \(broker) still leads some partitions")
         }
-        guard plan.stuck.isEmpty else {
-            throw Failure("broker \(broker) keeps \(plan.stuck.count) partitions that no other broker can take")
+        guard plan.unassignable.isEmpty else {
+            throw Failure("broker \(broker) keeps \(plan.unassignable.count) partitions that no other broker can take")
         }
         session.printDiagnostic("broker \(broker) is drained")
     }
@@ -122,7 +122,7 @@ enum ClusterDrain {
             }
             return
         }
-        guard plan.stuck.isEmpty else { throw Failure("some replicas cannot be moved; nothing was changed") }
+        guard plan.unassignable.isEmpty else { throw Failure("some replicas cannot be moved; nothing was changed") }
         if state.nodes.contains(where: { $0.broker.id == broker && !$0.isFenced }) { cordon(broker, session: session) }
         guard try moves.execute(session, arguments: arguments) else { return }
         try moves.electPreferredLeaders(session)
@@ -177,7 +177,7 @@ enum ClusterDrain {
         while true {
             var plan = try ClusterState(session).plan(session)
             plan.moveReplicas(from: broker)
-            if let stuck = plan.stuck.first {
+            if let stuck = plan.unassignable.first {
                 throw Failure("broker \(broker) cannot lose \(stuck.partition): \(stuck.reason)")
             }
             guard !plan.moves.isEmpty || !plan.pending.isEmpty else { return true }

@@ -68,13 +68,13 @@ enum ClusterReassign {
         if let allowed {
             try state.requireTopics(arguments.positional)
             for id in allowed { try state.requireBroker(id) }
-            plan.spread(arguments.positional, on: allowed, factor: factor)
+            plan.spread(arguments.positional, on: allowed, replicationFactor: factor)
         }
         let moves = PlannedMoves(
             plan: plan, directories: directories, allowsReplicationFactorChange: allowed == nil || factor != nil)
         let throttle = try ReassignThrottle(arguments, moves: plan.moves + plan.pending)
         guard try moves.show(session, arguments: arguments) else { return }
-        guard plan.stuck.isEmpty else { throw Failure("some partitions cannot be moved; nothing was changed") }
+        guard plan.unassignable.isEmpty else { throw Failure("some partitions cannot be moved; nothing was changed") }
         try throttle?.begin(session)
         let isComplete = try moves.execute(session, arguments: arguments)
         if isComplete {

@@ -96,7 +96,7 @@ struct ClusterState: Sendable {
     /// Throws unless the responsive voters still form a majority without `node`.
     func requireMajority(without node: NodeId) throws(Failure) {
         let voters = (quorum?.replicas ?? []).filter(\.isVoter).map(\.node)
-        let unresponsive = quorum?.silentVoters ?? []
+        let unresponsive = quorum?.unresponsiveVoters ?? []
         guard voters.count(where: { $0 != node && !unresponsive.contains($0) }) * 2 > voters.count else {
             throw Failure(
                 "node \(node) must keep running, since the metadata quorum has no majority without it", code: .noQuorum)

@@ -32,7 +32,7 @@ enum NodeHealth {
             throw UsageError(description: "--probe \(probe): expected ready, live or started")
         }
         let address = try address(arguments)
-        let response = HttpClient.get("/healthz/\(probe)", at: address, seconds: timeoutSeconds)
+        let response = HttpClient.get("/healthz/\(probe)", at: address, timeoutSeconds: timeoutSeconds)
         let lines = response?.text.split(separator: "\n").map(String.init) ?? []
         let text = lines.first ?? "no response from http://\(address)"
         let isHealthy = response?.status == 200
@@ -47,9 +47,9 @@ enum NodeHealth {
 
     private static func address(_ arguments: Arguments) throws -> SocketAddress {
         let key = NodeConfiguration.adminListenerKey
-        var values = parseEnvironment(Process.variables)
+        var values = parseEnvironment(Process.environmentVariables)
         // In the container image, a mounted configuration file may change the listener address.
-        if ImageDefaults.apply(to: Process.variables) {
+        if ImageDefaults.areApplicable(to: Process.environmentVariables) {
             values += ImageDefaults.configurationFiles.lazy.compactMap { try? BrokerOptions.read($0) }.first ?? []
         }
         values.removeAll { $0.key != key }

@@ -42,7 +42,7 @@ struct PlannedMoves: Sendable {
             .both("FROM", key: "from") { .nodes($0.move.from) },
             .both("TO", key: "to") { .nodes($0.move.to) }, .both("WHAT", key: "kind") { .string($0.kind) })
         if try arguments.wantsJson() {
-            let stuck = plan.stuck.map { stuck in
+            let stuck = plan.unassignable.map { stuck in
                 Json.object([
                     ("topic", .string(stuck.partition.topic)), ("partition", .int(stuck.partition.partition)),
                     ("reason", .string(stuck.reason)),
@@ -72,7 +72,7 @@ struct PlannedMoves: Sendable {
         for (reason, partitions) in stuckByReason {
             Diagnostics.print("these partitions cannot be moved, since \(reason): \(GroupListing.text(partitions))")
         }
-        if isEmpty, plan.stuck.isEmpty { session.printDiagnostic("no partition needs a move") }
+        if isEmpty, plan.unassignable.isEmpty { session.printDiagnostic("no partition needs a move") }
         if !shouldExecute, !isEmpty { session.printDiagnostic("nothing was changed; --execute applies the plan") }
         return shouldExecute
     }
@@ -80,7 +80,7 @@ struct PlannedMoves: Sendable {
     /// Partitions that cannot be moved, grouped by reason in the order of the plan.
     private var stuckByReason: [(reason: String, partitions: [TopicPartition])] {
         var found: [(reason: String, partitions: [TopicPartition])] = []
-        for stuck in plan.stuck {
+        for stuck in plan.unassignable {
             if let index = found.firstIndex(where: { $0.reason == stuck.reason }) {
                 found[index].partitions.append(stuck.partition)
             } else {
@@ -101,7 +101,7 @@ struct PlannedMoves: Sendable {
         guard !steps.isEmpty else { return true }
         let targets = plan.moves.map { (partition: $0.partition, replicas: Optional($0.to)) }
         let started: [PartitionOutcome] = try session.admin {
-            $0.reassign(targets, changesFactor: allowsReplicationFactorChange, completion: $1)
+            $0.reassign(targets, allowsReplicationFactorChange: allowsReplicationFactorChange, completion: $1)
         }
         if let error = started.compactMap(\.error).first { throw Failure(error) }
         let waitLimit = try arguments.duration("--wait") ?? .seconds(600)

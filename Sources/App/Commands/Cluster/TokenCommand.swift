@@ -42,7 +42,7 @@ package enum TokenCommand {
         let secret = Base64.encode(token.secret)
         session.printDiagnostic(
             "token \(token.id) of \(token.owner.name) is valid until \(TimeExpression.text(token.expiresAt)); it can be renewed until "
-                + TimeExpression.text(token.endsAt))
+                + TimeExpression.text(token.maxExpiresAt))
         if isJson {
             try Listing([token], columns: columns + [.json("secret") { _ in .string(secret) }]).objects[0].print()
         } else {
@@ -59,7 +59,7 @@ package enum TokenCommand {
             .json("renewers") { .array($0.renewers.map { .string("\($0)") }) },
             .table("RENEWERS") { $0.renewers.map(\.name).joined(separator: ",") },
             .both("EXPIRES", key: "expires") { .string(TimeExpression.text($0.expiresAt)) },
-            .both("ENDS", key: "ends") { .string(TimeExpression.text($0.endsAt)) },
+            .both("ENDS", key: "ends") { .string(TimeExpression.text($0.maxExpiresAt)) },
         ]
     }
 

@@ -41,7 +41,7 @@ package enum TransactionCommand {
         let states = try arguments.choices("--state", of: states).map(stateName)
         let age = try arguments.duration("--older-than")
         let found: [ListedTransactionalId] = try Session(arguments).admin {
-            $0.listTransactions(states: states, age: age, completion: $1)
+            $0.listTransactions(states: states, minAge: age, completion: $1)
         }
         try Listing(
             found,

@@ -48,7 +48,7 @@ package enum UserCommand {
     @Sendable private static func runCreate(_ arguments: Arguments) throws {
         let name = try arguments.only("NAME")
         let iterations =
-            try arguments.int("--iterations", in: ScramMechanism.iterations) ?? ScramCredential.defaultIterations
+            try arguments.int("--iterations", in: ScramMechanism.iterationRange) ?? ScramCredential.defaultIterations
         let mechanisms = try mechanisms(arguments)
         let suppliedPassword = try arguments.value("--password-file").map(PasswordFile.password)
         let generated = PasswordFile.newPassword()
@@ -56,7 +56,8 @@ package enum UserCommand {
             let salt = secureRandomBytes(ScramCredential.saltSize)
             return NewPassword(
                 mechanism: mechanism.rawValue, salt: salt,
-                saltedPassword: try mechanism.salted(suppliedPassword ?? generated, salt: salt, iterations: iterations),
+                saltedPassword: try mechanism.saltedPassword(
+                    suppliedPassword ?? generated, salt: salt, iterations: iterations),
                 iterations: Int32(clamping: iterations))
         }
         let session = try Session(arguments)

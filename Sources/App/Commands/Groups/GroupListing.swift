@@ -51,7 +51,7 @@ enum GroupListing {
                 cell: { $0[keyPath: time].map(TimeExpression.text) ?? "-" })
         }
         // Member IDs would wrap terminal lines, so they appear only in JSON and redirected output.
-        let id = { (row: GroupLagReport.Partition) in Json.optional(row.reader?.id) }
+        let id = { (row: GroupLagReport.Partition) in Json.optional(row.owner?.id) }
         let member: Column =
             StandardStream.output.isTerminal
             ? .json("member", value: id) : .both("CONSUMER-ID", key: "member", value: id)
@@ -65,8 +65,8 @@ enum GroupListing {
             .both("LAG", key: "lag") { .int($0.lag) }, time("LAG-TIME", "lag_seconds", \.age),
             .both("RATE", key: "read_rate") { $0.readRate.map(rate) ?? .null },
             .json("write_rate") { $0.writeRate.map(rate) ?? .null },
-            time("ETA", "eta_seconds", \.timeLeft), member, .both("HOST", key: "host") { .optional($0.reader?.host) },
-            .both("CLIENT-ID", key: "client") { .optional($0.reader?.clientId) })
+            time("ETA", "eta_seconds", \.catchUpTime), member, .both("HOST", key: "host") { .optional($0.owner?.host) },
+            .both("CLIENT-ID", key: "client") { .optional($0.owner?.clientId) })
     }
 
     static func lagDocument(_ sample: GroupLagSampler.Report) -> Json {

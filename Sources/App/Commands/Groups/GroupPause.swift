@@ -99,10 +99,10 @@ extension Session {
         let previousPause = try values(of: Admin.pauseKey, for: [.group(group)])[group]
         let end = SystemClock().wallClock.milliseconds + (waitLimit + .seconds(60)).wholeMilliseconds
         let coordinator = coordinator(of: group)
-        var fence = GroupFence(waitLimit: waitLimit)
+        var fence = GroupFence(revocationTimeout: waitLimit)
         fence.isInterrupted = { interruption.isInterrupted }
         var sampler = GroupLagSampler(self, coordinator: coordinator)
-        fence.hanging = Set(((try? sampler.fetchLag())?.lag.stalls ?? []).compactMap(\.member?.id))
+        fence.stalledMembers = Set(((try? sampler.fetchLag())?.lag.stalls ?? []).compactMap(\.member?.id))
         printDiagnostic("pausing group \(group) and waiting until its members have revoked their partitions")
         do {
             try admin { $0.setPause(of: group, end: "\(end)", completion: $1) }

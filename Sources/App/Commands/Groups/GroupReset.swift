@@ -246,8 +246,7 @@ enum GroupReset {
             return OffsetChange(
                 partition: partition,
                 position: ConsumerLagPosition(committed: current[partition]?.offset, start: start, end: end),
-                to: clamped,
-                metadata: source?.offset == clamped ? source?.metadata ?? "" : "")
+                to: clamped, metadata: source?.offset == clamped ? source?.metadata ?? "" : "")
         }
     }
 

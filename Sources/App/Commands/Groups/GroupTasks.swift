@@ -33,7 +33,7 @@ enum GroupTasks {
         guard group.type == "streams" else { return [] }
         let parts = group.subtopologies.map { part in
             Json.object([
-                ("id", .string(part.id)), ("reads", list(part.reads)), ("writes", list(part.writes)),
+                ("id", .string(part.id)), ("reads", list(part.sourceTopics)), ("writes", list(part.sinkTopics)),
                 ("changelogs", list(part.changelogs)),
             ])
         }

@@ -120,7 +120,7 @@ enum TopicOffsets {
         }
     }
 
-    private static func atTime(_ found: [FoundOffset]) -> Listing<FoundOffset> {
+    private static func atTime(_ found: [OffsetLookupResult]) -> Listing<OffsetLookupResult> {
         Listing(
             found, .json("topic") { .string($0.partition.topic) },
             .both("PARTITION", key: "partition") { .int($0.partition.partition) },
@@ -141,13 +141,13 @@ enum TopicOffsets {
         var count: Int64? { begin.flatMap { begin in end.map { $0 - begin } } }
     }
 
-    private static func overview(_ session: Session, info: TopicInfo, found: [FoundOffset]) -> [Row] {
+    private static func overview(_ session: Session, info: TopicInfo, found: [OffsetLookupResult]) -> [Row] {
         let sizes: [ReplicaSize] = session.call(within: session.timeout) { $0.sizes(of: [info], completion: $1) }
         return info.partitions.map { partition in
             let partitionOffsets = found.filter { $0.partition.partition == partition.partition && $0.error == nil }
-            func item(_ spec: OffsetSpec) -> FoundOffset? { partitionOffsets.first { $0.spec == spec } }
+            func item(_ spec: OffsetSpec) -> OffsetLookupResult? { partitionOffsets.first { $0.spec == spec } }
             let size = sizes.first { $0.partition.partition == partition.partition }
-            func time(_ item: FoundOffset?) -> Timestamp? {
+            func time(_ item: OffsetLookupResult?) -> Timestamp? {
                 guard let item, item.timestamp != .none else { return nil }
                 return item.timestamp
             }

@@ -201,7 +201,7 @@ struct TopicRestore {
     /// Waits for the partition leaders, which start serving after listing their objects, and verifies the end offsets.
     func awaitLeaders(_ session: Session) throws {
         let ends = (0..<topic.partitionCount).map { (TopicPartition(name, $0), OffsetSpec.end) }
-        let found: [FoundOffset] = try session.admin {
+        let found: [OffsetLookupResult] = try session.admin {
             $0.listOffsets(ends, readsCommitted: false, retriesUnknown: true, completion: $1)
         }
         for end in found where end.error == nil {

@@ -132,7 +132,9 @@ package enum DeadLetterCommand {
     private static func latest(_ topic: DeadLetterTopic, session: Session) throws -> Timestamp? {
         let specs = topic.partitions.filter { $0.start < $0.end }.map { ($0.partition, OffsetSpec.maxTimestamp) }
         guard !specs.isEmpty else { return nil }
-        let found: [FoundOffset] = try session.admin { $0.listOffsets(specs, readsCommitted: false, completion: $1) }
+        let found: [OffsetLookupResult] = try session.admin {
+            $0.listOffsets(specs, readsCommitted: false, completion: $1)
+        }
         return found.map(\.timestamp).max().flatMap { $0 == .none ? nil : $0 }
     }
 
@@ -167,7 +169,7 @@ package enum DeadLetterCommand {
         }
         let pending = isPartial ? "" : ", of which \(topic.pendingCount) were not brought back"
         try arguments.confirm("Delete \(count) dead letters of \(topic.name)\(pending)?")
-        let outcomes: [FoundOffset] = try session.admin {
+        let outcomes: [OffsetLookupResult] = try session.admin {
             $0.deleteRecords(ranges.map { ($0.partition, $0.end) }, completion: $1)
         }
         if let error = outcomes.lazy.compactMap(\.error).first { throw Failure(error) }

@@ -49,24 +49,23 @@ enum DeadLetterRedrive {
             if let position = arguments.value("--at") {
                 guard count == nil else { throw UsageError(description: "--at and -n cannot be combined") }
                 let deadLetter = try deadLetter(at: position, topic: topic, session: session)
-                guard try redriveRun.redrive(deadLetter, isExecuted: isExecuted) || redriveRun.skipped > 0 else {
+                guard try redriveRun.redrive(deadLetter, execute: isExecuted) || redriveRun.skipped > 0 else {
                     return session.printDiagnostic("\(deadLetter.name) was brought back before; nothing was written")
                 }
             } else {
-                _ = try redriveRun.run(isExecuted: isExecuted)
+                _ = try redriveRun.run(execute: isExecuted)
             }
         } catch let problem as RedriveRun.Problem {
             throw Failure(problem)
         }
         try Listing(
-            redriveRun.moved.sorted(by: <), .table("FROM") { _ in topic.name },
-            .both("TO", key: "topic") { .string($0.key) },
-            .both("RECORDS", key: "records") { .int($0.value) }
+            redriveRun.redrivenCounts.sorted(by: <), .table("FROM") { _ in topic.name },
+            .both("TO", key: "topic") { .string($0.key) }, .both("RECORDS", key: "records") { .int($0.value) }
         ).print(arguments) { .object([("from", .string(topic.name)), ("executed", .bool(isExecuted)), ("to", $0)]) }
         if redriveRun.skipped > 0 {
             session.printDiagnostic("skipped \(redriveRun.skipped) dead letters whose record is gone")
         }
-        if redriveRun.moved.isEmpty {
+        if redriveRun.redrivenCounts.isEmpty {
             session.printDiagnostic("there are no dead letters to bring back in \(topic.name)")
         } else if !isExecuted {
             session.printDiagnostic("nothing was brought back; --execute does it")

@@ -130,7 +130,7 @@ package enum QueueCommand {
             entries += (try? session.admin { $0.describeConfigs(.group(topic), completion: $1) }) ?? []
             attributes += [
                 ("workers", .int(group?.members.count ?? 0)),
-                ("active_worker", .optional(queue.report?.records?.active)),
+                ("active_worker", .optional(queue.report?.records?.activeMember)),
             ]
         }
         attributes += definitionFields.compactMap { name in queue.definition?[name].map { (name, $0) } }
@@ -221,7 +221,7 @@ package enum QueueCommand {
             "Delete \(count) messages of queue \(queue.name.printable)\(arguments.virtualHostSuffix)\(extent)?")
         if !keepsUnacked, let topic = queue.backingTopic?.name {
             let all = [(TopicPartition(topic, 0), Offset(-1))]
-            let outcomes: [FoundOffset] = try session.admin { $0.deleteRecords(all, completion: $1) }
+            let outcomes: [OffsetLookupResult] = try session.admin { $0.deleteRecords(all, completion: $1) }
             if let error = outcomes.first?.error { throw Failure(error) }
         } else {
             try session.send(.delete, path: queue.path + ["contents"])

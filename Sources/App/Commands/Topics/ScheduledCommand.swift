@@ -53,7 +53,7 @@ package enum ScheduledCommand {
         let session = try Session(arguments)
         if let topic { try require(topic, session: session) }
         let found: DelayedRecords = try session.admin { admin, done in
-            admin.delayedRecords(of: topic, choice: key.map { .key($0) } ?? .all, count: count, completion: done)
+            admin.delayedRecords(of: topic, selector: key.map { .key($0) } ?? .all, count: count, completion: done)
         }
         if let topic {
             try Listing(
@@ -108,7 +108,7 @@ package enum ScheduledCommand {
         var failure: Failure?
         for selector in selectors {
             let done: DelayedRecords = try session.admin {
-                $0.cancelDelayedRecords(of: topic, choice: selector, completion: $1)
+                $0.cancelDelayedRecords(of: topic, selector: selector, completion: $1)
             }
             count += done.cancelledCount
             if let problem = done.problem ?? (done.isComplete ? nil : incompleteResultMessage) {

@@ -140,7 +140,7 @@ enum TopicDeleteRecords {
     /// Deletes the records, prints any per-partition errors and returns the exit code.
     private static func delete(_ deletions: [Deletion], session: Session) throws -> Int32 {
         let before = deletions.map { ($0.partition, $0.newStart) }
-        let outcomes: [FoundOffset] = try session.admin { $0.deleteRecords(before, completion: $1) }
+        let outcomes: [OffsetLookupResult] = try session.admin { $0.deleteRecords(before, completion: $1) }
         var code: Int32 = 0
         for outcome in outcomes {
             guard let error = outcome.error else { continue }

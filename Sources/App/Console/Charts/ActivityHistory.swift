@@ -13,7 +13,7 @@ package struct ActivityPoint: Sendable {
     /// The total lag of the groups that this node coordinates.
     package var lag: Double
     package var diskBytes: Double
-    /// The size of the disk; nil if the logs are in several directories, which may share one.
+    /// The disk capacity. Nil with several log directories, because they may share a disk.
     package var diskSize: Double?
 
     package init(
@@ -66,7 +66,7 @@ package final class ActivityHistory: Sendable {
 
     var all: [ActivityPoint] { state.withLock(\.points) }
 
-    /// The lag of a group, as far as it is known.
+    /// The recorded lag history of a group.
     func lag(of group: String) -> [ChartPoint] {
         state.withLock { state in
             zip(state.points, state.lags[group] ?? []).filter { $0.1 >= 0 }.map {
@@ -80,7 +80,7 @@ package final class ActivityHistory: Sendable {
         points.map { ChartPoint(time: $0.time, value: $0[keyPath: value]) }
     }
 
-    /// The rates of a counter, from each point to the next.
+    /// The per-second rates of a counter between consecutive points.
     static func rates(_ points: [ActivityPoint], of value: KeyPath<ActivityPoint, Double>) -> [ChartPoint] {
         zip(points, points.dropFirst()).compactMap { before, after in
             let seconds = Double(after.time.milliseconds - before.time.milliseconds) / 1000
@@ -98,7 +98,7 @@ extension ActivityHistory.State {
 
     /// Appends the lags for the newest point. Groups that are no longer reported and have no recorded lag are evicted.
     fileprivate mutating func add(_ values: [String: Double], maxGroups: Int) {
-        for (group, known) in lags where values[group] == nil && !known.contains(where: { $0 > 0 }) {
+        for (group, history) in lags where values[group] == nil && !history.contains(where: { $0 > 0 }) {
             lags[group] = nil
         }
         for group in lags.keys { lags[group]?.append(Float(values[group] ?? -1)) }

@@ -19,19 +19,19 @@ enum Chart {
         }
         let span = points.first.map { Duration.milliseconds(last.time.milliseconds - $0.time.milliseconds) } ?? .zero
         let line = line(points, highest: highest)
-        let most = "Highest\(span < .seconds(90) ? "" : " in \(TimeExpression.text(span))"): \(text(highest))"
-        let box = "0 0 \(number(width)) \(number(height))"
+        let peakLabel = "Highest\(span < .seconds(90) ? "" : " in \(TimeExpression.text(span))"): \(text(highest))"
+        let viewBox = "0 0 \(number(width)) \(number(height))"
         return """
             <figure><figcaption>\(title) <strong>\(text(last.value))</strong></figcaption>
-            <svg viewBox="\(box)" preserveAspectRatio="none" aria-hidden="true">
+            <svg viewBox="\(viewBox)" preserveAspectRatio="none" aria-hidden="true">
             <path class="area" d="M0 \(number(height))\(line)V\(number(height))Z"/>
             <path class="line" d="M\(String(line.dropFirst()))"/>
             </svg>
-            <p class="hint">\(most)</p></figure>
+            <p class="hint">\(peakLabel)</p></figure>
             """
     }
 
-    /// The points as `L` commands of a path.
+    /// Formats the points as SVG path `L` commands.
     private static func line(_ points: [ChartPoint], highest: Double) -> String {
         guard points.count > 1, let first = points.first, let last = points.last else {
             let level = number(highest > 0 ? 2 : height - 2)

@@ -4,7 +4,7 @@
 import HttpServerIO
 
 enum ConsoleGuard {
-    /// Returns why a request must not be handled, nil if it may be.
+    /// Returns the reason to reject a request, or nil if it is allowed.
     static func rejection(of request: HttpRequest) -> PageError? {
         switch request.method {
         case .get, .head: nil

@@ -28,11 +28,11 @@ enum ConsoleResponse {
         make(status, type: "text/html; charset=utf-8", body: ByteSlice(html.text.utf8), extraHeaders: extraHeaders)
     }
 
-    /// `address` is relative to the requested one, so that the console works behind a proxy under any path.
-    static func redirect(_ address: String, extraHeaders: [(String, String)] = []) -> HttpResponse {
+    /// `url` is relative to the request URL, so that the console works behind a proxy under any path.
+    static func redirect(_ url: String, extraHeaders: [(String, String)] = []) -> HttpResponse {
         make(
-            303, type: "text/plain; charset=utf-8", body: ByteSlice("\(address)\n".utf8),
-            extraHeaders: [("Location", address)] + extraHeaders)
+            303, type: "text/plain; charset=utf-8", body: ByteSlice("\(url)\n".utf8),
+            extraHeaders: [("Location", url)] + extraHeaders)
     }
 
     /// A plain-text error response.
@@ -41,10 +41,11 @@ enum ConsoleResponse {
     }
 
     /// A page explaining why the console is unavailable. It refreshes automatically while the node is starting.
-    static func closed(_ closed: ConsoleUnavailable) -> HttpResponse {
-        let body: Html = "<div class=\"alone\"><h1>No console here</h1><p>\(closed.reason)</p></div>"
+    static func unavailable(_ unavailable: ConsoleUnavailable) -> HttpResponse {
+        let body: Html = "<div class=\"alone\"><h1>No console here</h1><p>\(unavailable.reason)</p></div>"
         let page = Page(title: "Console", body: body)
         return html(
-            Layout.document(page, for: nil), status: 503, extraHeaders: closed.isStarting ? [("Refresh", "2")] : [])
+            Layout.document(page, for: nil), status: 503, extraHeaders: unavailable.isStarting ? [("Refresh", "2")] : []
+        )
     }
 }

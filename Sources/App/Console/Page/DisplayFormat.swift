@@ -15,13 +15,13 @@ enum DisplayFormat {
     }
 
     /// `3 records`, `1 record`.
-    static func count(_ number: some BinaryInteger, one: String, many: String? = nil) -> String {
-        "\(count(number)) \(number == 1 ? one : many ?? one + "s")"
+    static func count(_ number: some BinaryInteger, singular: String, plural: String? = nil) -> String {
+        "\(count(number)) \(number == 1 ? singular : plural ?? singular + "s")"
     }
 
     /// `1 record waits`, `2 records wait`
     static func waiting(_ records: some BinaryInteger) -> String {
-        count(records, one: "record waits", many: "records wait")
+        count(records, singular: "record waits", plural: "records wait")
     }
 
     static func bytes(_ number: some BinaryInteger) -> String {
@@ -35,7 +35,7 @@ enum DisplayFormat {
         return "\(short(value)) \(units.first ?? "")"
     }
 
-    /// A rate in records, requests or the like.
+    /// Formats a per-second rate.
     static func rate(_ value: Double) -> String { value > 0 && value < 0.05 ? "< 0.1/s" : "\(short(value))/s" }
 
     /// Rounds to one decimal place below 100, and to an integer otherwise: `0.4`, `12`, `1,200`.

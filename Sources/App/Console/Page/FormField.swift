@@ -8,18 +8,18 @@ struct FormField {
     var value = ""
     var placeholder = ""
     /// Other attributes, such as `required`.
-    var more: Html = .none
+    var attributes: Html = .none
     /// The form's validation error. If it refers to this field, it is shown here and the field gets focus.
     var problem: PageError?
 
     var html: Html {
         let hint: Html = placeholder.isEmpty ? .none : " placeholder=\"\(placeholder)\""
         let errorText = problem.flatMap { $0.field == name ? $0.text : nil }
-        let mark: Html = errorText == nil ? .none : " aria-invalid=\"true\" autofocus"
+        let errorAttributes: Html = errorText == nil ? .none : " aria-invalid=\"true\" autofocus"
         let reason: Html = errorText.map { "<span class=\"wrong\" role=\"alert\">\($0)</span>" } ?? .none
         return """
             <label>\(title)
-            <input name="\(name)" value="\(value)"\(hint) autocomplete="off" autocapitalize="none" spellcheck="false"\(more)\(mark)>\(reason)</label>
+            <input name="\(name)" value="\(value)"\(hint) autocomplete="off" autocapitalize="none" spellcheck="false"\(attributes)\(errorAttributes)>\(reason)</label>
             """
     }
 
@@ -47,13 +47,13 @@ struct FormField {
         """
     }
 
-    /// A search form for a list, prefilled from `query`. `more` contains additional fields.
-    static func search(_ title: String, query: Query, more: Html = .none) -> Html {
+    /// A search form for a list, prefilled from `query`. `extraFields` contains additional fields.
+    static func search(_ title: String, query: Query, extraFields: Html = .none) -> Html {
         """
         <form class="bar" role="search">
         <label class="grow"><span class="hidden">\(title)</span>
         <input type="search" name="q" value="\(query["q"])" placeholder="\(title)" data-focus spellcheck="false"></label>
-        \(more)
+        \(extraFields)
         <button>Find</button>
         </form>
         """
@@ -64,11 +64,11 @@ struct FormField {
     }
 }
 
-/// A form that is one button.
+/// A form that consists of a single button.
 struct ActionButton {
     var title: String
     /// The form's target URL; the current page if empty.
-    var address: Html = .none
+    var url: Html = .none
     var action = ""
     var fields: [(name: String, value: String)] = []
     var style = "quiet"
@@ -76,7 +76,7 @@ struct ActionButton {
     var ariaLabel = ""
 
     func html(for userSession: UserSession) -> Html {
-        let target: Html = address.text.isEmpty ? .none : " action=\"\(address)\""
+        let target: Html = url.text.isEmpty ? .none : " action=\"\(url)\""
         let label: Html = ariaLabel.isEmpty ? .none : " aria-label=\"\(ariaLabel)\""
         let value: Html = action.isEmpty ? .none : " name=\"action\" value=\"\(action)\""
         return """

@@ -29,10 +29,10 @@ enum Layout {
 
     private static func header(_ page: Page, userSession: UserSession) -> Html {
         let sections: [Page.Section] = userSession.hasKafkaAccess ? Page.Section.allCases : [.queues]
-        let links = sections.map { menuItem($0.rawValue, address: "\($0.address)", isCurrent: $0 == page.section) }
+        let links = sections.map { menuItem($0.rawValue, url: "\($0.url)", isCurrent: $0 == page.section) }
         let user: Html =
             userSession.name.map { name in
-                "<div class=\"user\"><span>\(name)</span>\(ActionButton(title: "Log out", address: "logout").html(for: userSession))</div>"
+                "<div class=\"user\"><span>\(name)</span>\(ActionButton(title: "Log out", url: "logout").html(for: userSession))</div>"
             } ?? .none
         return """
             <header>
@@ -48,8 +48,8 @@ enum Layout {
         "<input type=\"hidden\" name=\"token\" value=\"\(userSession.csrfToken)\">"
     }
 
-    static func menuItem(_ title: String, address: Html, isCurrent: Bool) -> Html {
-        "<li><a href=\"\(address)\"\(isCurrent ? " aria-current=\"page\"" : Html.none)>\(title)</a></li>"
+    static func menuItem(_ title: String, url: Html, isCurrent: Bool) -> Html {
+        "<li><a href=\"\(url)\"\(isCurrent ? " aria-current=\"page\"" : Html.none)>\(title)</a></li>"
     }
 
     // MARK: Components
@@ -66,7 +66,7 @@ enum Layout {
     /// A colored status label. The text conveys the same information as the color.
     static func badge(_ tone: Tone, text: String) -> Html { "<span class=\"mark \(tone.rawValue)\">\(text)</span>" }
 
-    /// Pairs of a name and a value.
+    /// A list of name-value pairs.
     static func definitionList(_ pairs: [(name: String, value: Html)]) -> Html {
         "<dl class=\"facts\">\(pairs.map { "<div><dt>\($0.name)</dt><dd>\($0.value)</dd></div>" as Html })</dl>"
     }

@@ -7,8 +7,8 @@ struct PageRequest {
     let userSession: UserSession
     /// Chart history, for users who may view the node's metrics.
     let activity: ActivityHistory
-    /// The last part of the path.
-    let screen: String
+    /// The last path segment, which names the page.
+    let pageName: String
     let query: Query
     /// The submitted form for a POST request; nil otherwise.
     let form: Query?
@@ -17,7 +17,7 @@ struct PageRequest {
 enum PageResponse {
     case page(Page)
     /// An HTML fragment requested by the page's script.
-    case part(Html)
+    case fragment(Html)
     /// A redirect to a relative URL.
     case redirect(String)
     case file(name: String, type: String, ByteSlice)
@@ -31,7 +31,7 @@ struct Page {
     /// Whether the script fetches the page again every few seconds.
     var isLive = false
 
-    /// The parts of the console in the order of its menu.
+    /// The console's sections, in menu order.
     enum Section: String, CaseIterable {
         case overview = "Overview"
         case topics = "Topics"
@@ -43,7 +43,7 @@ struct Page {
         case access = "Access"
 
         /// The URL of the section's first page.
-        var address: String { self == .overview ? "./" : rawValue.lowercased() }
+        var url: String { self == .overview ? "./" : rawValue.lowercased() }
     }
 }
 

@@ -2,7 +2,7 @@
 
 import Basics
 
-/// Names with their values, in the order of the form.
+/// Name-value pairs, in submission order.
 package struct Query: Sendable {
     /// Further parameters are ignored; no console form has this many.
     private static let maxValues = 5000

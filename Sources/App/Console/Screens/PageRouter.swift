@@ -3,7 +3,7 @@
 enum PageRouter {
     private typealias PageHandler = @Sendable (PageRequest) throws -> PageResponse
 
-    /// The screens that need only the management API.
+    /// The pages that need only the management API.
     private static let amqp: [String: PageHandler] = [
         "queues": QueueList.show, "queue": QueuePage.show, "queue-messages": QueueForms.messages,
         "queue-publish": PublishPage.show,
@@ -13,7 +13,7 @@ enum PageRouter {
         "amqp-channels": AmqpClientPages.channels,
     ]
 
-    /// The screens that need a Kafka client.
+    /// The pages that need a Kafka client.
     private static let kafka: [String: PageHandler] = [
         "": Overview.show,
         "topics": TopicList.show, "new-topic": TopicCreation.show, "topic": TopicRecords.show,
@@ -26,16 +26,16 @@ enum PageRouter {
         "brokers": BrokerPages.list, "broker": BrokerPages.show, "balance": BalancePage.show,
         "events": EventPages.show, "clients": ConnectionPages.list, "client-metrics": ClientMetricsPages.list,
         "client": ClientMetricsPages.show, "transactions": TransactionPages.list, "transaction": TransactionPages.show,
-        "access": AccessPages.rules, "users": AccessPages.users, "quotas": AccessPages.quotas,
+        "access": AccessPages.acls, "users": AccessPages.users, "quotas": AccessPages.quotas,
     ]
 
     static func exists(_ name: String) -> Bool { amqp[name] != nil || kafka[name] != nil }
 
     static func reply(to request: PageRequest) throws -> PageResponse {
-        if let show = amqp[request.screen] { return try show(request) }
-        guard let show = kafka[request.screen] else { throw PageError("There is no such page.", status: 404) }
+        if let show = amqp[request.pageName] { return try show(request) }
+        guard let show = kafka[request.pageName] else { throw PageError("There is no such page.", status: 404) }
         guard request.userSession.hasKafkaAccess else {
-            if request.screen.isEmpty { return .redirect("queues") }
+            if request.pageName.isEmpty { return .redirect("queues") }
             throw PageError(
                 "This page needs access to the Kafka cluster. Your user can open only the pages under Queues.",
                 status: 403)

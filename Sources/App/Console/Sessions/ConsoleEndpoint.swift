@@ -7,11 +7,11 @@ package import Security
 
 package struct ConsoleEndpoint: Sendable {
     package var node: NodeId
-    /// Where this process connects.
+    /// The address that the console connects to.
     package var address: SocketAddress
     /// The address advertised to clients, which may not be reachable from this process.
     package var advertised: SocketAddress
-    /// Nil without encryption.
+    /// Nil if the listener does not use TLS.
     package var encryption: TlsContext?
     /// The password-based SASL mechanisms. Empty if the listener requires no authentication.
     package var mechanisms: [SaslMechanism]

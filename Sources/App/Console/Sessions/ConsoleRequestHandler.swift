@@ -14,17 +14,17 @@ struct ConsoleRequestHandler {
     let activity: ActivityHistory
 
     /// Returns the response and how long to delay it.
-    func respond(to request: HttpRequest, screen: String) -> (HttpResponse, Duration) {
+    func respond(to request: HttpRequest, pageName: String) -> (HttpResponse, Duration) {
         let session = session(in: request.headers["cookie"])
         let form = request.method == .post ? Query(request.body.string) : nil
-        if screen == "login", let form { return logIn(form, request: request) }
+        if pageName == "login", let form { return logIn(form, request: request) }
         let userSession: UserSession?
         do {
             userSession = try sessionStore.userSession(session: session)
         } catch {
             return (ConsoleResponse.plain(PageError("Your login cannot be checked: \(error)", status: 503)), .zero)
         }
-        guard let userSession else { return (loginNeeded(screen, request: request), .zero) }
+        guard let userSession else { return (loginNeeded(pageName, request: request), .zero) }
         if let form, form.untrimmed("token") != userSession.csrfToken {
             return (
                 ConsoleResponse.plain(
@@ -32,15 +32,15 @@ struct ConsoleRequestHandler {
                 .zero
             )
         }
-        if screen == "login" { return (ConsoleResponse.redirect("./"), .zero) }
-        if screen == "logout", form != nil {
+        if pageName == "login" { return (ConsoleResponse.redirect("./"), .zero) }
+        if pageName == "logout", form != nil {
             if let session { sessionStore.logOut(session) }
             return (ConsoleResponse.redirect("login", extraHeaders: [setCookie("", request: request)]), .zero)
         }
         return (
             show(
                 PageRequest(
-                    userSession: userSession, activity: activity, screen: screen, query: Query(request.query),
+                    userSession: userSession, activity: activity, pageName: pageName, query: Query(request.query),
                     form: form)), .zero
         )
     }
@@ -50,7 +50,7 @@ struct ConsoleRequestHandler {
             switch try PageRouter.reply(to: request) {
             case .page(let page):
                 return ConsoleResponse.html(Layout.document(page, for: request.userSession), status: page.status)
-            case .part(let html): return ConsoleResponse.html(html)
+            case .fragment(let html): return ConsoleResponse.html(html)
             case .redirect(let address): return ConsoleResponse.redirect(address)
             case .file(let name, let type, let content):
                 return ConsoleResponse.make(
@@ -86,9 +86,9 @@ struct ConsoleRequestHandler {
         }
     }
 
-    // MARK: Logins
+    // MARK: Authentication
 
-    private func loginNeeded(_ screen: String, request: HttpRequest) -> HttpResponse {
+    private func loginNeeded(_ pageName: String, request: HttpRequest) -> HttpResponse {
         // Browsers omit the SameSite=Strict cookie on cross-site navigation. A refresh from this page includes it.
         if request.headers["sec-fetch-site"] == "cross-site", request.method != .post {
             return ConsoleResponse.html(
@@ -97,9 +97,9 @@ struct ConsoleRequestHandler {
         guard request.method != .post else {
             return ConsoleResponse.plain(PageError("You are not logged in any more. Nothing was changed.", status: 403))
         }
-        let wanted = screen + (request.query.isEmpty ? "" : "?\(request.query)")
-        if screen == "login" { return LoginForm.response(next: Query(request.query)["next"]) }
-        return ConsoleResponse.redirect("login" + (wanted.isEmpty ? "" : "?next=\(Query.encoded(wanted))"))
+        let requestedUrl = pageName + (request.query.isEmpty ? "" : "?\(request.query)")
+        if pageName == "login" { return LoginForm.response(next: Query(request.query)["next"]) }
+        return ConsoleResponse.redirect("login" + (requestedUrl.isEmpty ? "" : "?next=\(Query.encoded(requestedUrl))"))
     }
 
     private func logIn(_ form: Query, request: HttpRequest) -> (HttpResponse, Duration) {
@@ -111,7 +111,8 @@ struct ConsoleRequestHandler {
         case .success(let session):
             return (
                 ConsoleResponse.redirect(
-                    LoginForm.address(after: form["next"]), extraHeaders: [setCookie(session, request: request)]), .zero
+                    LoginForm.redirectUrl(after: form["next"]), extraHeaders: [setCookie(session, request: request)]),
+                .zero
             )
         case .failure(let rejection):
             return (
@@ -133,10 +134,10 @@ struct ConsoleRequestHandler {
     /// HTTPS.
     private func setCookie(_ session: String, request: HttpRequest) -> (String, String) {
         let isSecure = request.headers["x-forwarded-proto"]?.lowercased() == "https"
-        let end = session.isEmpty ? "; Max-Age=0" : ""
+        let expiry = session.isEmpty ? "; Max-Age=0" : ""
         return (
             "Set-Cookie",
-            "\(sessionStore.cookieName)=\(session); HttpOnly; SameSite=Strict\(isSecure ? "; Secure" : "")\(end)"
+            "\(sessionStore.cookieName)=\(session); HttpOnly; SameSite=Strict\(isSecure ? "; Secure" : "")\(expiry)"
         )
     }
 }

@@ -6,7 +6,7 @@ import ClientCore
 import Reactor
 import Synchronization
 
-/// Any thread may call.
+/// Thread-safe.
 final class LagRateTracker: Sendable {
     private static let maxGroups = 20
 

@@ -25,11 +25,13 @@ enum LoginForm {
     }
 
     /// The post-login redirect target, restricted to console pages to prevent open redirects.
-    static func address(after next: String) -> String {
-        let screen = next.prefix { $0 != "?" }
+    static func redirectUrl(after next: String) -> String {
+        let pageName = next.prefix { $0 != "?" }
         let isConsolePage =
-            !screen.isEmpty
-            && screen.utf8.allSatisfy { $0 >= UInt8(ascii: "a") && $0 <= UInt8(ascii: "z") || $0 == UInt8(ascii: "-") }
+            !pageName.isEmpty
+            && pageName.utf8.allSatisfy {
+                $0 >= UInt8(ascii: "a") && $0 <= UInt8(ascii: "z") || $0 == UInt8(ascii: "-")
+            }
         return isConsolePage && next.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f }) ? next : "./"
     }
 }

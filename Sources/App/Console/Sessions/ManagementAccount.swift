@@ -1,4 +1,5 @@
-// The console on the management port has the same users as the management API there, and acts with their permissions.
+// Management API access for the console on the management port. There, users log in with their management API
+// credentials and the console acts with their permissions.
 
 import AdminClient
 import Basics

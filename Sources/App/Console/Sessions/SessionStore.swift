@@ -8,7 +8,7 @@ import KafkaConnection
 import Security
 import Synchronization
 
-/// Any thread may call.
+/// Thread-safe.
 final class SessionStore: Sendable {
     /// Beyond this limit, the least recently used session is evicted.
     private static let maxSessions = 100
@@ -69,21 +69,20 @@ final class SessionStore: Sendable {
     }
 
     private var anonymousSession: UserSession {
-        if let known = state.withLock(\.anonymousSession) { return known }
-        let made = UserSession(endpoint, environment: environment)
+        if let existing = state.withLock(\.anonymousSession) { return existing }
+        let created = UserSession(endpoint, environment: environment)
         return state.withLock { state in
-            let chosen = state.anonymousSession ?? made
+            let chosen = state.anonymousSession ?? created
             state.anonymousSession = chosen
             return chosen
         }
     }
 
-    /// Ends a session.
     func logOut(_ session: String) {
         state.withLock { $0.sessions.removeValue(forKey: session) }?.userSession.disconnect()
     }
 
-    // MARK: Logins
+    // MARK: Authentication
 
     /// Authenticates to the node as an ordinary client and returns the new session ID, or a user-facing error.
     func logIn(_ user: String, password: String, request: HttpRequest) -> Result<String, LoginRejection> {
@@ -120,7 +119,7 @@ final class SessionStore: Sendable {
         return .success(begin(UserSession(endpoint, environment: environment, management: management)))
     }
 
-    /// The mechanisms of the listener. Those that do not send the password come first.
+    /// The listener's SASL mechanisms. SCRAM comes first because it does not send the password.
     private var mechanisms: [SaslMechanism] {
         [.scram(.sha512), .scram(.sha256), .plain].filter(endpoint.mechanisms.contains)
     }
@@ -188,7 +187,7 @@ struct LoginThrottle: Sendable {
 }
 
 extension ClientError {
-    /// Whether the broker has refused the name or the password.
+    /// Whether the broker rejected the credentials.
     fileprivate var isAuthenticationFailure: Bool {
         guard case .channel(.closed(_, .failed(let error))) = self else { return false }
         return error.kind == .notAuthenticated

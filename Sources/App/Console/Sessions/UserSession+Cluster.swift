@@ -1,4 +1,4 @@
-// Requests to the cluster that several screens need.
+// Cluster requests shared by several console pages.
 
 import Basics
 import ClientCore

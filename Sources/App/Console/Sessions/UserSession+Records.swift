@@ -13,7 +13,7 @@ extension UserSession {
         settings.deliveryTimeout = .seconds(10)
         return try perform { [settings] admin, done in
             let producer = Producer(admin.client, settings: settings)
-            // The producer lives until its only record has a result.
+            // Keep the producer alive until the send completes.
             producer.send(record, to: topic) { result in withExtendedLifetime(producer) { done(result) } }
         }
     }

@@ -31,7 +31,7 @@ final class UserSession: BlockingClient {
     let lagRateTracker = LagRateTracker()
     private let client: Confined<ClusterClient>
 
-    /// Makes the client on the only loop of `environment`.
+    /// Creates the Kafka client on the single event loop of `environment`.
     init(
         _ endpoint: ConsoleEndpoint, environment: Environment, account: SaslAccount? = nil,
         management: ManagementLogin? = nil
@@ -59,7 +59,7 @@ final class UserSession: BlockingClient {
         client.confinement.wait { [client] in body(client.value, $0) }
     }
 
-    /// Connects, and returns why that failed; nil if it worked.
+    /// Connects to the broker. Returns the error, or nil on success.
     func connectionFailure() -> ClientError? {
         let timeout = timeout
         let failure: ClientError? = call { client, done in

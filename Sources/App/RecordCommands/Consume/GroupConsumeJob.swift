@@ -156,7 +156,7 @@ final class GroupConsumeJob {
         let consumer = consumer
         idle?.recordArrived()
         // The partition was revoked, so another member will consume these records.
-        if records.progress?.isWithdrawn ?? false {
+        if records.progress?.isInvalidated ?? false {
             session.loop.post { consumer?.value.release(records, isFinished: false) }
             return false
         }

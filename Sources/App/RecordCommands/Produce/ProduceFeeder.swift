@@ -83,7 +83,7 @@ final class ProduceFeeder: Sendable {
 
     /// Submits records that all belong to the same transaction.
     private func feedChunk(_ records: [ProducerRecord], through tag: Int) {
-        condition.locked {
+        condition.withLock {
             while state.withLock({ $0.isStopped || ($0.queuedBlocks >= Self.maxBlocks && $0.summary.error == nil) }) {
                 condition.wait()
             }
@@ -109,7 +109,7 @@ final class ProduceFeeder: Sendable {
     /// Waits until every record has been stored or has failed. If `isInputComplete` is false, aborts any open
     /// transaction.
     func finish(isInputComplete: Bool = true) -> ProduceSummary {
-        condition.locked {
+        condition.withLock {
             while state.withLock({ $0.isStopped }) { condition.wait() }
             state.withLock { $0.isFinishing = true }
         }
@@ -159,14 +159,14 @@ final class ProduceFeeder: Sendable {
         } else {
             producer.send(records, to: topic)
         }
-        condition.locked {
+        condition.withLock {
             state.withLock { $0.queuedBlocks -= 1 }
             condition.wakeAll()
         }
     }
 
     private func record(_ failure: FailedRecords) {
-        condition.locked {
+        condition.withLock {
             state.withLock { state in
                 state.summary.failed += failure.count
                 if state.summary.error == nil || failure.firstTag ?? .max < state.summary.firstFailed ?? .max {
@@ -192,7 +192,7 @@ extension ProduceFeeder {
     /// Fences earlier producers with the same transactional ID, and waits until their open transaction is aborted.
     func beginTransactions(commitEvery: Int?) throws {
         let confinedProducer = confinedProducer
-        try session.admin { confinedProducer.value.beginTransactions(deadline: $0.deadline, completion: $1) }
+        try session.admin { confinedProducer.value.initTransactions(deadline: $0.deadline, completion: $1) }
         state.withLock {
             $0.committed = (0, 0)
             $0.commitEvery = commitEvery

@@ -81,12 +81,12 @@ package final class WorkJob {
         if command != nil {
             // Acquire only as many records as can run now, so none waits here while another worker is idle.
             settings.maxRecords = min(parallelism, count ?? parallelism)
-            settings.isExact = true
+            settings.usesRecordLimitMode = true
             settings.fetchesEagerly = true
-            settings.maxHold = timeLimit + WorkJob.terminationGracePeriod + .seconds(5)
+            settings.maxLockDuration = timeLimit + WorkJob.terminationGracePeriod + .seconds(5)
         } else if let count {
             settings.maxRecords = min(settings.maxRecords, count)
-            settings.isExact = true
+            settings.usesRecordLimitMode = true
         }
         self.settings = settings
         session = try Session(arguments)
@@ -224,7 +224,7 @@ package final class WorkJob {
 
     private func setLimit(_ limit: Int) {
         let consumer = consumer
-        session.loop.post { consumer?.value.setLimit(limit) }
+        session.loop.post { consumer?.value.setMaxRecords(limit) }
     }
 
     private func acknowledge(_ records: AcquiredRecords, offsets: ClosedRange<Int64>, type: AcknowledgementType) {
@@ -242,7 +242,7 @@ package final class WorkJob {
         idle?.recordArrived()
         let content = records.read()
         for gap in content.gaps { acknowledge(records, offsets: gap, type: .gap) }
-        for damage in content.damage {
+        for damage in content.corruptRanges {
             report(records.partition, offsets: [damage.offsets], text: "\(damage.reason); rejected")
             acknowledge(records, offsets: damage.offsets, type: .reject)
         }
@@ -288,7 +288,8 @@ package final class WorkJob {
             do {
                 let process = try ChildProcess(
                     shell: command, variables: RecordVariables.all(job.item, of: job.source.partition),
-                    prefix: RecordVariables.prefix, input: printer.input(job.item.record, of: job.source.partition))
+                    excludedPrefix: RecordVariables.prefix,
+                    input: printer.input(job.item.record, of: job.source.partition))
                 job.process = process
                 lastJobNumber += 1
                 running[lastJobNumber] = job

@@ -3,18 +3,19 @@
 extension NodeConfiguration {
     package static let adminListenerKey = BrokerKeys.adminListener.name
 
-    /// Where the node serves metrics and health; nil if it does not.
+    /// The listener for metrics and health checks, or nil if disabled.
     package var adminListener: Listener? { self[NodeConfiguration.adminListenerKey].flatMap(Listener.init) }
 
-    /// Whether the configuration or the image sets the admin listener. The node starts without the default one if its
-    /// port is in use.
+    /// Whether the configuration or the container image sets the admin listener. If not, the node skips the listener
+    /// when its default port is in use.
     package var isAdminListenerConfigured: Bool { configured[NodeConfiguration.adminListenerKey] != nil }
 
     package static let consoleKey = BrokerKeys.console.name
 
-    /// Why the console must not be served at `listener`; nil if it may. The caller checks for `off`.
+    /// Returns the reason the console is not allowed on `listener`, or nil if it is allowed. The caller checks for
+    /// `off`.
     package func consoleRejection(at listener: Listener) -> String? {
-        guard self[NodeConfiguration.consoleKey] != "all", !listener.isLocal else { return nil }
+        guard self[NodeConfiguration.consoleKey] != "all", !listener.isLoopback else { return nil }
         let address = listener.host.isEmpty ? "0.0.0.0" : listener.host
         return "This listener has the address \(address), which other machines may reach."
             + " Set \(NodeConfiguration.consoleKey)=all if they shall have the console, too, and let a proxy give them"
@@ -27,8 +28,8 @@ extension NodeConfiguration {
 
     package static let consoleListenerKey = BrokerKeys.consoleListener.name
 
-    /// The Kafka listener through which the console reaches its broker: one that takes passwords, or else one without
-    /// authentication. Nil if there is none, or if `martlet.console.listener` names an unsuitable one.
+    /// The Kafka listener the console uses to connect to its broker. Prefers a listener with password authentication,
+    /// then an unauthenticated one. Nil if neither exists or `martlet.console.listener` names an unsuitable listener.
     package var consoleListener: Listener? {
         // The inter-broker listener comes first: its addresses work from inside the cluster.
         var candidates =
@@ -37,11 +38,11 @@ extension NodeConfiguration {
         if let name = self[NodeConfiguration.consoleListenerKey]?.uppercased(), !name.isEmpty {
             candidates.removeAll { $0.name != name }
         }
-        let withPasswords = candidates.first { listener in
+        let passwordListener = candidates.first { listener in
             saslListeners.contains(listener.name)
                 && mechanisms(of: listener.name).contains { $0 == "PLAIN" || $0.hasPrefix("SCRAM-") }
         }
-        return withPasswords
+        return passwordListener
             ?? candidates.first { !saslListeners.contains($0.name) && sslClientAuth(for: $0.name) != "required" }
     }
 

@@ -2,7 +2,7 @@
 
 extension NodeConfiguration {
     static let amqpListenersKey = BrokerKeys.amqpListeners.name
-    /// The name of the listeners with TLS.
+    /// The listener name for AMQP over TLS.
     static let secureAmqpName = "AMQPS"
 
     /// Empty on a controller-only node.
@@ -15,7 +15,7 @@ extension NodeConfiguration {
 
     package static let managementListenerKey = BrokerKeys.managementListener.name
 
-    /// Where the node serves the management API; nil if it does not.
+    /// The management API listener, or nil if disabled.
     package var managementListener: Listener? {
         guard isBroker, needsManagementListener || !amqpListeners.isEmpty else { return nil }
         return self[NodeConfiguration.managementListenerKey].flatMap(Listener.init)
@@ -34,7 +34,7 @@ extension NodeConfiguration {
     /// Whether clients of the listener need SASL credentials or a certificate.
     package func requiresAuthentication(_ listener: String) -> Bool {
         saslListeners.contains(listener)
-            || encryptedListeners.contains(listener) && sslClientAuth(for: listener) == "required"
+            || tlsListeners.contains(listener) && sslClientAuth(for: listener) == "required"
     }
 
     /// Whether the node has an authorizer, or any client listener that requires authentication.

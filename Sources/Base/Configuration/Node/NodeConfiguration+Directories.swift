@@ -1,21 +1,21 @@
-// The log directories of a node. A node does not create a directory whose name is probably a mistake.
+// Log directory settings. A node refuses to create a directory whose path looks like a typo.
 
 extension NodeConfiguration {
     /// The log directories: `log.dirs`, or `log.dir` if that is not set.
     package var logDirectories: [String] {
-        let several = list(BrokerKeys.logDirs.name)
-        if !several.isEmpty { return several }
+        let directories = list(BrokerKeys.logDirs.name)
+        if !directories.isEmpty { return directories }
         let fallback = list(BrokerKeys.logDir.name)
         return fallback.isEmpty ? [""] : fallback
     }
 
-    /// Returns the problem of a value of `cordoned.log.dirs`, or nil.
+    /// Validates `cordoned.log.dirs`. Returns an error message, or nil if valid.
     package func cordonedDirectoriesError(_ paths: [String]) -> String? {
         guard paths != ["*"], let unknown = paths.first(where: { !logDirectories.contains($0) }) else { return nil }
         return "'\(unknown)' is not in log.dirs; use * alone for all log directories"
     }
 
-    /// Returns the problems of the log directories.
+    /// Validates the log directory settings.
     mutating func checkDirectories(_ isFormatted: (String) -> Bool) -> [ConfigurationProblem] {
         let key =
             list(BrokerKeys.logDirs.name).isEmpty && configured[BrokerKeys.logDirs.name] == nil ? "log.dir" : "log.dirs"
@@ -25,7 +25,7 @@ extension NodeConfiguration {
         var problems: [ConfigurationProblem] = []
         let directories = logDirectories
         for (index, directory) in directories.enumerated()
-        where directories[..<index].contains(where: { isSame($0, directory) }) {
+        where directories[..<index].contains(where: { isSamePath($0, directory) }) {
             problems.append(ConfigurationProblem(key: key, reason: "contains the directory '\(directory)' twice"))
         }
         for (key, directory) in directories.map({ (key, $0) })
@@ -45,12 +45,12 @@ extension NodeConfiguration {
         return problems
     }
 
-    private func isSame(_ left: String, _ right: String) -> Bool {
-        func plain(_ path: String) -> Substring { path.hasPrefix("./") ? path.dropFirst(2) : path[...] }
-        return plain(left) == plain(right)
+    private func isSamePath(_ left: String, _ right: String) -> Bool {
+        func strippingDotPrefix(_ path: String) -> Substring { path.hasPrefix("./") ? path.dropFirst(2) : path[...] }
+        return strippingDotPrefix(left) == strippingDotPrefix(right)
     }
 
-    /// Removes slashes at the end of a path and double slashes.
+    /// Removes trailing and repeated slashes.
     static func normalizedPath(_ path: String) -> String {
         guard !path.contains("://") else { return path }
         let names = path.split(separator: "/").joined(separator: "/")

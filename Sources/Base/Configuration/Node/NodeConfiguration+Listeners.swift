@@ -1,4 +1,4 @@
-// The listeners of a node with their security protocols, and the listeners for controllers.
+// Parses and validates a node's broker and controller listeners.
 
 import Basics
 
@@ -6,13 +6,13 @@ extension NodeConfiguration {
     /// The listeners for clients and brokers.
     package var brokerListeners: [Listener] { listeners.filter { !controllerListenerNames.contains($0.name) } }
 
-    /// The addresses for clients: the advertised listeners, or the listeners if none are advertised.
+    /// The endpoints advertised to clients: `advertised.listeners`, falling back to `listeners`.
     package var brokerEndpoints: [Listener] {
-        let own = advertised.isEmpty ? listeners : advertised
-        return own.filter { !controllerListenerNames.contains($0.name) }
+        let endpoints = advertised.isEmpty ? listeners : advertised
+        return endpoints.filter { !controllerListenerNames.contains($0.name) }
     }
 
-    /// The listener for connections between brokers: `inter.broker.listener.name`, or the first with
+    /// The inter-broker listener: `inter.broker.listener.name`, or the first listener that uses
     /// `security.inter.broker.protocol`.
     package var interBrokerListener: String {
         if let name = self[BrokerKeys.interBrokerListenerName] { return name.uppercased() }
@@ -20,10 +20,10 @@ extension NodeConfiguration {
         return (brokerListeners.first { $0.protocolName == securityProtocol } ?? brokerListeners.first)?.name ?? ""
     }
 
-    /// The address of the node's controller: an advertised listener, or a listener.
+    /// This node's primary controller endpoint. An advertised listener takes precedence over the bind address.
     package var controllerEndpoint: Listener? { controllerEndpoints.first }
 
-    /// The addresses of the node's controller, in the order of `controller.listener.names`.
+    /// This node's controller endpoints, in `controller.listener.names` order.
     package var controllerEndpoints: [Listener] {
         controllerListenerNames.compactMap { name in (advertised + listeners).first { $0.name == name } }
     }
@@ -34,7 +34,7 @@ extension NodeConfiguration {
         listener.isIPv6 && listener.port != 0 && listeners.contains { $0.isIPv4 && $0.port == listener.port }
     }
 
-    /// Parses all listeners and returns their problems.
+    /// Parses all listeners and returns any validation errors.
     mutating func readListeners() -> [ConfigurationProblem] {
         var problems: [ConfigurationProblem] = []
         controllerListenerNames = self[BrokerKeys.controllerListenerNames].map { $0.uppercased() }
@@ -68,13 +68,13 @@ extension NodeConfiguration {
         if let problem = interBrokerProtocolProblem() { problems.append(problem) }
         problems += misnamedListenerKeys(protocols)
         let used = Set(listeners.map(\.name) + controllerListenerNames).sorted()
-        encryptedListeners = used.filter { protocols[$0]?.hasSuffix("SSL") ?? false }
+        tlsListeners = used.filter { protocols[$0]?.hasSuffix("SSL") ?? false }
         let secureAmqp = NodeConfiguration.secureAmqpName
-        if amqpListeners.contains(where: { $0.name == secureAmqp }) { encryptedListeners.append(secureAmqp) }
+        if amqpListeners.contains(where: { $0.name == secureAmqp }) { tlsListeners.append(secureAmqp) }
         saslListeners = used.filter { protocols[$0]?.hasPrefix("SASL") ?? false }
-        if let wanted = configured[BrokerKeys.sslClientAuth.name], wanted.value != "none",
+        if let clientAuth = configured[BrokerKeys.sslClientAuth.name], clientAuth.value != "none",
             let listener = saslListeners.first(where: {
-                encryptedListeners.contains($0) && sslClientAuth(for: $0) == nil
+                tlsListeners.contains($0) && sslClientAuth(for: $0) == nil
             })
         {
             warnings.append(
@@ -99,7 +99,7 @@ extension NodeConfiguration {
         let open = listeners.filter { listener in
             let isAuthenticated =
                 saslListeners.contains(listener.name) || sslClientAuth(for: listener.name) == "required"
-            return !listener.isLocal && !isAuthenticated
+            return !listener.isLoopback && !isAuthenticated
         }
         guard !open.isEmpty else { return nil }
         let names = open.map { "\($0.name)://\($0.host):\($0.port)" }.joined(separator: ", ")
@@ -111,11 +111,11 @@ extension NodeConfiguration {
     private func duplicateListenerProblems() -> [ConfigurationProblem] {
         var problems: [ConfigurationProblem] = []
         for (index, listener) in listeners.enumerated() {
-            let before = listeners[..<index]
-            if before.contains(where: { $0.name == listener.name }) {
+            let preceding = listeners[..<index]
+            if preceding.contains(where: { $0.name == listener.name }) {
                 problems.append(ConfigurationProblem(key: "listeners", reason: "contains \(listener.name) twice"))
             }
-            let others = before.filter { $0.port == listener.port && listener.port != 0 }
+            let others = preceding.filter { $0.port == listener.port && listener.port != 0 }
             guard let other = others.first else { continue }
             let isPair = (listener.isIPv4 && other.isIPv6) || (listener.isIPv6 && other.isIPv4)
             if others.count > 1 || !isPair {
@@ -197,7 +197,7 @@ package struct Listener: Hashable, Sendable {
     package var isWildcard: Bool { ["", "0.0.0.0", "::"].contains(host) }
 
     /// Whether the listener binds to a loopback address.
-    package var isLocal: Bool { ["localhost", "::1"].contains(host) || host.hasPrefix("127.") }
+    package var isLoopback: Bool { ["localhost", "::1"].contains(host) || host.hasPrefix("127.") }
 
     fileprivate var isIPv6: Bool { host.contains(":") }
     fileprivate var isIPv4: Bool {
@@ -205,7 +205,7 @@ package struct Listener: Hashable, Sendable {
         return parts.count == 4 && parts.allSatisfy { UInt8($0) != nil }
     }
 
-    /// The number of the security protocol in Kafka.
+    /// Kafka's numeric ID for the security protocol.
     package var protocolId: Int16 {
         ["PLAINTEXT": 0, "SSL": 1, "SASL_PLAINTEXT": 2, "SASL_SSL": 3][protocolName] ?? 0
     }

@@ -5,7 +5,7 @@ extension NodeConfiguration {
     private static let protocolNames = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]
     private static let mapKey = BrokerKeys.listenerSecurityProtocolMap.name
 
-    /// Returns the protocols by the names of listeners.
+    /// Returns the security protocol for each listener name.
     func protocolMap(_ problems: inout [ConfigurationProblem]) -> [String: String] {
         var map: [String: String] = [:]
         for entry in list(NodeConfiguration.mapKey) {
@@ -23,8 +23,8 @@ extension NodeConfiguration {
         // As in Kafka, controller listeners default to PLAINTEXT only if no listener is named after a secure protocol.
         let names =
             controllerListenerNames + self[BrokerKeys.listeners].map { trimmed($0.prefix { $0 != ":" }).uppercased() }
-        let isPlain = names.allSatisfy { $0 == "PLAINTEXT" || !NodeConfiguration.protocolNames.contains($0) }
-        if configured[NodeConfiguration.mapKey] == nil, isPlain {
+        let isPlaintextOnly = names.allSatisfy { $0 == "PLAINTEXT" || !NodeConfiguration.protocolNames.contains($0) }
+        if configured[NodeConfiguration.mapKey] == nil, isPlaintextOnly {
             for name in controllerListenerNames where map[name] == nil { map[name] = "PLAINTEXT" }
         }
         return map
@@ -44,12 +44,14 @@ extension NodeConfiguration {
     /// Reports a `security.inter.broker.protocol` that the inter-broker listener does not use.
     func interBrokerProtocolProblem() -> ConfigurationProblem? {
         let key = BrokerKeys.securityInterBrokerProtocol.name
-        guard isBroker, let wanted = configured[key]?.value, wanted != "PLAINTEXT",
-            let used = brokerListeners.first(where: { $0.name == interBrokerListener }), used.protocolName != wanted
+        guard isBroker, let configuredProtocol = configured[key]?.value, configuredProtocol != "PLAINTEXT",
+            let used = brokerListeners.first(where: { $0.name == interBrokerListener }),
+            used.protocolName != configuredProtocol
         else { return nil }
         return ConfigurationProblem(
             key: key,
-            reason: "asks for \(wanted), but brokers would connect to \(used.name), which has \(used.protocolName);"
-                + " name a listener with \(wanted) in inter.broker.listener.name, and remove this key")
+            reason:
+                "asks for \(configuredProtocol), but brokers would connect to \(used.name), which has \(used.protocolName);"
+                + " name a listener with \(configuredProtocol) in inter.broker.listener.name, and remove this key")
     }
 }

@@ -1,6 +1,6 @@
-// The node's part in the metadata quorum: its roles and the addresses of the controllers.
+// Metadata quorum settings: the node's process roles and the controller addresses.
 
-/// The address of a controller, with its node id if the configuration contains it.
+/// A controller's address and, if configured, its node ID.
 package struct QuorumAddress: Hashable, Sendable {
     package var id: Int32?
     package var host: String
@@ -15,19 +15,19 @@ extension NodeConfiguration {
     /// voters.
     package var configuredVoters: [QuorumAddress] { (try? quorumAddresses("controller.quorum.voters")) ?? [] }
 
-    /// The controllers of `controller.quorum.bootstrap.servers` except the node's own.
+    /// The addresses in `controller.quorum.bootstrap.servers`, excluding this node.
     package var quorumBootstrapServers: [QuorumAddress] {
         let servers = (try? quorumAddresses("controller.quorum.bootstrap.servers")) ?? []
-        guard isController, let own = controllerEndpoint else { return servers }
-        return servers.filter { $0.port != own.port || $0.host != own.host }
+        guard isController, let localEndpoint = controllerEndpoint else { return servers }
+        return servers.filter { $0.port != localEndpoint.port || $0.host != localEndpoint.host }
     }
 
-    /// The number of controllers in the configuration, including the node's own.
-    package var namedControllerCount: Int {
+    /// The number of configured controllers, including this node.
+    package var configuredControllerCount: Int {
         max(configuredVoters.count, (try? quorumAddresses("controller.quorum.bootstrap.servers"))?.count ?? 0)
     }
 
-    /// Whether the configuration contains other nodes of the quorum.
+    /// Whether the configuration refers to controllers other than this node.
     package var hasQuorumPeers: Bool {
         !isController || configuredVoters.count > 1 || !quorumBootstrapServers.isEmpty
     }
@@ -55,11 +55,11 @@ extension NodeConfiguration {
         return addresses
     }
 
-    /// Returns the problems of the node's roles and of the addresses of controllers.
+    /// Validates the process roles and controller addresses.
     func checkRoles() -> [ConfigurationProblem] {
         var problems: [ConfigurationProblem] = []
-        func report(_ key: String, _ reason: String, if isWrong: Bool) {
-            if isWrong { problems.append(ConfigurationProblem(key: key, reason: reason)) }
+        func report(_ key: String, _ reason: String, if isInvalid: Bool) {
+            if isInvalid { problems.append(ConfigurationProblem(key: key, reason: reason)) }
         }
         guard isBroker || isController else {
             return [ConfigurationProblem(key: "process.roles", reason: "must contain broker or controller")]
@@ -85,11 +85,11 @@ extension NodeConfiguration {
             report(votersKey, "'\(voter.host):\(voter.port)' must be ID@HOST:PORT", if: true)
             return problems
         }
-        let isNamed = voters.contains { $0.id == nodeId }
+        let isVoter = voters.contains { $0.id == nodeId }
         report(
             votersKey, "must contain this controller, whose node.id is \(nodeId)",
-            if: isController && !voters.isEmpty && !isNamed)
-        report(votersKey, "contains this node, which is not a controller", if: !isController && isNamed)
+            if: isController && !voters.isEmpty && !isVoter)
+        report(votersKey, "contains this node, which is not a controller", if: !isController && isVoter)
         report(
             serversKey, "a broker without the role controller needs the address of a controller",
             if: !isController && voters.isEmpty && servers.isEmpty)

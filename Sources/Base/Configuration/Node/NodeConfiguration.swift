@@ -11,16 +11,16 @@ package struct NodeConfiguration: Sendable {
     package internal(set) var advertised: [Listener] = []
     package internal(set) var controllerListenerNames: [String] = []
     /// The names of TLS listeners, including controller listeners on other nodes.
-    package internal(set) var encryptedListeners: [String] = []
+    package internal(set) var tlsListeners: [String] = []
     /// The names of SASL listeners, including controller listeners on other nodes.
     package internal(set) var saslListeners: [String] = []
     /// Nil if no JAAS file is configured or no listener uses SASL.
     private(set) var jaasFile: JaasFile?
     /// Errors that prevent startup but do not affect commands that need only the log directories.
-    package private(set) var startProblems: [ConfigurationProblem] = []
+    package private(set) var startupProblems: [ConfigurationProblem] = []
     /// Settings unknown to both Kafka and Martlet. They may belong to a plugin or another program.
     package private(set) var unknownKeys: [String] = []
-    /// The default of `listeners`: only localhost, or all addresses if the node has a configuration, as in Kafka.
+    /// The default for `listeners`: localhost on an unconfigured node, otherwise all interfaces as in Kafka.
     private var defaultListeners = KeyTable.broker["listeners"]?.defaultValue
 
     /// Validates `values` and throws all errors together. The highest-precedence origin wins; within an origin, the
@@ -29,17 +29,17 @@ package struct NodeConfiguration: Sendable {
     /// - Parameter acceptsUnsupported: Warn instead of failing on unsupported security or durability settings.
     /// - Parameter refusesUnknown: Fail on every unknown setting, not only on likely misspellings.
     /// - Parameter isForStart: Throw authentication and authorizer errors instead of only recording them in
-    ///   `startProblems`.
+    ///   `startupProblems`.
     /// - Parameter isFormatted: Returns whether a directory contains node data. If not, a likely typo in its name is an
     ///   error.
     /// - Parameter readJaasFile: Reads the JAAS file at a path.
     package init(
-        _ values: [ConfiguredValue], acceptsUnsupported: Bool = false, refusesUnknown: Bool = false,
-        isForStart: Bool = true, isFormatted: (String) -> Bool = { _ in false },
+        _ values: [ConfiguredValue], acceptsUnsupported: Bool = false, rejectsUnknown: Bool = false,
+        isForStartup: Bool = true, isFormatted: (String) -> Bool = { _ in false },
         readJaasFile: (String) -> JaasFile = { _ in JaasFile(problem: "it was not read") }
     ) throws(InvalidConfiguration) {
         var problems: [ConfigurationProblem] = []
-        let values = values.map(NodeConfiguration.cleaned)
+        let values = values.map(NodeConfiguration.normalized)
         if let old = values.last(where: { $0.key == BrokerKeys.brokerId.name }),
             let new = values.last(where: { $0.key == BrokerKeys.nodeId.name && $0.origin == old.origin }),
             new.value != old.value
@@ -54,7 +54,7 @@ package struct NodeConfiguration: Sendable {
             guard checked.insert(value.key).inserted else { continue }
             if let problem = check(value, acceptsUnsupported: acceptsUnsupported) { problems.append(problem) }
         }
-        problems += reportUnknownKeys(refusesUnknown)
+        problems += reportUnknownKeys(rejectsUnknown)
         deriveListeners()
         problems += checkDirectories(isFormatted)
         // Formatted directories keep their cluster id.
@@ -63,15 +63,17 @@ package struct NodeConfiguration: Sendable {
         {
             configured[BrokerKeys.clusterId.name] = nil
         }
-        // An invalid value could cause misleading problems with other values.
+        // Skip cross-setting checks whose inputs are invalid, to avoid misleading follow-on errors.
         let areValid = { (keys: [String]) in !problems.contains { keys.contains($0.key) } }
         if areValid(NodeConfiguration.listenerKeys) {
             problems += readListeners()
             if areValid(NodeConfiguration.listenerKeys + NodeConfiguration.quorumKeys) {
                 problems += checkRoles()
                 if !saslListeners.isEmpty { jaasFile = self[JaasFile.key].map(readJaasFile) }
-                if problems.isEmpty { startProblems = (authenticationProblems() + accessProblems()).map(withSource) }
-                if isForStart { problems += startProblems }
+                if problems.isEmpty {
+                    startupProblems = (authenticationProblems() + authorizerProblems()).map(withSource)
+                }
+                if isForStartup { problems += startupProblems }
             }
         }
         problems += checkHttpListeners() + [checkAmqpListeners()].compactMap(\.self)
@@ -95,41 +97,42 @@ package struct NodeConfiguration: Sendable {
         value.key == BrokerKeys.brokerId.name ? "node.id" : value.key
     }
 
-    /// Removes white space at both ends, and slashes at the end of paths.
-    private static func cleaned(_ given: ConfiguredValue) -> ConfiguredValue {
-        var cleaned = given
-        cleaned.key = trimmed(given.key)
-        cleaned.value = trimmed(given.value)
-        if directoryKeys.contains(cleaned.key) {
-            cleaned.value = splitList(cleaned.value).map(normalizedPath).joined(separator: ",")
+    /// Trims whitespace and removes trailing slashes from paths.
+    private static func normalized(_ raw: ConfiguredValue) -> ConfiguredValue {
+        var normalized = raw
+        normalized.key = trimmed(raw.key)
+        normalized.value = trimmed(raw.value)
+        if directoryKeys.contains(normalized.key) {
+            normalized.value = splitList(normalized.value).map(normalizedPath).joined(separator: ",")
         }
-        return cleaned
+        return normalized
     }
 
     private mutating func apply(_ value: ConfiguredValue) {
         let key = NodeConfiguration.name(of: value)
-        if let before = configured[key], before.source != clusterIdVariable {
+        if let previous = configured[key], previous.source != clusterIdVariable {
             // A cluster id in the node's configuration overrides the variable CLUSTER_ID.
-            if before.origin > value.origin || value.source == clusterIdVariable { return }
-            if before.origin == .file, value.origin == .file, before.value != value.value {
+            if previous.origin > value.origin || value.source == clusterIdVariable { return }
+            if previous.origin == .file, value.origin == .file, previous.value != value.value {
                 warnings.append(
-                    "the file contains \(value.key) twice; \(value.source) counts, and \(before.source) is ignored")
+                    "the file contains \(value.key) twice; \(value.source) counts, and \(previous.source) is ignored")
             }
-            if before.origin == .file, value.origin == .environment, NodeConfiguration.widensAccess(value, over: before)
+            if previous.origin == .file, value.origin == .environment,
+                NodeConfiguration.widensAccess(value, over: previous)
             {
                 warnings.append(
-                    "\(value.source) sets \(key)=\(value.value), overriding '\(before.value)' in \(before.source); unset the variable to"
+                    "\(value.source) sets \(key)=\(value.value), overriding '\(previous.value)' in \(previous.source); unset the variable to"
                         + " use the file's value")
             }
         }
         configured[key] = value
     }
 
-    /// Whether `value` opens a listener that `former` does not have, or lets `guest` log in from other machines.
-    private static func widensAccess(_ value: ConfiguredValue, over former: ConfiguredValue) -> Bool {
-        if value.key == BrokerKeys.amqpGuestRemote.name { return isTrue(value.value) && !isTrue(former.value) }
+    /// Whether `value` adds a listener missing from `previous` or allows `guest` to connect remotely.
+    private static func widensAccess(_ value: ConfiguredValue, over previous: ConfiguredValue) -> Bool {
+        if value.key == BrokerKeys.amqpGuestRemote.name { return isTrue(value.value) && !isTrue(previous.value) }
         let addressKeys = ["listeners", adminListenerKey, amqpListenersKey, managementListenerKey]
-        return addressKeys.contains(value.key) && !Set(splitList(value.value)).isSubset(of: splitList(former.value))
+        return addressKeys.contains(value.key) && !Set(splitList(value.value)).isSubset(of: splitList(previous.value))
     }
 
     private func withSource(_ problem: ConfigurationProblem) -> ConfigurationProblem {
@@ -138,7 +141,7 @@ package struct NodeConfiguration: Sendable {
             key: problem.key, reason: problem.reason, source: configured[problem.key]?.source ?? "")
     }
 
-    // MARK: Single values
+    // MARK: Per-setting validation
 
     private mutating func check(_ value: ConfiguredValue, acceptsUnsupported: Bool) -> ConfigurationProblem? {
         func problem(_ reason: String) -> ConfigurationProblem {
@@ -188,10 +191,10 @@ package struct NodeConfiguration: Sendable {
         return nil
     }
 
-    /// Adds one warning for all unknown keys, or returns a problem for each.
-    private mutating func reportUnknownKeys(_ refusesUnknown: Bool) -> [ConfigurationProblem] {
+    /// Adds one warning that lists all unknown settings or, if `rejectsUnknown` is set, returns an error for each.
+    private mutating func reportUnknownKeys(_ rejectsUnknown: Bool) -> [ConfigurationProblem] {
         guard !unknownKeys.isEmpty else { return [] }
-        if refusesUnknown { return unknownKeys.map { ConfigurationProblem(key: $0, reason: "is an unknown key") } }
+        if rejectsUnknown { return unknownKeys.map { ConfigurationProblem(key: $0, reason: "is an unknown key") } }
         let names = unknownKeys.map(\.printable).joined(separator: ", ")
         warnings.append("\(names): unknown, and without effect; remove what no other program reads")
         return []
@@ -214,7 +217,7 @@ package struct NodeConfiguration: Sendable {
 
     // MARK: Values
 
-    /// The effective value of a key in the table, or nil.
+    /// The effective value of the named setting, or nil if it has none.
     package subscript(key: String) -> String? {
         if let value = configured[key]?.value { return value }
         return key == "listeners" ? defaultListeners : KeyTable.broker[key]?.defaultValue
@@ -240,10 +243,10 @@ package struct NodeConfiguration: Sendable {
                 || $0.origin == .environment && !$0.key.hasPrefix("martlet.") && $0.source != clusterIdVariable
         }
         if isConfigured { defaultListeners = "PLAINTEXT://:9092" }
-        guard let given = configured[BrokerKeys.advertisedListeners.name], given.origin == .environment, isBroker else {
+        guard let raw = configured[BrokerKeys.advertisedListeners.name], raw.origin == .environment, isBroker else {
             return
         }
-        let wildcardListeners = splitList(given.value).map { text -> String in
+        let wildcardListeners = splitList(raw.value).map { text -> String in
             guard let scheme = text.firstRange(of: "://"), let colon = text.lastIndex(of: ":"),
                 colon >= scheme.upperBound
             else {

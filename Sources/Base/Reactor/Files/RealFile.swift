@@ -1,14 +1,14 @@
-// An open file: positioned reads and gathered writes, which continue after short and interrupted calls.
+// Positioned reads and vectored writes that resume after short or interrupted system calls.
 //
-// Any thread may call. The descriptor is closed with the last reference, so that no call finds it closed. A failed sync
-// is reported to the caller and not repeated.
+// Thread-safe. The descriptor closes only on deallocation, so no call can race with the close. A failed sync is
+// reported and never retried.
 
 package import Bytes
 import CLinux
 package import Environment
 import Glibc
 
-/// A file of the real file system.
+/// The production `File`.
 package final class RealFile: File {
     /// The maximum number of buffers per pwritev call (IOV_MAX).
     static let maxIovecs = 1024
@@ -28,27 +28,31 @@ package final class RealFile: File {
     }
 
     package func size() throws(FileError) -> Int {
-        var found = martlet_attributes()
-        // Safety: the structure is filled by the call and not kept.
-        let result = unsafe martlet_attributes_of_open(descriptor.raw, &found)
+        var attributes = martlet_attributes()
+        // Safety: the call fills the struct and does not retain the pointer.
+        let result = unsafe martlet_attributes_of_open(descriptor.raw, &attributes)
         guard result == 0 else { throw error(Int(result), operation: "fstat") }
-        return Int(found.size)
+        return Int(attributes.size)
     }
 
     package func read(at position: Int, count: Int) throws(FileError) -> ByteSlice {
         precondition(position >= 0 && count >= 0, "a range of a file")
         guard count > 0 else { return .empty }
         let memory = Memory(capacity: count)
-        var done = 0
-        while done < count {
-            // Safety: the block is ours and the range lies inside it.
-            let result = unsafe memory.withMutableBytes(in: done..<count) {
-                unsafe calls.read(descriptor.raw, at: position + done, into: $0)
+        var bytesRead = 0
+        while bytesRead < count {
+            // Safety: the buffer is not shared, and the range is in bounds.
+            let result = unsafe memory.withMutableBytes(in: bytesRead..<count) {
+                unsafe calls.read(descriptor.raw, at: position + bytesRead, into: $0)
             }
             if result == 0 { break }
-            if result > 0 { done += result } else if result != -Int(EINTR) { throw error(result, operation: "pread") }
+            if result > 0 {
+                bytesRead += result
+            } else if result != -Int(EINTR) {
+                throw error(result, operation: "pread")
+            }
         }
-        return ByteSlice(memory, offset: 0, count: done)
+        return ByteSlice(memory, offset: 0, count: bytesRead)
     }
 
     package func write(_ slices: [ByteSlice], at position: Int) throws(FileError) {
@@ -77,7 +81,7 @@ package final class RealFile: File {
     package func write(_ slice: ByteSlice, at position: Int) throws(FileError) {
         precondition(position >= 0, "a position in a file")
         guard !slice.isEmpty else { return }
-        // Safety: the slice keeps its block alive during the call.
+        // Safety: the slice keeps its buffer alive during the call.
         let result = unsafe withUnsafePointer(to: slice.ioVector) {
             unsafe calls.write(descriptor.raw, at: position, chunks: UnsafeBufferPointer(start: $0, count: 1))
         }
@@ -90,7 +94,7 @@ package final class RealFile: File {
     /// Writes `slices` without their first `skipped` bytes, with one system call.
     private func writeOnce(_ slices: ArraySlice<ByteSlice>, skipped: Int, at position: Int) -> Int {
         let count = min(slices.count, RealFile.maxIovecs)
-        // Safety: the slices keep their blocks alive during the call; `count` entries are set.
+        // Safety: the slices keep their buffers alive during the call, and all `count` entries are initialized.
         return unsafe withUnsafeTemporaryAllocation(of: martlet_piece.self, capacity: count) { chunks in
             var index = 0
             for slice in slices.prefix(count) {
@@ -104,7 +108,7 @@ package final class RealFile: File {
 
     package func sync() throws(FileError) {
         var result = calls.sync(descriptor.raw)
-        // An interrupted call says nothing about the data. Any other error is final.
+        // EINTR does not indicate data loss, so it is safe to retry. Any other error is final.
         while result == -EINTR { result = calls.sync(descriptor.raw) }
         guard result == 0 else { throw FileError(.notSynced, operation: "fdatasync", path: path, errno: -result) }
     }
@@ -120,8 +124,8 @@ package final class RealFile: File {
         martlet_allocate(descriptor.raw, Int64(range.lowerBound), Int64(range.count)) == 0
     }
 
-    package func window(count: Int) throws(FileError) -> any ReadWindow {
-        return try MappedWindow(descriptor.raw, count: count, path: path)
+    package func mapping(count: Int) throws(FileError) -> any FileMapping {
+        return try RealFileMapping(descriptor.raw, count: count, path: path)
     }
 
     package func willNeed(_ range: Range<Int>) {
@@ -135,7 +139,7 @@ package final class RealFile: File {
 }
 
 extension FileError {
-    /// The error of a failed system call.
+    /// Creates an error from an errno value.
     init(errno number: Int32, operation: String, path: String) {
         precondition(number != EBADF && number != EFAULT, "\(operation) on an open file with memory of ours")
         let kind: Kind =

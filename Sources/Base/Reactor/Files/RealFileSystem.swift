@@ -1,17 +1,17 @@
-// The real file system: files and directories by path. `RealFile` is an open file. Any thread may call.
+// Path-based file and directory operations on Linux. Thread-safe.
 
 import Bytes
 import CLinux
 package import Environment
 import Glibc
 
-/// The file system of the real environment.
+/// The production `FileSystem`.
 package struct RealFileSystem: FileSystem {
     private let calls: any SystemCalls
 
     package init(calls: any SystemCalls = LinuxCalls()) { self.calls = calls }
 
-    // Safety of all calls with a path: the text lives during the call, and the kernel keeps no pointer.
+    // Safety: in every call that takes a path, the string outlives the call and the kernel retains no pointer.
 
     private func check(_ result: Int32, operation: String, path: String) throws(FileError) {
         if result < 0 { throw FileError(errno: -result, operation: operation, path: path) }
@@ -24,27 +24,26 @@ package struct RealFileSystem: FileSystem {
     }
 
     package func open(_ path: String, mode: OpenMode) throws(FileError) -> any File {
-        let system =
+        let systemMode =
             switch mode {
             case .read: MARTLET_READ
             case .update: MARTLET_UPDATE
             case .create: MARTLET_CREATE
             case .replace: MARTLET_REPLACE
             }
-        return RealFile(try openDescriptor(path, mode: system), path: path, calls: calls)
+        return RealFile(try openDescriptor(path, mode: systemMode), path: path, calls: calls)
     }
 
     package var openFiles: OpenFiles? {
         var limit: Int64 = 0
-        // Safety: the call writes the one number.
+        // Safety: the call writes only to `limit`.
         let count = unsafe martlet_count_open_files(&limit)
         return count < 0 ? nil : OpenFiles(count: Int(clamping: count), limit: Int(clamping: limit))
     }
 
-    package var uptimeId: String? { RealFileSystem.bootId }
+    package var bootId: String? { RealFileSystem.cachedBootId }
 
-    /// The boot id of the kernel.
-    private static let bootId: String? = {
+    private static let cachedBootId: String? = {
         let file = try? RealFileSystem().open("/proc/sys/kernel/random/boot_id", mode: .read)
         guard let text = try? file?.read(at: 0, count: 36), text.count == 36 else { return nil }
         return text.string
@@ -57,8 +56,8 @@ package struct RealFileSystem: FileSystem {
             return try check(result, operation: "mkdir", path: path)
         }
         try createDirectory(String(path[..<slash]))
-        let second = unsafe martlet_make_directory(path)
-        if second != -EEXIST { try check(second, operation: "mkdir", path: path) }
+        let retryResult = unsafe martlet_make_directory(path)
+        if retryResult != -EEXIST { try check(retryResult, operation: "mkdir", path: path) }
     }
 
     package func entries(_ path: String) throws(FileError) -> [DirectoryEntry] {
@@ -74,7 +73,7 @@ package struct RealFileSystem: FileSystem {
             guard result == 1, let text = unsafe name else { break }
             found.append(DirectoryEntry(name: unsafe String(cString: text), isDirectory: isDirectory != 0))
         }
-        // Safety: both texts live during the call.
+        // Safety: both strings outlive the call.
         return found.sorted { unsafe strcmp($0.name, $1.name) < 0 }
     }
 
@@ -136,7 +135,8 @@ private final class HeldLock: FileLock {
     deinit { _ = martlet_unlock(file.raw) }
 }
 
-/// The disk of a directory. It stays open, since the kernel reports a failed write once to each open descriptor.
+/// The disk containing a directory. The directory stays open because the kernel reports a writeback error once per open
+/// descriptor.
 private final class RealDisk: Disk {
     private let directory: Descriptor
     private let path: String

@@ -1,52 +1,52 @@
 // A connection's ordered queue of unsent data. Makes no system calls.
 //
-// Invariant: `unsentCount` is the size of the chunks from `head` on, minus `headSent`. When empty or after `freeSent`,
-// the queue retains no sent buffers or files.
+// Invariant: `unsentBytes` is the size of the chunks from `head` on, minus `headBytesSent`. When empty or after
+// `freeSent`, the queue retains no sent buffers or files.
 
 import Bytes
 
 struct SendQueue {
     private var chunks: [Outgoing] = []
-    /// `0 <= freed <= head <= pieces.count`
+    /// The number of leading chunks already released. `0 <= freed <= head <= chunks.count`.
     private var freed = 0
     private var head = 0
-    private var headSent = 0
-    private(set) var unsentCount = 0
+    private var headBytesSent = 0
+    private(set) var unsentBytes = 0
 
-    var isEmpty: Bool { unsentCount == 0 }
+    var isEmpty: Bool { unsentBytes == 0 }
 
-    mutating func append(_ more: [Outgoing]) {
-        let added = more.byteCount
+    mutating func append(_ newChunks: [Outgoing]) {
+        let added = newChunks.byteCount
         guard added > 0 else { return }
-        if unsentCount == 0 { chunks = more } else { chunks += more }
-        unsentCount += added
+        if unsentBytes == 0 { chunks = newChunks } else { chunks += newChunks }
+        unsentBytes += added
     }
 
     /// The queued data, if it is a single in-memory chunk.
     var singleChunk: ByteSlice? {
-        guard chunks.count == 1, headSent == 0, case .bytes(let slice) = chunks[0] else { return nil }
+        guard chunks.count == 1, headBytesSent == 0, case .bytes(let slice) = chunks[0] else { return nil }
         return slice
     }
 
     /// The next data to send.
     enum Next {
-        /// The chunks in the scratch list.
+        /// In-memory chunks, which have been added to the iovec list.
         case gathered
         case file(FileRegion)
         case nothing
     }
 
     /// Selects up to `limit` bytes to send: either in-memory chunks, which are added to `scratch`, or a file region.
-    mutating func next(limit: Int, into scratch: GatherScratch) -> Next {
+    mutating func next(limit: Int, into scratch: IoVectorList) -> Next {
         scratch.clear()
-        guard unsentCount > 0, limit > 0 else { return .nothing }
+        guard unsentBytes > 0, limit > 0 else { return .nothing }
         skipEmpty()
         if case .file(let region) = chunks[head] {
-            let count = min(region.count - headSent, limit)
-            return .file(FileRegion(source: region.source, position: region.position + headSent, count: count))
+            let count = min(region.count - headBytesSent, limit)
+            return .file(FileRegion(source: region.source, position: region.position + headBytesSent, count: count))
         }
         var index = head
-        var skipped = headSent
+        var skipped = headBytesSent
         while index < chunks.count, !scratch.isFull, scratch.byteCount < limit, case .bytes(let slice) = chunks[index] {
             let count = min(slice.count - skipped, limit - scratch.byteCount)
             if count > 0 { scratch.append(slice[skipped..<skipped + count]) }
@@ -58,12 +58,12 @@ struct SendQueue {
 
     /// Removes the first `count` bytes, which were sent.
     mutating func advance(_ count: Int) {
-        precondition(count <= unsentCount, "no more was sent than there was")
-        unsentCount -= count
-        guard unsentCount > 0 else { return removeAll() }
-        headSent += count
-        while head < chunks.count, headSent >= chunks[head].count {
-            headSent -= chunks[head].count
+        precondition(count <= unsentBytes, "no more was sent than there was")
+        unsentBytes -= count
+        guard unsentBytes > 0 else { return removeAll() }
+        headBytesSent += count
+        while head < chunks.count, headBytesSent >= chunks[head].count {
+            headBytesSent -= chunks[head].count
             head += 1
         }
     }
@@ -83,8 +83,8 @@ struct SendQueue {
         chunks = []
         freed = 0
         head = 0
-        headSent = 0
-        unsentCount = 0
+        headBytesSent = 0
+        unsentBytes = 0
     }
 
     private mutating func skipEmpty() {

@@ -1,5 +1,5 @@
-// A connection attempt: it tries the addresses of a name one after the other, each for its share of the time, until one
-// accepts. Used only on the loop's thread.
+// An outgoing connection attempt. Tries each resolved address in order, giving it an equal share of the remaining time.
+// Used only on the loop's thread.
 
 import Basics
 import CLinux
@@ -13,7 +13,7 @@ final class SocketConnector: EventSource {
     private var candidates: [PeerAddress] = []
     private var next = 0
     private var socket: Int32 = -1
-    private var watch: Watch?
+    private var watch: PollRegistration?
     private var timer: TimerToken?
     private var failure = NetworkError(.unknownHost, operation: "connect")
 
@@ -23,10 +23,10 @@ final class SocketConnector: EventSource {
         self.completion = completion
     }
 
-    /// The timer of the name resolution. Later each address has its own.
+    /// Starts the timeout for name resolution. Each address later gets its own timer.
     func startTimer() { schedule(deadline) }
 
-    func begin(_ addresses: [PeerAddress]) {
+    func start(_ addresses: [PeerAddress]) {
         guard completion != nil else { return }
         candidates = addresses
         tryNext()
@@ -50,21 +50,21 @@ final class SocketConnector: EventSource {
         while next < candidates.count {
             let candidate = candidates[next]
             next += 1
-            let number = unsafe withUnsafePointer(to: candidate.system) { unsafe martlet_connect($0) }
-            guard number >= 0 else {
-                failure = NetworkError(errno: -number, operation: "connect")
+            let descriptor = unsafe withUnsafePointer(to: candidate.raw) { unsafe martlet_connect($0) }
+            guard descriptor >= 0 else {
+                failure = NetworkError(errno: -descriptor, operation: "connect")
                 continue
             }
-            socket = number
+            socket = descriptor
             do throws(NetworkError) {
-                watch = try loop.watch(number, for: .writing, source: self)
+                watch = try loop.watch(descriptor, for: .writing, source: self)
             } catch {
                 failure = error
                 closeSocket()
                 continue
             }
-            let left = (deadline - loop.now).wholeNanoseconds
-            return schedule(loop.now + .nanoseconds(left / Int64(candidates.count - next + 1)))
+            let remainingNanoseconds = (deadline - loop.now).wholeNanoseconds
+            return schedule(loop.now + .nanoseconds(remainingNanoseconds / Int64(candidates.count - next + 1)))
         }
         finish(.failure(failure))
     }

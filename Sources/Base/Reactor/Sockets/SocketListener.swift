@@ -1,8 +1,7 @@
-// A listening socket: it accepts connections on one event loop, in batches, and passes each to the loop with the fewest
-// connections.
+// Accepts connections in batches on one event loop and hands each to the loop with the fewest connections.
 //
-// If descriptors or memory run out, or the system reports another lasting error, the listener stops for
-// `acceptBackoff`, and new connections wait in the queue of the kernel. So the loop does not retry without end.
+// On a persistent error, such as running out of descriptors or memory, the listener pauses for `acceptBackoff` instead
+// of spinning. New connections wait in the kernel's backlog.
 
 import Basics
 import CLinux
@@ -10,9 +9,9 @@ import Environment
 import Glibc
 import Synchronization
 
-/// The listener of the real environment.
+/// The production `ListeningSocket`.
 ///
-/// Proof of `@unchecked Sendable`: `token` and `timer` are touched inside `loop` alone; the rest is constant.
+/// Proof of `@unchecked Sendable`: `registration` and `timer` are accessed only on `loop`; everything else is constant.
 final class SocketListener: ListeningSocket, EventSource, @unchecked Sendable {
     /// The maximum number of connections accepted per loop iteration.
     static let maxAcceptsPerIteration = 64
@@ -25,8 +24,8 @@ final class SocketListener: ListeningSocket, EventSource, @unchecked Sendable {
     private let accept: @Sendable (any Transport) -> Void
     /// Whether the listener is closed. The lock is held while the descriptor is shut down or closed, so that `close` on
     /// another thread never uses a number that the kernel has reused.
-    private let ended = Mutex(false)
-    private var watching: Watch?
+    private let closed = Mutex(false)
+    private var registration: PollRegistration?
     private var timer: TimerToken?
 
     init(
@@ -40,25 +39,25 @@ final class SocketListener: ListeningSocket, EventSource, @unchecked Sendable {
         loop = loops[0]
     }
 
-    /// Begins to accept connections when the loop runs.
-    func begin() { loop.post { self.watch() } }
+    /// Starts accepting connections once the loop is running.
+    func start() { loop.post { self.watch() } }
 
     func close() {
-        let isFirst = ended.withLock { ended in
-            guard !ended else { return false }
-            ended = true
+        let isFirst = closed.withLock { closed in
+            guard !closed else { return false }
+            closed = true
             martlet_listen_end(descriptor.raw)
             return true
         }
         if isFirst { loop.post { self.loopDidStop() } }
     }
 
-    private var isClosed: Bool { ended.withLock { $0 } }
+    private var isClosed: Bool { closed.withLock { $0 } }
 
     private func watch() {
-        guard watching == nil, !isClosed else { return }
+        guard registration == nil, !isClosed else { return }
         do throws(NetworkError) {
-            watching = try loop.watch(descriptor.raw, for: .reading, source: self)
+            registration = try loop.watch(descriptor.raw, for: .reading, source: self)
         } catch {
             pauseAccepting()
         }
@@ -67,10 +66,10 @@ final class SocketListener: ListeningSocket, EventSource, @unchecked Sendable {
     func loopDidStop() {
         if let timer { loop.cancel(timer) }
         timer = nil
-        if let watching { loop.unwatch(watching) }
-        watching = nil
-        ended.withLock { ended in
-            ended = true
+        if let registration { loop.unwatch(registration) }
+        registration = nil
+        closed.withLock { closed in
+            closed = true
             descriptor.close()
         }
     }
@@ -87,7 +86,7 @@ final class SocketListener: ListeningSocket, EventSource, @unchecked Sendable {
             switch -accepted {
             case EAGAIN: return
             case EINVAL, EBADF: return loopDidStop()
-            // One connection has failed. The next one may be ready.
+            // These errors affect only one connection, so keep accepting.
             case EINTR, ECONNABORTED, EPROTO, EPERM, ENETDOWN, ENETUNREACH, EHOSTDOWN, EHOSTUNREACH: continue
             default: return pauseAccepting()
             }
@@ -95,8 +94,8 @@ final class SocketListener: ListeningSocket, EventSource, @unchecked Sendable {
     }
 
     private func pauseAccepting() {
-        if let watching { loop.unwatch(watching) }
-        watching = nil
+        if let registration { loop.unwatch(registration) }
+        registration = nil
         timer = loop.schedule(at: loop.now + SocketListener.acceptBackoff) {
             self.timer = nil
             self.watch()

@@ -1,13 +1,13 @@
-// TCP for the environment: listeners, and connections with a deadline.
+// Creates TCP listeners and outgoing connections with a connect timeout.
 
 import Basics
 import CLinux
 package import Environment
 import Synchronization
 
-/// The network of the real environment.
+/// The production `Network`.
 package final class SocketNetwork: Network {
-    /// The greatest number of connections that wait in the kernel until they are accepted.
+    /// The listen(2) backlog.
     static let backlog: Int32 = 4096
 
     private let loops: [RealLoop]
@@ -23,10 +23,10 @@ package final class SocketNetwork: Network {
     package func listen(
         _ address: SocketAddress, accept: @escaping @Sendable (any Transport) -> Void
     ) throws(NetworkError) -> any ListeningSocket {
-        let taken = try SocketNetwork.openListener(address, backlog: SocketNetwork.backlog)
-        let shown = SocketAddress(host: address.host, port: PeerAddress(localEndOf: taken.raw).address.port)
-        let listener = SocketListener(taken, address: shown, loops: loops, accept: accept)
-        listener.begin()
+        let socket = try SocketNetwork.openListener(address, backlog: SocketNetwork.backlog)
+        let boundAddress = SocketAddress(host: address.host, port: PeerAddress(localEndOf: socket.raw).address.port)
+        let listener = SocketListener(socket, address: boundAddress, loops: loops, accept: accept)
+        listener.start()
         return listener
     }
 
@@ -38,23 +38,23 @@ package final class SocketNetwork: Network {
         try PeerAddress.resolve(SocketAddress(host: name, port: 0), listening: false).map(\.address.host)
     }
 
-    /// Listens at `address` for a library with a loop of its own. The caller owns the descriptor.
+    /// Opens a listening socket for a library that runs its own event loop. The caller owns the descriptor.
     package static func listeningSocket(at address: SocketAddress) throws(NetworkError) -> (
         descriptor: Int32, port: UInt16
     ) {
-        let taken = try openListener(address, backlog: backlog)
-        let port = PeerAddress(localEndOf: taken.raw).address.port
-        return (taken.release(), port)
+        let socket = try openListener(address, backlog: backlog)
+        let port = PeerAddress(localEndOf: socket.raw).address.port
+        return (socket.release(), port)
     }
 
     private static func openListener(_ address: SocketAddress, backlog: Int32) throws(NetworkError) -> Descriptor {
         let candidates = try PeerAddress.resolve(address, listening: true)
-        // For all interfaces one IPv6 socket accepts both families, if the system has IPv6.
+        // For the wildcard address, prefer a dual-stack IPv6 socket if IPv6 is available.
         let ordered = address.host.isEmpty ? candidates.filter(\.isIPv6) + candidates.filter { !$0.isIPv6 } : candidates
         var failure = NetworkError(.unknownHost, operation: "listen")
         for candidate in ordered {
-            let number = unsafe withUnsafePointer(to: candidate.system) {
-                unsafe martlet_listen($0, backlog, address.isOnlyIPv6 ? 1 : 0)
+            let number = unsafe withUnsafePointer(to: candidate.raw) {
+                unsafe martlet_listen($0, backlog, address.isIPv6Only ? 1 : 0)
             }
             if number >= 0 { return Descriptor(number) }
             failure = NetworkError(errno: -number, operation: "listen")
@@ -68,23 +68,23 @@ package final class SocketNetwork: Network {
     ) {
         guard let loop = loop as? RealLoop else { preconditionFailure("a loop of another environment") }
         loop.assertInside()
-        let connecting = SocketConnector(loop, deadline: loop.now + connectTimeout, completion: completion)
+        let connector = SocketConnector(loop, deadline: loop.now + connectTimeout, completion: completion)
         if let numeric = try? PeerAddress.resolve(address, listening: false, numericOnly: true) {
-            loop.runNext { connecting.begin(numeric) }
+            loop.runNext { connector.start(numeric) }
             return
         }
-        let confined = Confined(connecting, to: loop)
+        let confined = Confined(connector, to: loop)
         pool.run {
             let result = Result<[PeerAddress], NetworkError> { () throws(NetworkError) in
                 try PeerAddress.resolve(address, listening: false)
             }
             loop.post {
                 switch result {
-                case .success(let found): confined.value.begin(found)
+                case .success(let found): confined.value.start(found)
                 case .failure(let error): confined.value.finish(.failure(error))
                 }
             }
         }
-        connecting.startTimer()
+        connector.startTimer()
     }
 }

@@ -12,10 +12,10 @@ package import Environment
 import Glibc
 import Synchronization
 
-/// The transport of the real environment.
+/// The production `Transport`.
 ///
-/// The callback `sent` reports data that was sent after `send` had returned; `unsentCount` shows what `send` itself has
-/// sent. `closed` is never called inside a function of this object.
+/// The `sent` callback fires only for data written after `send` returns; check `unsentBytes` for synchronous progress.
+/// The `closed` callback is never called synchronously from this object's methods.
 package final class SocketTransport: Transport, EventSource {
     /// The maximum bytes sent per loop iteration.
     package static let sendBudgetBytes = 256 * 1024
@@ -35,17 +35,17 @@ package final class SocketTransport: Transport, EventSource {
     private let isOutgoing: Bool
     private(set) var socket: Int32
     private var isReading = true
-    private var isFull = false
+    private var isSendBufferFull = false
     private var isResuming = false
     private var isDraining = false
-    private var watched: Readiness = []
-    private var watch: Watch?
+    private var interest: Readiness = []
+    private var watch: PollRegistration?
     private var handler: (any TransportHandler)?
     private var queue = SendQueue()
     private var budgetIteration: UInt64 = 0
     private var remainingBudget = 0
 
-    /// Creates the connection of an open, connected, nonblocking `socket`, which it closes later.
+    /// Takes ownership of a connected, nonblocking `socket`.
     init(_ loop: RealLoop, socket: Int32, peer: PeerAddress, isOutgoing: Bool = false) {
         self.isOutgoing = isOutgoing
         owner = loop
@@ -54,23 +54,23 @@ package final class SocketTransport: Transport, EventSource {
         local = PeerAddress(localEndOf: socket)
     }
 
-    deinit { if socket >= 0 { release() } }
+    deinit { if socket >= 0 { closeSocket() } }
 
     package var loop: any EventLoop { owner }
     package var localAddress: SocketAddress { local.address }
     package var remoteAddress: SocketAddress { peer.address }
-    package var unsentCount: Int { queue.unsentCount }
+    package var unsentBytes: Int { queue.unsentBytes }
 
     package func start(_ handler: any TransportHandler) {
         owner.assertInside()
         precondition(watch == nil && self.handler == nil, "a connection is started once")
         guard socket >= 0 else { return }
         self.handler = handler
-        watched = isReading ? .reading : []
+        interest = isReading ? .reading : []
         do throws(NetworkError) {
-            watch = try owner.watch(socket, for: watched, source: self)
+            watch = try owner.watch(socket, for: interest, source: self)
         } catch {
-            return end(.failed(error))
+            return terminate(.failed(error))
         }
         flush()
     }
@@ -79,7 +79,7 @@ package final class SocketTransport: Transport, EventSource {
         owner.assertInside()
         guard socket >= 0, !isDraining else { return }
         queue.append(chunks)
-        if queue.unsentCount <= SocketTransport.sendSlackBytes { owner.lastShortSend = (socket, owner.now) }
+        if queue.unsentBytes <= SocketTransport.sendSlackBytes { owner.lastSmallSend = (socket, owner.now) }
         flush()
     }
 
@@ -95,9 +95,9 @@ package final class SocketTransport: Transport, EventSource {
         owner.unwatch(watch)
         self.watch = nil
         do throws(NetworkError) {
-            self.watch = try owner.watch(socket, for: watched, isDeferred: isDeferred, source: self)
+            self.watch = try owner.watch(socket, for: interest, isDeferred: isDeferred, source: self)
         } catch {
-            end(.failed(error))
+            terminate(.failed(error))
         }
     }
 
@@ -109,46 +109,45 @@ package final class SocketTransport: Transport, EventSource {
         isDraining = true
         isReading = false
         updateInterest()
-        if queue.isEmpty { end(.closedHere) }
+        if queue.isEmpty { terminate(.closedHere) }
     }
 
     package func close() {
         owner.assertInside()
         if isOutgoing, socket >= 0 { resetOnClose() }
-        end(.closedHere)
+        terminate(.closedHere)
     }
 
-    /// Makes the kernel drop the data that the peer has not received. Otherwise it would send them for minutes after
-    /// the socket was closed, and a request could arrive after others that came on a later connection.
+    /// Makes closing reset the connection and discard undelivered data. Otherwise the kernel could retransmit it for
+    /// minutes, and a stale request could arrive after requests sent on a newer connection.
     private func resetOnClose() {
-        var now = linger(l_onoff: 1, l_linger: 0)
+        var noLinger = linger(l_onoff: 1, l_linger: 0)
         // Safety: the kernel copies the value during the call.
-        _ = unsafe setsockopt(socket, SOL_SOCKET, SO_LINGER, &now, socklen_t(MemoryLayout<linger>.size))
+        _ = unsafe setsockopt(socket, SOL_SOCKET, SO_LINGER, &noLinger, socklen_t(MemoryLayout<linger>.size))
     }
 
-    func loopDidStop() { end(.closedHere) }
+    func loopDidStop() { terminate(.closedHere) }
 
     // MARK: Events
 
     func ready(_ readiness: Readiness) {
         if !isReading, !readiness.isDisjoint(with: [.failure, .hangUp]) {
             let error = martlet_socket_error(socket)
-            return end(error == 0 ? .endOfStream : .failed(NetworkError(errno: -error, operation: "poll")))
+            return terminate(error == 0 ? .endOfStream : .failed(NetworkError(errno: -error, operation: "poll")))
         }
         if readiness.contains(.writing) {
-            isFull = false
-            progress()
+            isSendBufferFull = false
+            flushAndNotify()
         }
         if isReading, socket >= 0, !readiness.isDisjoint(with: [.reading, .failure, .hangUp]) { receiveUnbatched() }
     }
 
     /// The queued data, if it is a single in-memory chunk within this iteration's send budget.
     var singleChunk: ByteSlice? {
-        socket >= 0 && !isFull && queue.unsentCount <= sendBudget ? queue.singleChunk : nil
+        socket >= 0 && !isSendBufferFull && queue.unsentBytes <= sendBudget ? queue.singleChunk : nil
     }
 
-    /// Handles the result of a send that the loop has made together with others: `count` bytes of `singleChunk` were
-    /// sent.
+    /// Records that a batched send wrote `count` bytes of `singleChunk`.
     func didSendBatched(_ count: Int) {
         sendBudget -= count
         queue.advance(count)
@@ -157,29 +156,29 @@ package final class SocketTransport: Transport, EventSource {
     /// Resumes sending. Called in a new iteration, or after the loop has batched sends from several connections.
     func continueSending(after sent: Int) {
         isResuming = false
-        if socket >= 0 { progress(after: sent) }
+        if socket >= 0 { flushAndNotify(after: sent) }
     }
 
-    private func progress(after sent: Int = 0, allowBatching: Bool = true) {
-        let before = queue.unsentCount
+    private func flushAndNotify(after sent: Int = 0, allowBatching: Bool = true) {
+        let before = queue.unsentBytes
         flush(allowBatching: allowBatching)
-        if sent > 0 || queue.unsentCount < before { handler?.sent() }
+        if sent > 0 || queue.unsentBytes < before { handler?.sent() }
     }
 
     private func updateInterest() {
         guard let watch, socket >= 0 else { return }
-        var wanted: Readiness = isReading ? .reading : []
-        if isFull { wanted.insert(.writing) }
-        guard wanted != watched else { return }
-        watched = wanted
-        owner.change(watch, to: wanted)
+        var newInterest: Readiness = isReading ? .reading : []
+        if isSendBufferFull { newInterest.insert(.writing) }
+        guard newInterest != interest else { return }
+        interest = newInterest
+        owner.change(watch, to: newInterest)
     }
 
     // MARK: Receiving
 
     private func receiveUnbatched() { unsafe receive { unsafe owner.calls.receive(socket, into: $0) } }
 
-    /// Handles bytes that the loop has received together with those of other connections.
+    /// Delivers this connection's bytes from a batched receive.
     func received(_ index: Int, of batch: TransferBatch) {
         let result = batch.result(index)
         var rest = unsafe batch.received(index)
@@ -188,19 +187,20 @@ package final class SocketTransport: Transport, EventSource {
             unsafe receive { target in
                 guard result > 0 else { return result }
                 let count = min(target.count, rest.count)
-                // Safety: `count` bytes are in both.
+                // Safety: both buffers hold at least `count` bytes.
                 unsafe target.copyMemory(from: UnsafeRawBufferPointer(rebasing: rest.prefix(count)))
                 unsafe rest = UnsafeRawBufferPointer(rebasing: rest.dropFirst(count))
                 return count
             }
         } while unsafe !rest.isEmpty
         guard result == TransferBatch.maxReceiveBytes, isReading, socket >= 0 else { return }
-        // There may be more bytes, or the end of the stream. The responses must be sent before that is handled.
-        progress(allowBatching: false)
+        // More data or EOF may be pending. Flush responses before reading it.
+        flushAndNotify(allowBatching: false)
         if socket >= 0 { receiveUnbatched() }
     }
 
-    /// Receives by `call`, which returns a result as `SystemCalls.receive` does, and passes the bytes to the handler.
+    /// Reads using `call`, which follows the `SystemCalls.receive` return convention, and passes the bytes to the
+    /// handler.
     private func receive(by call: (UnsafeMutableRawBufferPointer) -> Int) {
         let target: (memory: Memory, offset: Int)
         var capacity = 0
@@ -209,26 +209,26 @@ package final class SocketTransport: Transport, EventSource {
             target = (requested.memory, requested.offset)
             capacity = requested.capacity
         } else {
-            target = owner.receiveBlock.freeSpace(from: owner.buffers)
+            target = owner.receiveBuffer.freeSpace(from: owner.buffers)
             capacity = target.memory.capacity - target.offset
         }
         capacity = min(capacity, SocketTransport.maxReceiveBytes)
-        // Safety: the bytes from `offset` on belong to the handler that asked for them, or are covered by no slice.
+        // Safety: the range was either supplied by the handler or is not referenced by any slice.
         let count = unsafe target.memory.withMutableBytes(in: target.offset..<target.offset + capacity) {
             unsafe call($0)
         }
         if count > 0 {
-            if requested == nil { owner.receiveBlock.advance(count) }
+            if requested == nil { owner.receiveBuffer.advance(count) }
             handler?.received(
                 ByteSlice(target.memory, offset: target.offset, count: count), isInTarget: requested != nil)
         } else if count == 0 {
-            end(.endOfStream)
+            terminate(.endOfStream)
         } else if let error = failure(count, operation: "recv") {
-            end(.failed(error))
+            terminate(.failed(error))
         }
     }
 
-    /// The error for `result` of a system call; nil if the call is to be repeated later.
+    /// Converts a failed system call's result to an error. Returns nil if the call should be retried later.
     private func failure(_ result: Int, operation: String) -> NetworkError? {
         let number = Int32(clamping: -result)
         if number == EAGAIN || number == EINTR { return nil }
@@ -248,7 +248,7 @@ package final class SocketTransport: Transport, EventSource {
     }
 
     private var fullSendBudget: Int {
-        let other = owner.lastShortSend
+        let other = owner.lastSmallSend
         let isReduced =
             other.socket != socket
             && other.at.nanoseconds > owner.now.nanoseconds - SocketTransport.reducedBudgetNanoseconds
@@ -258,16 +258,16 @@ package final class SocketTransport: Transport, EventSource {
     /// Sends until the queue is empty, the socket buffer is full or the send budget is exhausted. With `allowBatching`,
     /// the loop may batch the send with those of other connections.
     private func flush(allowBatching: Bool = true) {
-        guard watch != nil, socket >= 0, !isFull else { return }
+        guard watch != nil, socket >= 0, !isSendBufferFull else { return }
         guard !allowBatching || !owner.isBatchingSends else { return resumeLater() }
-        while !queue.isEmpty, !isFull, socket >= 0, sendBudget > 0 { sendOnce() }
+        while !queue.isEmpty, !isSendBufferFull, socket >= 0, sendBudget > 0 { sendOnce() }
         guard socket >= 0 else { return }
         if !queue.isEmpty {
             queue.freeSent()
-            guard isFull else { return resumeLater() }
+            guard isSendBufferFull else { return resumeLater() }
         }
         updateInterest()
-        if isDraining, queue.isEmpty { end(.closedHere) }
+        if isDraining, queue.isEmpty { terminate(.closedHere) }
     }
 
     private func resumeLater() {
@@ -278,14 +278,14 @@ package final class SocketTransport: Transport, EventSource {
     }
 
     private func sendOnce() {
-        let isEnd = queue.unsentCount <= sendBudget + SocketTransport.sendSlackBytes
-        switch queue.next(limit: isEnd ? queue.unsentCount : sendBudget, into: owner.gatherScratch) {
+        let canDrain = queue.unsentBytes <= sendBudget + SocketTransport.sendSlackBytes
+        switch queue.next(limit: canDrain ? queue.unsentBytes : sendBudget, into: owner.ioVectors) {
         case .nothing: break
         case .gathered:
-            let count = owner.gatherScratch.byteCount
-            let hasMore = queue.unsentCount > count
+            let count = owner.ioVectors.byteCount
+            let hasMore = queue.unsentBytes > count
             // Safety: the queue holds the slices until `advance`.
-            let sent = unsafe owner.calls.send(socket, chunks: owner.gatherScratch.buffer, more: hasMore)
+            let sent = unsafe owner.calls.send(socket, chunks: owner.ioVectors.buffer, more: hasMore)
             handleSendResult(sent, of: count, operation: "sendmsg")
         case .file(let region):
             guard let file = region.source as? RealFile else {
@@ -293,7 +293,7 @@ package final class SocketTransport: Transport, EventSource {
             }
             let sent = owner.calls.sendFile(
                 socket, from: file.descriptor.raw, at: region.position, count: region.count)
-            if sent == 0 { return end(.failed(NetworkError(.shortFile, operation: "sendfile"))) }
+            if sent == 0 { return terminate(.failed(NetworkError(.shortFile, operation: "sendfile"))) }
             handleSendResult(sent, of: region.count, operation: "sendfile")
         }
     }
@@ -303,27 +303,27 @@ package final class SocketTransport: Transport, EventSource {
             sendBudget -= result
             queue.advance(result)
         } else if result == -Int(EAGAIN) {
-            isFull = true
+            isSendBufferFull = true
         } else if let error = failure(result, operation: operation) {
-            end(.failed(error))
+            terminate(.failed(error))
         }
     }
 
     // MARK: Closing
 
-    private func end(_ reason: CloseReason) {
+    private func terminate(_ reason: CloseReason) {
         guard socket >= 0 else { return }
         if isDraining, reason == .closedHere { martlet_end_sending(socket) }
         if let watch { owner.unwatch(watch) }
         watch = nil
         queue.removeAll()
-        release()
+        closeSocket()
         guard let handler else { return }
         self.handler = nil
         owner.runNext { handler.closed(reason) }
     }
 
-    private func release() {
+    private func closeSocket() {
         _ = martlet_close(socket)
         socket = -1
         owner.connectionCount.subtract(1, ordering: .relaxed)

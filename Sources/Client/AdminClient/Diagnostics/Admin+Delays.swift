@@ -44,23 +44,23 @@ package struct DelayedRecords: Sendable {
     /// Whether the responses cover all delay logs.
     package var isComplete: Bool { logs.found >= logs.total }
 
-    fileprivate mutating func count(logs parts: [String]) {
-        guard parts.count >= 2, let found = Int(parts[0]), let total = Int(parts[1]) else { return }
+    fileprivate mutating func count(logs fields: [String]) {
+        guard fields.count >= 2, let found = Int(fields[0]), let total = Int(fields[1]) else { return }
         logs = (logs.found + found, max(logs.total, total))
         isSupported = true
     }
 
-    fileprivate mutating func add(_ name: String, parts: [String]) {
-        if name == "logs" { return count(logs: parts) }
+    fileprivate mutating func add(_ name: String, fields: [String]) {
+        if name == "logs" { return count(logs: fields) }
         if name.hasPrefix("topic.") {
-            counts[String(name.dropFirst(6)), default: 0] += Int(parts[0]) ?? 0
+            counts[String(name.dropFirst(6)), default: 0] += Int(fields[0]) ?? 0
             return
         }
-        guard name.hasPrefix("record."), parts.count >= 4, let due = Int64(parts[0]), let partition = Int32(parts[1])
+        guard name.hasPrefix("record."), fields.count >= 4, let due = Int64(fields[0]), let partition = Int32(fields[1])
         else {
             return
         }
-        let texts = parts[2...3].map { $0.isEmpty ? nil : String($0.unicodeScalars.dropFirst()) }
+        let texts = fields[2...3].map { $0.isEmpty ? nil : String($0.unicodeScalars.dropFirst()) }
         rows.append(
             Row(
                 id: String(name.dropFirst(7)), due: Timestamp(milliseconds: due), partition: partition, key: texts[0],
@@ -72,14 +72,14 @@ extension Admin {
     /// Returns a topic's pending count and its first `count` records. If `topic` is nil, returns only the counts for
     /// all topics.
     package func delayedRecords(
-        of topic: String?, choice: DelayedRecordSelector = .all, count: Int = 0,
+        of topic: String?, selector: DelayedRecordSelector = .all, count: Int = 0,
         completion: @escaping ResultHandler<DelayedRecords>
     ) {
-        let keys = ["count=\(count)", "\(choice.entry.name)=\(choice.entry.value)"]
+        let keys = ["count=\(count)", "\(selector.entry.name)=\(selector.entry.value)"]
         let request = DescribeConfigsRequest([(DiagnosticRpc.delayed.rawValue, topic ?? "")], keys: keys)
         sendToMartletBrokers(request, about: topic) { response, found in
             for entry in response.results.first?.configs ?? [] {
-                found.add(entry.name, parts: DiagnosticRpc.fields(of: entry.value))
+                found.add(entry.name, fields: DiagnosticRpc.fields(of: entry.value))
             }
             return response.results.first?.errorCode
         } completion: { result in
@@ -93,11 +93,11 @@ extension Admin {
     }
 
     package func cancelDelayedRecords(
-        of topic: String, choice: DelayedRecordSelector, completion: @escaping ResultHandler<DelayedRecords>
+        of topic: String, selector: DelayedRecordSelector, completion: @escaping ResultHandler<DelayedRecords>
     ) {
         let entry = IncrementalAlterConfigsRequest.AlterableConfig {
-            $0.name = choice.entry.name
-            $0.value = choice.entry.value
+            $0.name = selector.entry.name
+            $0.value = selector.entry.value
             $0.configOperation = ConfigChange.Operation.delete.rawValue
         }
         let request = IncrementalAlterConfigsRequest {
@@ -110,14 +110,14 @@ extension Admin {
             ]
         }
         sendToMartletBrokers(request, about: topic) { response, found in
-            let parts = DiagnosticRpc.fields(of: response.responses.first?.errorMessage)
-            guard let result = response.responses.first, parts.count >= 4
+            let fields = DiagnosticRpc.fields(of: response.responses.first?.errorMessage)
+            guard let result = response.responses.first, fields.count >= 4
             else {
                 return response.responses.first?.errorCode
             }
-            found.count(logs: parts)
-            found.cancelledCount += Int(parts[2]) ?? 0
-            if !parts[3].isEmpty { found.problem = parts[3] }
+            found.count(logs: fields)
+            found.cancelledCount += Int(fields[2]) ?? 0
+            if !fields[3].isEmpty { found.problem = fields[3] }
             return result.errorCode
         } completion: {
             completion($0)

@@ -5,7 +5,7 @@ package import Basics
 package import ClientCore
 import KafkaProtocol
 
-/// A connection of a client or of another node.
+/// A connection from a client or another node.
 package struct ConnectionInfo: Hashable, Sendable {
     package var broker: NodeId
     package var number: UInt64
@@ -19,15 +19,15 @@ package struct ConnectionInfo: Hashable, Sendable {
     /// Time since the last request or response.
     package var idleTime: Duration = .zero
     /// The remaining quota throttle time, or nil if the client is not throttled.
-    package var throttled: Duration?
+    package var throttleTime: Duration?
     /// Bytes per second that the broker receives and sends on this connection. Nil from older releases.
-    package var received: Int64?
-    package var sent: Int64?
+    package var receiveRate: Int64?
+    package var sendRate: Int64?
 }
 
 /// A client that pushes metrics (KIP-714).
-package struct PushingClient: Hashable, Sendable {
-    /// A value of its last push.
+package struct TelemetryClientInfo: Hashable, Sendable {
+    /// A metric value from the client's last push.
     package struct Metric: Hashable, Sendable {
         package var name: String
         package var labels: String
@@ -43,7 +43,7 @@ package struct PushingClient: Hashable, Sendable {
     package var interval: Duration = .zero
     /// Nil before the first push.
     package var pushedAt: Timestamp?
-    /// Filled in only by `pushingClient`.
+    /// Filled in only by `describeTelemetryClient`.
     package var metrics: [Metric] = []
 }
 
@@ -56,13 +56,13 @@ package struct ClusterEventInfo: Hashable, Sendable {
     /// The number of changed objects. `subjects` names the first of them.
     package var count: Int
     package var subjects: String
-    /// The new value of a setting; empty if it is secret, or if the broker does not say it.
+    /// The new value of a setting. Empty if the setting is sensitive or the broker does not report the value.
     package var value: String
 }
 
 /// Requests that a broker denied because the client lacked a permission.
 package struct RejectionInfo: Hashable, Sendable {
-    /// The time of the last one.
+    /// The time of the most recent denial.
     package var time: Timestamp
     package var principal: String
     package var operation: String
@@ -101,7 +101,7 @@ extension Admin {
         }
     }
 
-    /// Closes a connection. The client may open it again.
+    /// Closes a connection. The client may reconnect.
     package func closeConnection(_ number: UInt64, of broker: NodeId, completion: @escaping ResultHandler<Void>) {
         alterConfigs(
             .connections(broker), changes: [ConfigChange("connection.\(number)", operation: .delete, value: nil)],
@@ -118,33 +118,33 @@ extension Admin {
         }
     }
 
-    /// Returns the clients that push metrics, of all brokers.
-    package func listPushingClients(completion: @escaping ResultHandler<[PushingClient]>) {
-        queryDiagnostics(of: { .clientMetrics("", $0) }, completion: completion, read: PushingClient.all)
+    /// Returns the clients that push metrics to any broker.
+    package func listTelemetryClients(completion: @escaping ResultHandler<[TelemetryClientInfo]>) {
+        queryDiagnostics(of: { .clientMetrics("", $0) }, completion: completion, read: TelemetryClientInfo.parse)
     }
 
     /// Returns a client with the metrics of its last push; nil if the broker does not know it.
-    package func pushingClient(
-        _ instance: String, at broker: NodeId, completion: @escaping ResultHandler<PushingClient?>
+    package func describeTelemetryClient(
+        _ instance: String, at broker: NodeId, completion: @escaping ResultHandler<TelemetryClientInfo?>
     ) {
         describeConfigs(.clientMetrics(instance, broker)) { result in
-            completion(result.map { PushingClient.all($0, at: broker).first })
+            completion(result.map { TelemetryClientInfo.parse($0, at: broker).first })
         }
     }
 
-    /// Returns the recent changes of the cluster, newest first. One broker is enough, since all have the same metadata
-    /// log.
+    /// Returns recent cluster events, newest first. Queries only one broker, because all brokers replay the same
+    /// metadata log.
     package func recentEvents(completion: @escaping ResultHandler<[ClusterEventInfo]>) {
         withMetadata(orFail: completion) { metadata in
             guard let broker = metadata.brokers.first else { return completion(.success([])) }
-            describeConfigs(.events(broker.id)) { completion($0.map(ClusterEventInfo.all)) }
+            describeConfigs(.events(broker.id)) { completion($0.map(ClusterEventInfo.parse)) }
         }
     }
 }
 
 extension ConfigEntry {
-    /// Returns the parts of the value, and the text after `name` and a dot. Nil if the entry has another name or fewer
-    /// parts.
+    /// Parses an entry named "NAME.ID" into its ID and value fields. Returns nil if the prefix is not `name` or the
+    /// value has fewer than `minCount` fields.
     fileprivate func parts(of name: String, minCount: Int) -> (id: String, parts: [String])? {
         let parts = DiagnosticRpc.fields(of: value)
         guard self.name.hasPrefix("\(name)."), parts.count >= minCount else { return nil }
@@ -163,10 +163,10 @@ extension ConnectionInfo {
         listener = parts[5]
         age = .milliseconds(Int64(parts[6]) ?? 0)
         idleTime = .milliseconds(Int64(parts[7]) ?? 0)
-        throttled = Int64(parts[8]).map { .milliseconds($0) }
+        throttleTime = Int64(parts[8]).map { .milliseconds($0) }
         if parts.count > 10 {
-            received = Int64(parts[9])
-            sent = Int64(parts[10])
+            receiveRate = Int64(parts[9])
+            sendRate = Int64(parts[10])
         }
     }
 }
@@ -180,11 +180,11 @@ extension RejectionInfo {
     }
 }
 
-extension PushingClient {
-    fileprivate static func all(_ entries: [ConfigEntry], at broker: NodeId) -> [PushingClient] {
-        var clients = entries.compactMap { entry -> PushingClient? in
+extension TelemetryClientInfo {
+    fileprivate static func parse(_ entries: [ConfigEntry], at broker: NodeId) -> [TelemetryClientInfo] {
+        var clients = entries.compactMap { entry -> TelemetryClientInfo? in
             guard let (id, parts) = entry.parts(of: "client", minCount: 6) else { return nil }
-            return PushingClient(
+            return TelemetryClientInfo(
                 broker: broker, instance: id, clientId: parts[0], software: "\(parts[1]) \(parts[2])",
                 address: parts[3], interval: .milliseconds(Int64(parts[4]) ?? 0),
                 pushedAt: Int64(parts[5]).map { Timestamp(milliseconds: $0) })
@@ -201,7 +201,7 @@ extension PushingClient {
 }
 
 extension ClusterEventInfo {
-    fileprivate static func all(_ entries: [ConfigEntry]) -> [ClusterEventInfo] {
+    fileprivate static func parse(_ entries: [ConfigEntry]) -> [ClusterEventInfo] {
         let found = entries.compactMap { entry -> (Int, ClusterEventInfo)? in
             guard let (id, parts) = entry.parts(of: "event", minCount: 5), let number = Int(id),
                 let time = Int64(parts[0])

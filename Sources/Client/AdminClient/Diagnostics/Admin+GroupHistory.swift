@@ -1,4 +1,4 @@
-// The history of a group and pausing it. Martlet coordinators support these requests beyond Kafka's protocol
+// Fetches a group's history, and pauses or resumes a group. Both are Martlet extensions to the Kafka protocol
 // (Docs/decisions/0006).
 
 package import Basics
@@ -30,10 +30,11 @@ package struct GroupHistory: Hashable, Sendable {
         /// Time since the last heartbeat. Nil if it is unknown.
         package var timeSinceHeartbeat: Duration?
         package var sessionTimeout: Duration
-        /// Whether the group waits for it: to join a rebalance, or to revoke its partitions during a pause.
+        /// Whether the group is waiting for this member to join a rebalance, or to revoke its partitions during a
+        /// pause.
         package var isAwaited = false
 
-        /// Whether more than half of the session has passed without a heartbeat.
+        /// Whether more than half of the session timeout has passed without a heartbeat.
         package var isStale: Bool { timeSinceHeartbeat.map { $0 > sessionTimeout / 2 } ?? false }
     }
 
@@ -46,7 +47,7 @@ package struct GroupHistory: Hashable, Sendable {
     package var type = ""
     package var state = ""
     package var isPaused = false
-    /// Whether no member has a partition, and none must still revoke one. Then no member commits offsets.
+    /// Whether no member owns or is still revoking a partition, in which case no member commits offsets.
     package var isIdle = false
     /// Oldest first.
     package var events: [GroupHistoryEvent] = []
@@ -63,14 +64,14 @@ extension Admin {
     /// The group setting that pauses a group until a time in epoch milliseconds. -1 pauses it indefinitely.
     package static let pauseKey = "martlet.paused.until.ms"
 
-    /// Sets the end of a group's pause, as `pauseKey` has it. Nil resumes the group.
+    /// Pauses a group until `end`, in the format described at `pauseKey`. Nil resumes the group.
     package func setPause(of group: String, end: String?, completion: @escaping ResultHandler<Void>) {
         alterConfigs(
             .group(group), changes: [ConfigChange(Admin.pauseKey, operation: end == nil ? .delete : .set, value: end)],
             completion: completion)
     }
 
-    /// Returns the recent history of a group from its coordinator. Coordinators of Apache Kafka return an error.
+    /// Returns a group's recent history from its coordinator. Apache Kafka coordinators return an error.
     package func groupHistory(_ coordinator: CoordinatorClient, completion: @escaping ResultHandler<GroupHistory>) {
         let request = DescribeConfigsRequest([(DiagnosticRpc.groupHistory.rawValue, coordinator.key)])
         send(request, over: coordinator, code: \.results.first?.errorCode, completion: completion) {
@@ -84,7 +85,7 @@ extension Admin {
 }
 
 extension GroupHistory {
-    /// Entries that this version does not know are left out.
+    /// Ignores unknown entries.
     fileprivate init(_ entries: [DescribeConfigsResponse.DescribeConfigsResourceResult]) {
         for entry in entries {
             let value = entry.value ?? ""
@@ -111,9 +112,9 @@ extension GroupHistory {
                     timeSinceHeartbeat: timeSinceHeartbeat < 0 ? nil : .milliseconds(timeSinceHeartbeat),
                     sessionTimeout: .milliseconds(session), isAwaited: parts.count > 2 && parts[2] == "true")
             case let name where name.hasPrefix("progress."):
-                let place = name.dropFirst(9).split(separator: ".", maxSplits: 1)
-                guard place.count == 2, let number = Int32(place[0]), let time = Int64(value) else { continue }
-                timeSinceProgress[TopicPartition(String(place[1]), number)] = .milliseconds(time)
+                let nameParts = name.dropFirst(9).split(separator: ".", maxSplits: 1)
+                guard nameParts.count == 2, let number = Int32(nameParts[0]), let time = Int64(value) else { continue }
+                timeSinceProgress[TopicPartition(String(nameParts[1]), number)] = .milliseconds(time)
             default: continue
             }
         }

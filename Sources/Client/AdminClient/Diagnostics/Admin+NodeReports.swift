@@ -1,16 +1,16 @@
-// Reports of single brokers: their log directories and metrics.
+// Queries individual brokers for their log directories, replica sizes and metrics.
 
 package import Basics
 package import ClientCore
 import KafkaProtocol
 
-/// A replica in a log directory of a broker.
+/// The size of a replica on disk.
 package struct ReplicaSize: Hashable, Sendable {
     package var partition: TopicPartition
     package var bytes: Int64
 }
 
-/// A log directory of a broker.
+/// A broker's log directory, as reported by DescribeLogDirs.
 package struct BrokerDirectory: Hashable, Sendable {
     package var path: String
     /// The error of an offline directory, or nil.
@@ -23,11 +23,11 @@ package struct BrokerDirectory: Hashable, Sendable {
     package var replicas: [ReplicaSize]
 }
 
-/// The report of a broker about itself.
+/// A broker's log directories and metrics.
 package struct NodeReport: Hashable, Sendable {
     package var node: NodeId
     package var directories: [BrokerDirectory] = []
-    /// The metrics as `cluster metrics` prints them. Empty for brokers of Apache Kafka.
+    /// The metrics that `cluster metrics` prints. Empty for Apache Kafka brokers.
     package var metrics: [ConfigEntry] = []
     /// Why the broker did not respond, or nil.
     package var failure: ClientError?
@@ -38,15 +38,15 @@ extension Admin {
     package func nodeReports(_ nodes: [NodeId], completion: @escaping ([NodeReport]) -> Void) {
         guard !nodes.isEmpty else { return completion([]) }
         var reports = nodes.map { NodeReport(node: $0) }
-        var missing = nodes.count * 2
-        let note = { (change: () -> Void) in
+        var remaining = nodes.count * 2
+        let applyResult = { (change: () -> Void) in
             change()
-            missing -= 1
-            if missing == 0 { completion(reports) }
+            remaining -= 1
+            if remaining == 0 { completion(reports) }
         }
         for (index, node) in nodes.enumerated() {
             directories(of: node, holding: []) { result in
-                note {
+                applyResult {
                     switch result {
                     case .success(let directories): reports[index].directories = directories
                     case .failure(let error): reports[index].failure = error
@@ -54,7 +54,7 @@ extension Admin {
                 }
             }
             describeConfigs(.metrics(node)) { result in
-                note { reports[index].metrics = (try? result.get()) ?? [] }
+                applyResult { reports[index].metrics = (try? result.get()) ?? [] }
             }
         }
     }
@@ -62,14 +62,15 @@ extension Admin {
     /// Returns the sizes of the topics' partitions on their leaders. Partitions whose leader does not respond are left
     /// out.
     package func sizes(of topics: [TopicInfo], completion: @escaping ([ReplicaSize]) -> Void) {
-        var led: [NodeId: [TopicPartition]] = [:]
+        var partitionsByLeader: [NodeId: [TopicPartition]] = [:]
         for topic in topics {
             for partition in topic.partitions where partition.leader != .none {
-                led[partition.leader, default: []].append(TopicPartition(topic.name, partition.partition))
+                partitionsByLeader[partition.leader, default: []].append(
+                    TopicPartition(topic.name, partition.partition))
             }
         }
-        gather(led.sorted { $0.key < $1.key }) { led, done in
-            directories(of: led.key, holding: led.value) { result in
+        gather(partitionsByLeader.sorted { $0.key < $1.key }) { partitionsByLeader, done in
+            directories(of: partitionsByLeader.key, holding: partitionsByLeader.value) { result in
                 done(((try? result.get()) ?? []).flatMap(\.replicas))
             }
         } completion: {

@@ -5,17 +5,17 @@ package import Basics
 package import ClientCore
 import KafkaProtocol
 
-/// The records of a share group in one partition that are not finished.
+/// The state of a share group's unfinished records in one partition.
 package struct ShareRecords: Hashable, Sendable {
-    /// The first record that is not finished.
+    /// The first unfinished record.
     package struct Oldest: Hashable, Sendable {
         package var offset: Offset
         /// Such as `acquired` or `delayed`.
         package var state: String
         package var deliveryCount: Int
-        /// The member that has acquired it, or empty.
+        /// The member that acquired the record, or empty.
         package var member: String
-        /// Time until its lock or delay ends.
+        /// Time until the record's acquisition lock or retry delay expires.
         package var remaining: Duration
     }
 
@@ -26,7 +26,7 @@ package struct ShareRecords: Hashable, Sendable {
     package var acquired = 0
     /// The number of records available for redelivery after a failure.
     package var available = 0
-    /// The records whose next delivery is not due yet.
+    /// The number of records waiting for a retry delay to expire.
     package var delayed = 0
     /// The number of records waiting to be dead-lettered.
     package var archiving = 0
@@ -36,19 +36,19 @@ package struct ShareRecords: Hashable, Sendable {
     /// Why undelivered records are not reaching members, or nil if they are.
     package var stallReason: String?
     /// The single active consumer, if the group has one.
-    package var active: String?
+    package var activeMember: String?
     /// Descriptions of records discarded without a dead letter, one per cause.
     package var losses: [String] = []
     /// Whether a leader reported counts. If not, only `losses` is meaningful.
-    package var isCounted = false
+    package var hasCounts = false
 }
 
 extension Admin {
-    /// Returns the unfinished records of a group, by partition. Brokers of Apache Kafka do not report them.
+    /// Returns a group's unfinished records by partition. Apache Kafka brokers do not report them.
     package func shareRecords(of group: String, completion: @escaping ResultHandler<[ShareRecords]>) {
         queryDiagnostics(of: { .shareRecords(group, $0) }, completion: sorting(by: \.partition, completion: completion))
         { entries, _ in
-            ShareRecords.all(entries)
+            ShareRecords.parse(entries)
         }
     }
 }
@@ -56,7 +56,7 @@ extension Admin {
 extension ShareRecords {
     /// Parses the entries named "partition.NAME", "oldest.NAME", "problem.NAME", "standstill.NAME", "active.NAME" and
     /// "lost.NAME". Ignores others, which come from newer releases.
-    static func all(_ entries: [ConfigEntry]) -> [ShareRecords] {
+    static func parse(_ entries: [ConfigEntry]) -> [ShareRecords] {
         var found: [TopicPartition: ShareRecords] = [:]
         for entry in entries {
             guard let dot = entry.name.firstIndex(of: "."), let dash = entry.name.lastIndex(of: "-"), dot < dash,
@@ -69,7 +69,7 @@ extension ShareRecords {
             case "oldest": found[partition, default: ShareRecords(partition: partition)].oldest = Oldest(parts)
             case "problem": found[partition, default: ShareRecords(partition: partition)].problem = entry.value
             case "standstill": found[partition, default: ShareRecords(partition: partition)].stallReason = entry.value
-            case "active": found[partition, default: ShareRecords(partition: partition)].active = entry.value
+            case "active": found[partition, default: ShareRecords(partition: partition)].activeMember = entry.value
             case "lost": found[partition, default: ShareRecords(partition: partition)].addLoss(parts)
             default: continue
             }
@@ -92,7 +92,7 @@ extension ShareRecords {
     private mutating func setCounts(_ parts: [String]) {
         let numbers = parts.map { Int($0) ?? 0 }
         guard numbers.count >= 7 else { return }
-        isCounted = true
+        hasCounts = true
         undelivered = max(0, numbers[2] - numbers[1])
         acquired = numbers[3]
         available = numbers[4]

@@ -33,10 +33,10 @@ extension GroupHistory {
         while end > 0 {
             var length = 1
             var count = 1
-            for other in 1...GroupHistory.maxLength {
-                let found = GroupHistory.repetitions(of: other, before: end, in: keys)
-                if found >= GroupHistory.minCount, found * other > length * count {
-                    length = other
+            for candidateLength in 1...GroupHistory.maxLength {
+                let found = GroupHistory.repetitions(of: candidateLength, before: end, in: keys)
+                if found >= GroupHistory.minCount, found * candidateLength > length * count {
+                    length = candidateLength
                     count = found
                 }
             }

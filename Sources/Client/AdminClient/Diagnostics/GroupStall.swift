@@ -9,19 +9,19 @@ package import Basics
 import Environment
 
 /// A partition with records that a group has not committed.
-package struct UnreadPartition: Sendable {
+package struct LaggingPartition: Sendable {
     package var partition: TopicPartition
-    /// The first record that is not committed.
+    /// The offset of the first uncommitted record.
     package var next: Offset
     /// The age of that record.
     package var age: Duration?
-    package var reader: DescribedMember?
+    package var owner: DescribedMember?
 
-    package init(partition: TopicPartition, next: Offset, age: Duration?, reader: DescribedMember?) {
+    package init(partition: TopicPartition, next: Offset, age: Duration?, owner: DescribedMember?) {
         self.partition = partition
         self.next = next
         self.age = age
-        self.reader = reader
+        self.owner = owner
     }
 }
 
@@ -45,15 +45,15 @@ package struct GroupStall: Sendable {
     private static let minShortLivedMembers = 2
 
     package var cause: Cause
-    /// The time since the last progress in the partitions of the candidates.
+    /// The time since the last progress in any candidate partition.
     package var duration: Duration
     package var candidates: [Candidate]
-    /// Whether the member has committed something in another partition meanwhile.
-    package var readsElsewhere = false
+    /// Whether the member recently committed an offset for another partition.
+    package var progressesElsewhere = false
 
     /// Returns the group's stalls, longest first. Empty if the group is paused or its coordinator does not report
     /// progress.
-    package static func all(_ unread: [UnreadPartition], history: GroupHistory, now: Timestamp) -> [GroupStall] {
+    package static func detect(_ lagging: [LaggingPartition], history: GroupHistory, now: Timestamp) -> [GroupStall] {
         guard !history.isPaused else { return [] }
         let departures = history.events.filter { $0.kind == "member-left" || $0.kind == "member-fenced" }
         let arrivals = Dictionary(
@@ -64,7 +64,7 @@ package struct GroupStall: Sendable {
             now - $0.time
         }
         var found: [Cause: GroupStall] = [:]
-        for position in unread {
+        for position in lagging {
             guard let progress = history.timeSinceProgress[position.partition] else { continue }
             // Without an age, it is unknown whether any record is pending.
             guard let age = position.age else { continue }
@@ -75,8 +75,8 @@ package struct GroupStall: Sendable {
             let cause: Cause
             if shortLivedMembers >= minShortLivedMembers {
                 cause = .departures(0)
-            } else if let reader = position.reader, min(duration, sinceRebalance ?? duration) >= minDuration {
-                cause = .member(reader)
+            } else if let owner = position.owner, min(duration, sinceRebalance ?? duration) >= minDuration {
+                cause = .member(owner)
             } else {
                 continue
             }
@@ -90,7 +90,7 @@ package struct GroupStall: Sendable {
             guard let member = stall.member else { continue }
             let others = member.assigned.filter { partition in !stall.candidates.contains { $0.partition == partition }
             }
-            found[cause]?.readsElsewhere = others.contains {
+            found[cause]?.progressesElsewhere = others.contains {
                 history.timeSinceProgress[$0].map { $0 < minDuration } ?? false
             }
         }
@@ -99,7 +99,7 @@ package struct GroupStall: Sendable {
         }
     }
 
-    /// The member that commits nothing.
+    /// The stalled member, if the cause is a single member.
     package var member: DescribedMember? {
         guard case .member(let member) = cause else { return nil }
         return member
@@ -123,7 +123,7 @@ package struct GroupStall: Sendable {
         let position = "\(candidates.count == 1 ? "" : "one of ")\(names)\(more), or soon after"
         switch cause {
         case .member(let member):
-            let nothing = readsElsewhere ? "nothing there" : "nothing"
+            let nothing = progressesElsewhere ? "nothing there" : "nothing"
             return
                 "\(member.clientId) at \(member.address) has committed \(nothing) for \(time), though records wait; it may hang "
                 + "at \(position); see its log, and restart it"

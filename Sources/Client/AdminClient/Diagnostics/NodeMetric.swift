@@ -1,9 +1,9 @@
-// The metrics of a broker as values with labels.
+// Parses a broker's Prometheus-style metrics into names, labels and values.
 
 package import Basics
 package import ClientCore
 
-/// A metric of a broker with its labels, as in `martlet_folder_full{folder="/data"}`.
+/// A broker metric with its labels, such as `martlet_folder_full{folder="/data"}`.
 package struct NodeMetric {
     package var node: NodeId
     package var name: String
@@ -26,8 +26,7 @@ package struct NodeMetric {
         labels = NodeMetric.labels(series[series.index(after: brace)...].dropLast())
     }
 
-    /// Reads labels such as `group="a",topic="b"`, where a backslash stands before a quotation mark or another
-    /// backslash in a value.
+    /// Parses labels such as `group="a",topic="b"`. Quotes, backslashes and newlines in values are backslash-escaped.
     package static func labels(_ text: some StringProtocol) -> [String: String] {
         var labels: [String: String] = [:]
         var rest = String(text).unicodeScalars[...]
@@ -43,7 +42,7 @@ package struct NodeMetric {
                 value.append(escaped == "n" ? "\n" : escaped)
             }
             labels[key] = String(value)
-            // The comma.
+            // Skip the comma.
             _ = rest.popFirst()
         }
         return labels

@@ -9,7 +9,7 @@ package struct QueueReport: Sendable {
     private static let queueKey = "martlet.queue"
 
     package let topic: String
-    /// Nil while the queue has no leader that responds.
+    /// Nil if the queue has no responsive leader.
     package private(set) var records: ShareRecords?
     package private(set) var deadLetterTopic: String?
     /// The number of dead letters not yet redriven. Nil if the queue keeps none.
@@ -30,11 +30,11 @@ package struct QueueReport: Sendable {
             if let topics { admin.describeTopics(topics, completion: done) } else { admin.listTopics(completion: done) }
         }
         var queues: [TopicInfo] = []
-        for part in Admin.chunks(of: known.filter { !$0.isInternal && $0.partitions.count == 1 }) {
+        for chunk in Admin.chunks(of: known.filter { !$0.isInternal && $0.partitions.count == 1 }) {
             let values: [String: String] = try client.perform {
-                $0.configs(part.map { .topic($0.name) }, key: queueKey, completion: $1)
+                $0.configs(chunk.map { .topic($0.name) }, key: queueKey, completion: $1)
             }
-            queues += part.filter { values[$0.name]?.lowercased().contains("true") ?? false }
+            queues += chunk.filter { values[$0.name]?.lowercased().contains("true") ?? false }
         }
         return queues
     }
@@ -42,15 +42,15 @@ package struct QueueReport: Sendable {
     /// Queries the leaders of `queues`, with many queues per request.
     package static func all(_ queues: [TopicInfo], client: some BlockingClient) throws(ClientError) -> [QueueReport] {
         var reports: [QueueReport] = []
-        for part in Admin.chunks(of: queues) {
-            let records = try records(of: part, client: client)
+        for chunk in Admin.chunks(of: queues) {
+            let records = try records(of: chunk, client: client)
             // A user who is not authorized for the group or dead-letter topic still gets the other counts.
             let deadLetterTopics: [String: String]? = try? client.perform {
-                $0.configs(part.map { .group($0.name) }, key: DeadLetterTopic.nameKey, completion: $1)
+                $0.configs(chunk.map { .group($0.name) }, key: DeadLetterTopic.nameKey, completion: $1)
             }
             let names = Set((deadLetterTopics ?? [:]).values.filter { !$0.isEmpty })
             let dead = deadLetterCounts(names.sorted(), client: client)
-            reports += part.map { queue in
+            reports += chunk.map { queue in
                 let topic = deadLetterTopics?[queue.name].flatMap { $0.isEmpty ? nil : $0 }
                 return QueueReport(
                     topic: queue.name, records: records[queue.name], deadLetterTopic: topic,
@@ -64,27 +64,27 @@ package struct QueueReport: Sendable {
         ShareRecords]
     {
         var found: [String: ShareRecords] = [:]
-        for (leader, led) in Dictionary(grouping: queues, by: \.partitions[0].leader) where leader != .none {
+        for (leader, leaderQueues) in Dictionary(grouping: queues, by: \.partitions[0].leader) where leader != .none {
             let entries: [String: [ConfigEntry]]
             do throws(ClientError) {
                 entries = try client.perform {
-                    $0.configs(led.map { .shareRecords($0.name, leader) }, keys: nil, completion: $1)
+                    $0.configs(leaderQueues.map { .shareRecords($0.name, leader) }, keys: nil, completion: $1)
                 }
             } catch {
                 if error.isAuthorizationFailure { throw error }
                 continue
             }
-            for queue in led {
+            for queue in leaderQueues {
                 let partition = TopicPartition(queue.name, 0)
                 found[queue.name] =
-                    ShareRecords.all(entries[queue.name] ?? []).first { $0.partition == partition }
+                    ShareRecords.parse(entries[queue.name] ?? []).first { $0.partition == partition }
                     ?? ShareRecords(partition: partition)
             }
         }
         // A leader has no in-flight state for a queue that is empty or not loaded yet, so use the log length.
         let lengths = lengths(
-            of: found.filter { !$0.value.isCounted }.keys.sorted().map { TopicPartition($0, 0) }, client: client)
-        for (name, records) in found where !records.isCounted {
+            of: found.filter { !$0.value.hasCounts }.keys.sorted().map { TopicPartition($0, 0) }, client: client)
+        for (name, records) in found where !records.hasCounts {
             if let length = lengths[name] { found[name]?.undelivered = Int(length) } else { found[name] = nil }
         }
         return found
@@ -103,7 +103,7 @@ package struct QueueReport: Sendable {
         return counts
     }
 
-    /// The number of offsets in the logs, by topic.
+    /// Returns each topic's log length (end offset minus start offset), summed over its partitions.
     private static func lengths(of partitions: [TopicPartition], client: some BlockingClient) -> [String: Int64] {
         guard !partitions.isEmpty else { return [:] }
         let offsets = (try? client.offsets(partitions.with([.start, .end]), readsCommitted: true)) ?? []

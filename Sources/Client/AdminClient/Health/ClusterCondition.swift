@@ -9,8 +9,8 @@ import KafkaProtocol
 
 package struct ClusterCondition: Sendable {
     private static let checks: [@Sendable (ClusterCondition) -> [ClusterProblem]] = [
-        { $0.leaderlessQuorum }, { $0.offlinePartitions }, { $0.fencedBrokers }, { $0.silentVoters },
-        { $0.refusedWrites }, { $0.missingReplicas }, { $0.nodeProblems },
+        { $0.leaderlessQuorum }, { $0.offlinePartitions }, { $0.fencedBrokers }, { $0.unresponsiveVoters },
+        { $0.underMinIsr }, { $0.missingReplicas }, { $0.nodeProblems },
     ]
 
     package var nodes: [NodeInfo]
@@ -64,10 +64,10 @@ package struct ClusterCondition: Sendable {
             \.element)
     }
 
-    // MARK: The quorum
+    // MARK: Metadata quorum
 
     private var leaderlessQuorum: [ClusterProblem] {
-        // A broker that does not support the request may have a controller.
+        // An unsupported request does not mean that the quorum has no leader.
         guard case .failure(let error) = quorum, !error.isUnsupported else { return [] }
         guard !error.isAuthorizationFailure else {
             let text = "the metadata quorum may have problems that you must not see"
@@ -80,9 +80,9 @@ package struct ClusterCondition: Sendable {
         return [ClusterProblem(.noQuorum, kind: "no-quorum", text: error.quorumText)]
     }
 
-    private var silentVoters: [ClusterProblem] {
-        let silent = (try? quorum.get())?.silentVoters ?? []
-        return silent.map { voter in
+    private var unresponsiveVoters: [ClusterProblem] {
+        let unresponsive = (try? quorum.get())?.unresponsiveVoters ?? []
+        return unresponsive.map { voter in
             ClusterProblem(
                 .degraded, kind: "silent-voter",
                 text: "voter \(voter) does not follow the leader of the metadata quorum",
@@ -102,7 +102,7 @@ package struct ClusterCondition: Sendable {
         ]
     }
 
-    private var refusedWrites: [ClusterProblem] {
+    private var underMinIsr: [ClusterProblem] {
         let count = Int(metrics.reduce(0) { $0 + ($1.name == "martlet_partitions_under_min_isr" ? $1.value : 0) })
         guard count > 0 else { return [] }
         return [
@@ -115,10 +115,10 @@ package struct ClusterCondition: Sendable {
     }
 
     private var missingReplicas: [ClusterProblem] {
-        partitions.outOfSync.sorted { $0.key < $1.key }.map { node, lacking in
+        partitions.outOfSync.sorted { $0.key < $1.key }.map { node, affected in
             let rest = "the replica on broker \(node)"
             return ClusterProblem(
-                .degraded, kind: "under-replicated", of: lacking, singular: "lacks \(rest)", plural: "lack \(rest)",
+                .degraded, kind: "under-replicated", of: affected, singular: "lacks \(rest)", plural: "lack \(rest)",
                 remedy: isFenced(node) ? nil : "the broker catches up, or its log says why not")
         }
     }
@@ -147,10 +147,10 @@ extension ClusterProblem {
 }
 
 extension QuorumDescription {
-    /// A voter that has not fetched for this time counts as silent.
+    /// A voter that has not fetched for this long is considered unresponsive.
     private static let maxTimeSinceFetch = Duration.seconds(10)
 
-    package var silentVoters: [NodeId] {
+    package var unresponsiveVoters: [NodeId] {
         replicas.filter { replica in
             replica.isVoter && (timeSinceLastFetch(replica).map { $0 > QuorumDescription.maxTimeSinceFetch } ?? true)
         }.map(\.node)
@@ -158,10 +158,10 @@ extension QuorumDescription {
 }
 
 extension ClientError {
-    /// Why the quorum is not described.
+    /// Explains why describing the quorum failed.
     package var quorumText: String { isLeaderless ? "no controller leads the metadata quorum" : "\(self)" }
 
-    /// Whether the broker knows no leader of the quorum.
+    /// Whether the error means that the quorum has no known leader.
     private var isLeaderless: Bool {
         guard case .refused(let code, _) = self else { return false }
         return [.notLeaderOrFollower, .leaderNotAvailable, .notController, .requestTimedOut].contains(code)

@@ -1,4 +1,4 @@
-// Something that is wrong with a cluster. `ClusterCondition` finds them; commands, the console and `doctor` print them.
+// A cluster health problem. `ClusterCondition` detects problems; the CLI, the console and `doctor` display them.
 
 package import Basics
 import ClientCore
@@ -11,20 +11,20 @@ package struct ClusterProblem: Hashable, Sendable {
         case degraded
         /// Some records cannot be written or read.
         case offline
-        /// Nothing can change, since no controller leads the metadata quorum.
+        /// Metadata cannot change, because the metadata quorum has no leader.
         case noQuorum
 
         package static func < (left: Severity, right: Severity) -> Bool { left.rawValue < right.rawValue }
     }
 
     package var severity: Severity
-    /// A stable name for programs, such as `offline-partition`.
+    /// A stable, machine-readable identifier such as `offline-partition`.
     package var kind: String
     /// The problem description, without a final period.
     package var text: String
     /// How to fix it. Nil if another listed problem gives the remedy.
     package var remedy: String?
-    /// The partitions, if the problem is one of partitions and their names are known.
+    /// The affected partitions, if any are known by name.
     package private(set) var partitions: [TopicPartition] = []
     /// The description that follows a single partition's name.
     private var partitionText = ""

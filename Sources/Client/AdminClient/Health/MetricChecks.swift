@@ -4,30 +4,31 @@
 import Basics
 import ClientCore
 
-/// A metric that indicates a problem while its value is in a range; nearly always above zero.
+/// A check that reports a problem while a metric is in a given range (by default, above zero).
 private struct MetricCheck: Sendable {
     var metric: String
     var severity: ClusterProblem.Severity
     var kind: String
     /// The affected entity, or nil for the broker.
     var subject: String?
-    /// The problem, after its subject. A label in braces stands for its value, `{value}` for that of the metric, and
-    /// `{time}` for that of a metric in seconds. `{s}` is an `s` unless the value is 1.
+    /// The description that follows the subject. Placeholders: a label name in braces expands to that label's value,
+    /// `{value}` to the metric value, `{time}` to a value in seconds formatted as a duration, and `{s}` to "s" unless
+    /// the value is 1.
     var text: String
     /// How to fix it. Supports the same placeholders as `text`.
     var remedy: String?
     var applies: @Sendable (Double) -> Bool = { $0 > 0 }
 
     private static let certificateMetric = "martlet_certificate_remaining_days"
-    private static let moreSpace = "delete records or topics, or enlarge the disk"
+    private static let diskSpaceRemedy = "delete records or topics, or enlarge the disk"
 
     static let all = [
         MetricCheck(
             metric: "martlet_folder_full", severity: .offline, kind: "full-disk",
-            text: "rejects producers, since the disk of {folder} is full", remedy: moreSpace),
+            text: "rejects producers, since the disk of {folder} is full", remedy: diskSpaceRemedy),
         MetricCheck(
             metric: "martlet_folder_nearly_full", severity: .degraded, kind: "nearly-full-disk",
-            text: "throttles producers, since the disk of {folder} is nearly full", remedy: moreSpace),
+            text: "throttles producers, since the disk of {folder} is nearly full", remedy: diskSpaceRemedy),
         MetricCheck(
             metric: "martlet_log_missing_records", severity: .degraded, kind: "missing-records",
             text: "has lost records of {partition} at the offsets {offsets}", remedy: "see the log of the broker"),
@@ -127,7 +128,7 @@ private struct MetricCheck: Sendable {
     ]
 
     /// Replaces the placeholders in `text` with values from `metric`. Shell-quotes labels if `isCommand` is set.
-    func fill(_ text: String, metric: NodeMetric, isCommand: Bool = false) -> String {
+    func expand(_ text: String, metric: NodeMetric, isCommand: Bool = false) -> String {
         var text = text.replacing("{value}", with: "\(Int(metric.value))").replacing(
             "{s}", with: metric.value == 1 ? "" : "s")
         text = text.replacing("{time}", with: TimeExpression.text(.seconds(metric.value)))
@@ -153,8 +154,8 @@ extension ClusterProblem {
         }
         self.init(
             check.severity, kind: check.kind,
-            text: check.fill("\(check.subject ?? "broker \(metric.node)") \(check.text)", metric: metric),
-            remedy: check.remedy.map { check.fill($0, metric: metric, isCommand: true) })
+            text: check.expand("\(check.subject ?? "broker \(metric.node)") \(check.text)", metric: metric),
+            remedy: check.remedy.map { check.expand($0, metric: metric, isCommand: true) })
     }
 
     fileprivate static func reportFailures(of report: NodeReport) -> [ClusterProblem] {

@@ -7,7 +7,7 @@ package import ClientCore
 package struct UnhealthyPartitions: Sendable {
     package struct Group: Hashable, Sendable {
         package var count = 0
-        /// Empty if only their number is known.
+        /// Empty if only the count is known.
         package var names: [TopicPartition] = []
 
         fileprivate mutating func add(_ partition: TopicPartition) {
@@ -17,7 +17,7 @@ package struct UnhealthyPartitions: Sendable {
     }
 
     package private(set) var offline = Group()
-    /// Partitions with a leader whose replica on a broker is not in sync, by that broker.
+    /// Online partitions with an out-of-sync replica, keyed by that replica's broker.
     package private(set) var outOfSync: [NodeId: Group] = [:]
     /// The number of under-replicated partitions that have a leader. Not available from metrics.
     package private(set) var underReplicatedCount = 0
@@ -40,7 +40,7 @@ package struct UnhealthyPartitions: Sendable {
         }
     }
 
-    /// Each broker reports the whole cluster, as it knows it.
+    /// Takes the maximum of each count, because every broker reports its own view of the whole cluster.
     package init(_ metrics: [NodeMetric]) {
         for metric in metrics {
             let count = Int(exactly: metric.value) ?? 0

@@ -8,14 +8,14 @@ package struct GroupLagReport: Sendable {
     package struct Partition: Sendable {
         package var partition: TopicPartition
         package var position: ConsumerLagPosition
-        /// For share groups, which finish records in any order, the number of those that are not finished.
+        /// The number of unfinished records. Set only for share groups, which acknowledge records in any order.
         package var unfinished: Int64?
-        /// The age of the first record that is not finished.
+        /// The age of the first unfinished record.
         package var age: Duration?
         /// Whether only transaction markers remain.
         package var isCaughtUp = false
-        /// Nil for share groups: several members read a partition.
-        package var reader: DescribedMember?
+        /// The assigned member. Nil for share groups, where several members consume one partition.
+        package var owner: DescribedMember?
         /// Records per second. Nil until an earlier sample exists.
         package var readRate: Double?
         package var writeRate: Double?
@@ -24,7 +24,7 @@ package struct GroupLagReport: Sendable {
         /// Whether records are pending but the group has never committed. The lag may be misleading: a consumer with
         /// `auto.offset.reset=latest` starts at the end, and only the consumer knows its policy.
         package var isUnstarted: Bool { lag > 0 && position.committed == nil }
-        package var timeLeft: Duration? { GroupLagReport.time(for: lag, readRate: readRate, writeRate: writeRate) }
+        package var catchUpTime: Duration? { GroupLagReport.time(for: lag, readRate: readRate, writeRate: writeRate) }
     }
 
     package var group: DescribedGroup
@@ -36,16 +36,16 @@ package struct GroupLagReport: Sendable {
 
     package var lag: Int64 { partitions.reduce(0) { $0 + $1.lag } }
     package var age: Duration? { partitions.compactMap(\.age).max() }
-    /// Members with partitions.
-    package var readers: Int { group.members.count { !$0.assigned.isEmpty } }
+    /// The number of members with assigned partitions.
+    package var activeMemberCount: Int { group.members.count { !$0.assigned.isEmpty } }
     package var isPaused: Bool { history?.isPaused ?? false }
-    /// The time since the group has committed a new offset.
-    package var progress: Duration? {
+    /// The time since the group last committed a new offset.
+    package var timeSinceProgress: Duration? {
         partitions.compactMap { $0.position.committed == nil ? nil : history?.timeSinceProgress[$0.partition] }.min()
     }
     package var readRate: Double? { partitions.compactMap(\.readRate).reduce(nil) { ($0 ?? 0) + $1 } }
     package var writeRate: Double? { partitions.compactMap(\.writeRate).reduce(nil) { ($0 ?? 0) + $1 } }
-    package var timeLeft: Duration? { GroupLagReport.time(for: lag, readRate: readRate, writeRate: writeRate) }
+    package var catchUpTime: Duration? { GroupLagReport.time(for: lag, readRate: readRate, writeRate: writeRate) }
     package var unstarted: [Partition] { partitions.filter(\.isUnstarted) }
 
     /// The estimated time to catch up, or nil if the group is not catching up.
@@ -66,7 +66,7 @@ package struct GroupLagReport: Sendable {
         partitions = found.positions.sorted { $0.key < $1.key }.map { partition, position in
             Partition(
                 partition: partition, position: position, unfinished: found.unfinished[partition],
-                reader: found.group.type == "share" ? nil : found.group.reader(of: partition))
+                owner: found.group.type == "share" ? nil : found.group.owner(of: partition))
         }
         let ages = client.ages(of: partitions.filter { $0.lag > 0 }.map { ($0.partition, $0.position.next) })
         for index in partitions.indices {
@@ -78,19 +78,19 @@ package struct GroupLagReport: Sendable {
         guard group.type != "share" else { return }
         // Members that have no tasks are not the cause of a stall.
         guard let history, history.problem == nil else { return }
-        let unread = partitions.filter { $0.lag > 0 }.map {
-            UnreadPartition(partition: $0.partition, next: $0.position.next, age: $0.age, reader: $0.reader)
+        let lagging = partitions.filter { $0.lag > 0 }.map {
+            LaggingPartition(partition: $0.partition, next: $0.position.next, age: $0.age, owner: $0.owner)
         }
-        stalls = GroupStall.all(unread, history: history, now: found.historyTime)
+        stalls = GroupStall.detect(lagging, history: history, now: found.historyTime)
     }
 }
 
 extension BlockingClient {
-    /// Returns the age of the first record at or after each offset; nil if only markers of transactions follow.
-    /// Partitions that could not be read, and records without a timestamp, are left out.
+    /// Returns the age of the first record at or after each offset, or nil if only transaction markers follow. Omits
+    /// unreadable partitions and records without a timestamp.
     package func ages(of offsets: [(partition: TopicPartition, offset: Offset)]) -> [TopicPartition: Duration?] {
         call(within: min(timeout, .seconds(5))) { admin, done in
-            admin.recordTimes(offsets) { times in
+            admin.recordTimestamps(offsets) { times in
                 let now = admin.client.environment.clock.wallClock
                 done(
                     times.filter { $0.value.map { $0.milliseconds >= 0 } ?? true }.mapValues { time in

@@ -10,9 +10,9 @@ package struct GroupPositions: Sendable {
     package var positions: [TopicPartition: ConsumerLagPosition]
     /// Nil if the coordinator keeps no history or the user is not authorized to see it.
     package var history: GroupHistory?
-    /// When the coordinator sent the history, by the clock of this client.
+    /// When the history was received, by this client's clock.
     package var historyTime = Timestamp.none
-    /// For share groups, which finish records in any order, the number of those that are not finished.
+    /// The number of unfinished records. Set only for share groups, which acknowledge records in any order.
     package var unfinished: [TopicPartition: Int64] = [:]
 
     /// Queries the group coordinator and the partition leaders. A non-empty `topics` limits the result to those topics.
@@ -25,7 +25,7 @@ package struct GroupPositions: Sendable {
         if group.type == "share" {
             let shared: [ShareOffset] = try client.perform { $0.shareOffsets(coordinator.value, completion: $1) }
             for item in shared {
-                // The first member decides where the group begins.
+                // The start offset is unset until the first member initializes it.
                 guard item.start >= .zero else { continue }
                 offsets[item.partition] = item.start
                 unfinished[item.partition] = item.lag
@@ -56,9 +56,10 @@ package struct GroupPositions: Sendable {
 }
 
 extension DescribedGroup {
-    /// The topics of which the group reads all partitions.
+    /// Returns the topics that the group is expected to consume in full.
     package func topics(withOffsets committed: Set<String>, history: GroupHistory?) -> Set<String> {
-        // A share group has the offsets of all its partitions once it has begun. One without a type never had members.
+        // A started share group has offsets for all of its partitions. A group without a protocol type never had
+        // members.
         guard type != "share", !protocolType.isEmpty || !members.isEmpty else { return [] }
         let subscribed = members.flatMap { $0.subscription + $0.assigned.map(\.topic) }
         // The history includes topics read by members that left before their first commit.

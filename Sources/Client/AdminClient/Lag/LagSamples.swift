@@ -11,8 +11,8 @@ package struct LagSamples: Sendable {
     private static let window: Duration = .seconds(60)
     private static let maxPartitions = 2000
 
-    /// The shortest time between two samples, and for a rate. Consumers commit every few seconds, so in a shorter time
-    /// their rate would often be 0.
+    /// The minimum time between samples, and the minimum period for computing a rate. Consumers commit every few
+    /// seconds, so a shorter period would often yield a rate of 0.
     private let minInterval: Duration
     private var samples: [Sample] = []
 
@@ -20,10 +20,10 @@ package struct LagSamples: Sendable {
 
     package var last: Instant? { samples.last?.at }
 
-    /// Forgets samples that are too old.
+    /// Removes samples older than `window`.
     package mutating func expire(at now: Instant) { samples.removeAll { now - $0.at > LagSamples.window } }
 
-    /// Adds the rates since the oldest sample to `partitions`, and keeps their offsets.
+    /// Sets the rates of `partitions` relative to the oldest sample, and records their offsets as a new sample.
     package mutating func addRates(to partitions: inout [GroupLagReport.Partition], at now: Instant) {
         guard partitions.count <= LagSamples.maxPartitions else { return }
         expire(at: now)
@@ -39,7 +39,7 @@ package struct LagSamples: Sendable {
             guard let before = first.positions[partitions[index].partition] else { continue }
             let position = partitions[index].position
             partitions[index].writeRate = Double(max(0, position.end - before.end)) / seconds
-            // A group that has committed nothing has read nothing.
+            // Without a committed offset, the read rate is zero.
             let progress = position.committed.map { $0 - (before.committed ?? $0) } ?? 0
             partitions[index].readRate = Double(max(0, progress)) / seconds
         }

@@ -13,17 +13,17 @@ extension Admin {
         }
     }
 
-    /// Creates the rules that do not exist yet.
-    package func createAcls(_ rules: [AclBinding], completion: @escaping ResultHandler<Void>) {
-        let request = CreateAclsRequest { $0.creations = rules.map(\.creation) }
+    /// Creates the ACLs that do not exist yet.
+    package func createAcls(_ acls: [AclBinding], completion: @escaping ResultHandler<Void>) {
+        let request = CreateAclsRequest { $0.creations = acls.map(\.creation) }
         send(request, to: .any, completion: completion) { response throws(ClientError) in
-            for (rule, result) in zip(rules, response.results) {
-                try result.errorCode.check("\(rule)", message: result.errorMessage)
+            for (acl, result) in zip(acls, response.results) {
+                try result.errorCode.check("\(acl)", message: result.errorMessage)
             }
         }
     }
 
-    /// Deletes the rules that match a filter, and returns them.
+    /// Deletes and returns the ACLs that match any of the filters.
     package func deleteAcls(_ filters: [AclFilter], completion: @escaping ResultHandler<[AclBinding]>) {
         let request = DeleteAclsRequest { $0.filters = filters.map(\.deleteFilter) }
         send(request, to: .any, completion: completion) { response throws(ClientError) in
@@ -34,15 +34,15 @@ extension Admin {
         }
     }
 
-    /// The settings of the authorizer, as a broker has them.
-    package func accessPolicy(completion: @escaping ResultHandler<AuthorizerSettings>) {
+    /// Reads the authorizer settings from one broker.
+    package func authorizerSettings(completion: @escaping ResultHandler<AuthorizerSettings>) {
         withMetadata(orFail: completion) { metadata in
             guard let broker = metadata.brokers.first else { return completion(.success(AuthorizerSettings())) }
-            describeConfigs(.broker(broker.id)) { completion($0.map(Self.policy)) }
+            describeConfigs(.broker(broker.id)) { completion($0.map(Self.parseAuthorizerSettings)) }
         }
     }
 
-    private static func policy(_ entries: [ConfigEntry]) -> AuthorizerSettings {
+    private static func parseAuthorizerSettings(_ entries: [ConfigEntry]) -> AuthorizerSettings {
         let users = (entries["super.users"] ?? "").split(separator: ";").compactMap {
             Principal($0.drop(while: \.isWhitespace))
         }

@@ -1,10 +1,9 @@
-// The description of the cluster: its id, its controller, its brokers.
+// Describes the cluster: its ID, controller and brokers.
 
 package import Basics
 package import ClientCore
 import KafkaProtocol
 
-/// The id and the nodes of a cluster.
 package struct ClusterDescription: Hashable, Sendable {
     package var clusterId: String
     package var controller: NodeId

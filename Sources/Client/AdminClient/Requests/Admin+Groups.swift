@@ -1,14 +1,14 @@
-// Groups: listing them on all brokers, describing their members, deleting them.
+// Lists, describes and deletes groups.
 
 package import Basics
 import Bytes
 package import ClientCore
 import KafkaProtocol
 
-/// A group in the list of a broker.
+/// An entry in a ListGroups response.
 package struct ListedGroup: Hashable, Sendable {
     package var id: String
-    /// "classic", "consumer" or another type of the broker. Empty if the broker is older than KIP-848.
+    /// The group type, such as "classic" or "consumer". Empty if the broker predates KIP-848.
     package var type: String
     package var protocolType: String
     package var state: String
@@ -31,7 +31,7 @@ package struct DescribedMember: Hashable, Sendable {
     package var target: [TopicPartition]?
     /// Whether the member uses the classic protocol.
     package var isClassic = true
-    /// Nil unless it is a member of a streams group.
+    /// Set only for streams group members.
     package var streams: DescribedTasks?
 }
 
@@ -49,8 +49,8 @@ package struct DescribedGroup: Hashable, Sendable {
     /// The topology of a streams group.
     package var subtopologies: [DescribedSubtopology] = []
 
-    /// Returns the member that reads a partition.
-    package func reader(of partition: TopicPartition) -> DescribedMember? {
+    /// Returns the member to which a partition is assigned.
+    package func owner(of partition: TopicPartition) -> DescribedMember? {
         members.first { $0.assigned.contains(partition) }
     }
 }
@@ -64,7 +64,7 @@ extension Admin {
             $0.statesFilter = states
             $0.typesFilter = types
         }
-        onAllBrokers(request, code: \.errorCode, completion: sorting(by: \.id, completion: completion)) {
+        sendToAllBrokers(request, code: \.errorCode, completion: sorting(by: \.id, completion: completion)) {
             response, node in
             response.groups.map {
                 ListedGroup(
@@ -97,11 +97,11 @@ extension Admin {
                 return describeShareGroup(coordinator) { found in
                     if case .success = found { return completion(found) }
                     describeStreamsGroup(coordinator) {
-                        completion($0 ?? describedClassic(result, coordinator: coordinator))
+                        completion($0 ?? parseClassicGroup(result, coordinator: coordinator))
                     }
                 }
             }
-            completion(describedClassic(result, coordinator: coordinator))
+            completion(parseClassicGroup(result, coordinator: coordinator))
         }
     }
 
@@ -110,7 +110,7 @@ extension Admin {
         group.errorCode == .groupIdNotFound || group.groupState == "Dead"
     }
 
-    private func describedClassic(
+    private func parseClassicGroup(
         _ result: Result<DescribeGroupsResponse, ClientError>, coordinator: CoordinatorClient
     ) -> Result<DescribedGroup, ClientError> {
         result.tryMap { response throws(ClientError) in
@@ -143,8 +143,8 @@ extension DescribedGroup {
             DescribedMember(
                 id: member.memberId, instanceId: member.instanceId, clientId: member.clientId, host: member.clientHost,
                 rack: member.rackId, epoch: member.memberEpoch, subscription: member.subscribedTopicNames,
-                pattern: member.subscribedTopicRegex, assigned: member.assignment.flat,
-                target: member.targetAssignment.flat, isClassic: member.memberType == 0)
+                pattern: member.subscribedTopicRegex, assigned: member.assignment.flattened,
+                target: member.targetAssignment.flattened, isClassic: member.memberType == 0)
         }
     }
 
@@ -158,13 +158,13 @@ extension DescribedGroup {
             return DescribedMember(
                 id: member.memberId, instanceId: member.groupInstanceId, clientId: member.clientId,
                 host: member.clientHost, subscription: subscription?.topics ?? [],
-                assigned: assignment?.flat.sorted() ?? [])
+                assigned: assignment?.flattened.sorted() ?? [])
         }
     }
 }
 
 extension ConsumerGroupDescribeResponse.Assignment {
-    fileprivate var flat: [TopicPartition] {
+    fileprivate var flattened: [TopicPartition] {
         topicPartitions.flatMap { topic in topic.partitions.map { TopicPartition(topic.topicName, $0) } }.sorted()
     }
 }

@@ -7,7 +7,7 @@ package import ClientCore
 import KafkaConnection
 import KafkaProtocol
 
-/// A request of the management API.
+/// A management API request.
 package struct ManagementCall: Sendable {
     package enum Method: String, Sendable {
         case get = "GET", put = "PUT", post = "POST", delete = "DELETE"
@@ -19,7 +19,7 @@ package struct ManagementCall: Sendable {
         "message_id", "timestamp", "type", "user_id", "app_id",
     ]
     /// Keeps the request under the broker's 1 MiB limit.
-    fileprivate static let maxBody = 1_000_000
+    fileprivate static let maxBodyBytes = 1_000_000
 
     package let method: Method
     package let target: String
@@ -27,17 +27,19 @@ package struct ManagementCall: Sendable {
 
     /// `path` contains the path segments after `/api`.
     package init(_ method: Method, path: [String], query: [(name: String, value: String)] = [], body: Json? = nil) {
-        let pairs = query.map { "\($0.name)=\(ManagementCall.encoded($0.value))" }.joined(separator: "&")
-        target = path.map(ManagementCall.encoded).joined(separator: "/") + (pairs.isEmpty ? "" : "?" + pairs)
+        let pairs = query.map { "\($0.name)=\(ManagementCall.percentEncoded($0.value))" }.joined(separator: "&")
+        target = path.map(ManagementCall.percentEncoded).joined(separator: "/") + (pairs.isEmpty ? "" : "?" + pairs)
         self.method = method
         self.body = body?.encoded ?? ""
     }
 
-    private static func encoded(_ text: String) -> String {
+    private static func percentEncoded(_ text: String) -> String {
         text.utf8.map { byte in
             let character = Character(Unicode.Scalar(byte))
-            let isPlain = character.isASCII && (character.isLetter || character.isNumber || "-._~".contains(character))
-            return isPlain ? String(character) : (byte < 16 ? "%0" : "%") + String(byte, radix: 16, uppercase: true)
+            let isUnreserved =
+                character.isASCII && (character.isLetter || character.isNumber || "-._~".contains(character))
+            return isUnreserved
+                ? String(character) : (byte < 16 ? "%0" : "%") + String(byte, radix: 16, uppercase: true)
         }.joined()
     }
 
@@ -63,12 +65,12 @@ package struct ManagementCall: Sendable {
 }
 
 extension BlockingClient {
-    /// Returns the body of the response; `.null` if it has none. A status from 400 on is thrown as `.refused`, with its
-    /// reason: 404 as `resourceNotFound`.
+    /// Returns the response body, or `.null` if it is empty. Throws `.refused` with the server's reason for a status of
+    /// 400 or above; 404 maps to `resourceNotFound`.
     package func manage(_ call: ManagementCall) throws(ClientError) -> Json {
-        guard call.body.utf8.count <= ManagementCall.maxBody else {
+        guard call.body.utf8.count <= ManagementCall.maxBodyBytes else {
             throw .refused(
-                .messageTooLarge, "a request may have \(ManagementCall.maxBody) bytes of JSON: send less at once")
+                .messageTooLarge, "a request may have \(ManagementCall.maxBodyBytes) bytes of JSON: send less at once")
         }
         let reply: String = try perform { call.send(by: $0, completion: $1) }
         guard let status = Int(reply.prefix(3)) else {

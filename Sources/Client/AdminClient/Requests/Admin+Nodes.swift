@@ -13,7 +13,7 @@ extension [NodeInfo] {
 package enum ElectionType: Int8, Sendable {
     /// The first replica becomes the leader if it is in sync.
     case preferred = 0
-    /// If no replica in sync is alive, any live replica becomes the leader. Records may be lost.
+    /// If no in-sync replica is alive, any live replica becomes the leader. Records may be lost.
     case unclean = 1
 }
 
@@ -24,7 +24,7 @@ package struct PartitionOutcome: Hashable, Sendable {
 }
 
 extension Admin {
-    /// Returns all registered brokers by id, with the fenced ones.
+    /// Returns all registered brokers, including fenced ones, sorted by ID.
     package func describeNodes(completion: @escaping ResultHandler<[NodeInfo]>) {
         let request = DescribeClusterRequest { $0.includeFencedBrokers = true }
         send(request, to: .any, retrying: \.errorCode, completion: completion) { response throws(ClientError) in
@@ -33,8 +33,8 @@ extension Admin {
         }
     }
 
-    /// Returns those of `brokers` whose log directories are all cordoned, so that they get no new replicas (KIP-1066).
-    /// A broker that does not respond is left out.
+    /// Returns the brokers whose log directories are all cordoned and therefore accept no new replicas (KIP-1066).
+    /// Omits unresponsive brokers.
     package func cordoned(_ brokers: [NodeId], completion: @escaping ([NodeId]) -> Void) {
         gather(brokers) { broker, done in
             describeConfigs(.broker(broker)) { result in
@@ -45,8 +45,7 @@ extension Admin {
         }
     }
 
-    /// Elects leaders of `partitions`, or of all partitions if it is nil. It is no error if a partition needs no
-    /// election.
+    /// Elects leaders for `partitions`, or for all partitions if nil. ELECTION_NOT_NEEDED is treated as success.
     package func electLeaders(
         _ kind: ElectionType, partitions: [TopicPartition]?, completion: @escaping ResultHandler<[PartitionOutcome]>
     ) {

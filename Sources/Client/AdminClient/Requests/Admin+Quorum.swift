@@ -1,4 +1,4 @@
-// The metadata quorum as its leader describes it (KIP-595, KIP-836).
+// Describes the metadata quorum (KIP-595, KIP-836) and removes voters.
 
 package import Basics
 package import ClientCore
@@ -39,10 +39,10 @@ package struct QuorumDescription: Hashable, Sendable {
 
     package func voter(_ node: NodeId) -> Replica? { replicas.first { $0.isVoter && $0.node == node } }
 
-    /// Returns how many records of the leader a replica lacks.
+    /// Returns how many records a replica is behind the leader, or -1 if unknown.
     package func lag(_ replica: Replica) -> Int64 {
-        guard let own = replicas.first(where: { $0.node == leader }), replica.end >= .zero else { return -1 }
-        return max(0, own.end - replica.end)
+        guard let leaderReplica = replicas.first(where: { $0.node == leader }), replica.end >= .zero else { return -1 }
+        return max(0, leaderReplica.end - replica.end)
     }
 
     /// Returns the time since the last fetch of a replica, or nil if it has not fetched.

@@ -1,4 +1,4 @@
-// Quotas of clients (KIP-546).
+// Lists and alters client quotas (KIP-546).
 
 import Basics
 package import ClientCore
@@ -6,12 +6,12 @@ import KafkaProtocol
 
 /// The quotas of one entity: a user, a client id, both, or an IP address.
 package struct QuotaInfo: Sendable {
-    /// The names by type: `user`, `client-id` or `ip`. Nil is the default.
+    /// Entity names keyed by entity type: `user`, `client-id` or `ip`. A nil name means the default entity.
     package var names: [String: String?]
-    /// The limits, by the names of the protocol.
+    /// Quota values keyed by their protocol names.
     package var values: [String: Double]
 
-    /// The entity with `names` in words, such as `user alice with every client-id`.
+    /// Describes an entity, for example `user alice with every client-id`.
     package static func text(_ names: [String: String?]) -> String {
         names.sorted { $0.key > $1.key }.map { type, name in name.map { "\(type) \($0)" } ?? "every \(type)" }.joined(
             separator: " with ")
@@ -19,7 +19,6 @@ package struct QuotaInfo: Sendable {
 }
 
 extension Admin {
-    /// Lists all quotas.
     package func listQuotas(completion: @escaping ResultHandler<[QuotaInfo]>) {
         send(DescribeClientQuotasRequest(), to: .any, completion: completion) { response throws(ClientError) in
             try response.errorCode.check("the list of quotas", message: response.errorMessage)

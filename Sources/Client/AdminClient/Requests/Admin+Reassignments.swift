@@ -1,10 +1,10 @@
-// Reassignments of partitions to other brokers (KIP-455) and log directories (KIP-113).
+// Reassigns partitions to other brokers (KIP-455) and log directories (KIP-113).
 
 package import Basics
 package import ClientCore
 import KafkaProtocol
 
-/// A replica and the log directory that it must have on its broker.
+/// A replica and its target log directory on the same broker.
 package struct DirectoryMove: Hashable, Sendable {
     package var partition: TopicPartition
     package var broker: NodeId
@@ -18,8 +18,8 @@ package struct DirectoryMove: Hashable, Sendable {
 }
 
 extension Admin {
-    /// Starts to move a replica to another log directory of its broker (KIP-113). The error REPLICA_NOT_AVAILABLE means
-    /// that the broker has no replica yet and will create it in that directory.
+    /// Starts moving a replica to another log directory on its broker (KIP-113). REPLICA_NOT_AVAILABLE means that the
+    /// broker has no replica yet and will create it in that directory.
     package func moveReplica(_ move: DirectoryMove, completion: @escaping ResultHandler<Void>) {
         let request = AlterReplicaLogDirsRequest {
             $0.dirs = [
@@ -40,17 +40,17 @@ extension Admin {
         }
     }
 
-    /// Starts reassignments to `replicas`, with the preferred leader first. Nil cancels the reassignment of a
-    /// partition. `changesFactor` allows another number of replicas.
+    /// Starts reassignments. Each replica list has the preferred leader first; a nil list cancels that partition's
+    /// reassignment.
     package func reassign(
-        _ targets: [(partition: TopicPartition, replicas: [NodeId]?)], changesFactor: Bool = true,
+        _ targets: [(partition: TopicPartition, replicas: [NodeId]?)], allowsReplicationFactorChange: Bool = true,
         completion: @escaping ResultHandler<[PartitionOutcome]>
     ) {
         guard !targets.isEmpty else { return completion(.success([])) }
         let replicas = Dictionary(targets.map { ($0.partition, $0.replicas) }) { _, last in last }
         let request = AlterPartitionReassignmentsRequest {
             $0.timeoutMs = remainingMilliseconds
-            $0.allowReplicationFactorChange = changesFactor
+            $0.allowReplicationFactorChange = allowsReplicationFactorChange
             $0.topics = byTopic(targets.map(\.partition)).map { topic in
                 AlterPartitionReassignmentsRequest.ReassignableTopic {
                     $0.name = topic.topic

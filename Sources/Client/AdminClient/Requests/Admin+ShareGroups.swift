@@ -1,4 +1,4 @@
-// Share groups: their members, and where they begin to read in each partition.
+// Describes share groups, and lists, alters and deletes their start offsets.
 
 package import Basics
 package import ClientCore
@@ -7,9 +7,10 @@ import KafkaProtocol
 /// A share group's progress in a partition.
 package struct ShareOffset: Hashable, Sendable {
     package var partition: TopicPartition
-    /// All records below it are finished. -1 if the group has not begun to read the partition.
+    /// The share-partition start offset: all earlier records are finished. -1 if the group has not started consuming
+    /// the partition.
     package var start: Offset
-    /// The number of records that are not finished. Nil if it is unknown.
+    /// The number of unfinished records, or nil if unknown.
     package var lag: Int64?
 }
 
@@ -47,7 +48,8 @@ extension Admin {
             for topic in group.topics {
                 for found in topic.partitions {
                     let partition = TopicPartition(topic.topicName, found.partitionIndex)
-                    // Without the leader of the partition only its end is unknown.
+                    // If the partition leader is unavailable, the start offset is still valid and only the lag is
+                    // unknown.
                     if found.startOffset < 0 {
                         try found.errorCode.check("the share state of \(partition)", message: found.errorMessage)
                     }
@@ -59,8 +61,8 @@ extension Admin {
         }
     }
 
-    /// Sets the offsets where a share group without members continues. It gets all records from there on, also finished
-    /// ones.
+    /// Resets the start offsets of an empty share group. All records from those offsets on are delivered, including
+    /// ones that were already acknowledged.
     package func alterShareOffsets(
         _ coordinator: CoordinatorClient, offsets: [(TopicPartition, Offset)],
         completion: @escaping ResultHandler<[OffsetOutcome]>
@@ -89,7 +91,7 @@ extension Admin {
         }
     }
 
-    /// Deletes the offsets of topics from a share group without members.
+    /// Deletes an empty share group's offsets for `topics`.
     package func deleteShareOffsets(
         _ coordinator: CoordinatorClient, topics: [String], completion: @escaping ResultHandler<[Outcome]>
     ) {

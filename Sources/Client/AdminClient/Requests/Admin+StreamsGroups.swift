@@ -1,16 +1,16 @@
-// Streams groups (KIP-1071): their topology, and the tasks of their members.
+// Describes streams groups (KIP-1071), including their topology and task assignments.
 
 import Basics
 import ClientCore
 import KafkaProtocol
 
-/// A part of a topology, with a task for each partition.
+/// A subtopology, which has one task per partition.
 package struct DescribedSubtopology: Hashable, Sendable {
     package var id: String
     /// Source and repartition topics.
-    package var reads: [String]
+    package var sourceTopics: [String]
     /// Repartition topics.
-    package var writes: [String]
+    package var sinkTopics: [String]
     package var changelogs: [String]
 }
 
@@ -23,14 +23,15 @@ package struct DescribedTasks: Hashable, Sendable {
     }
 
     package var process: String
-    /// Where other instances can query it, as `host:port`.
+    /// The interactive query endpoint, as `host:port`.
     package var endpoint: String?
     package var current: Assignment
     package var target: Assignment
 }
 
 extension Admin {
-    /// Returns a streams group with its members; nil if there is no such group, or the broker knows none.
+    /// Describes a streams group. Returns nil if the request fails, the group does not exist, or the broker does not
+    /// support streams groups.
     func describeStreamsGroup(
         _ coordinator: CoordinatorClient, completion: @escaping (Result<DescribedGroup, ClientError>?) -> Void
     ) {
@@ -51,19 +52,21 @@ extension DescribedGroup {
         self.init(
             id: group.groupId, type: "streams", state: group.groupState, protocolType: "streams",
             assignor: group.assignorName ?? "", epoch: group.groupEpoch, assignmentEpoch: group.assignmentEpoch)
-        subtopologies = (group.topology?.subtopologies ?? []).map { part in
+        subtopologies = (group.topology?.subtopologies ?? []).map { subtopology in
             DescribedSubtopology(
-                id: part.subtopologyId, reads: part.sourceTopics + part.repartitionSourceTopics.map(\.name),
-                writes: part.repartitionSinkTopics, changelogs: part.stateChangelogTopics.map(\.name))
+                id: subtopology.subtopologyId,
+                sourceTopics: subtopology.sourceTopics + subtopology.repartitionSourceTopics.map(\.name),
+                sinkTopics: subtopology.repartitionSinkTopics, changelogs: subtopology.stateChangelogTopics.map(\.name))
         }
-        let reads = Dictionary(subtopologies.map { ($0.id, $0.reads) }) { first, _ in first }
+        let sourceTopics = Dictionary(subtopologies.map { ($0.id, $0.sourceTopics) }) { first, _ in first }
         func partitions(_ tasks: [StreamsGroupDescribeResponse.TaskIds]) -> [TopicPartition] {
             tasks.flatMap { entry in
-                (reads[entry.subtopologyId] ?? []).flatMap { topic in entry.partitions.map { TopicPartition(topic, $0) }
+                (sourceTopics[entry.subtopologyId] ?? []).flatMap { topic in
+                    entry.partitions.map { TopicPartition(topic, $0) }
                 }
             }.sorted()
         }
-        let topics = Set(reads.values.joined()).sorted()
+        let topics = Set(sourceTopics.values.joined()).sorted()
         members = group.members.map { member in
             DescribedMember(
                 id: member.memberId, instanceId: member.instanceId, clientId: member.clientId, host: member.clientHost,

@@ -11,14 +11,14 @@ package struct DelegationTokenInfo: Sendable {
     package var secret: [UInt8]
     package var owner: Principal
     package var renewers: [Principal]
-    /// The token expires then, unless it is renewed.
+    /// When the token expires unless it is renewed.
     package var expiresAt: Timestamp
     /// The latest expiry time that a renewal can set.
-    package var endsAt: Timestamp
+    package var maxExpiresAt: Timestamp
 }
 
 extension Admin {
-    /// Makes a token; without an `owner` for the user of this client.
+    /// Creates a token. A nil `owner` means this client's principal.
     package func createToken(
         owner: Principal?, renewers: [Principal], maxLifetime: Duration?,
         completion: @escaping ResultHandler<DelegationTokenInfo>
@@ -40,11 +40,11 @@ extension Admin {
                 id: response.tokenId, secret: response.hmac.array,
                 owner: Principal(type: response.principalType, name: response.principalName), renewers: renewers,
                 expiresAt: Timestamp(milliseconds: response.expiryTimestampMs),
-                endsAt: Timestamp(milliseconds: response.maxTimestampMs))
+                maxExpiresAt: Timestamp(milliseconds: response.maxTimestampMs))
         }
     }
 
-    /// Lists the tokens that the user of this client may see.
+    /// Lists the tokens that this client's principal may describe.
     package func listTokens(completion: @escaping ResultHandler<[DelegationTokenInfo]>) {
         send(DescribeDelegationTokenRequest { $0.owners = nil }, to: .any, completion: completion) {
             response throws(ClientError) in
@@ -55,7 +55,7 @@ extension Admin {
                     owner: Principal(type: token.principalType, name: token.principalName),
                     renewers: token.renewers.map { Principal(type: $0.principalType, name: $0.principalName) },
                     expiresAt: Timestamp(milliseconds: token.expiryTimestamp),
-                    endsAt: Timestamp(milliseconds: token.maxTimestamp))
+                    maxExpiresAt: Timestamp(milliseconds: token.maxTimestamp))
             }
         }
     }
@@ -72,7 +72,7 @@ extension Admin {
         }
     }
 
-    /// Lets the token with this secret expire after `period`; nil for now. Returns the new expiry time.
+    /// Expires the token with this secret after `period`, or immediately if nil. Returns the new expiry time.
     package func expireToken(_ secret: [UInt8], after period: Duration?, completion: @escaping ResultHandler<Timestamp>)
     {
         let request = ExpireDelegationTokenRequest {

@@ -1,4 +1,5 @@
-// Transactions as operators see them (KIP-664): those that coordinators know, and those that are open in partitions.
+// Lists, describes and aborts transactions (KIP-664), using both coordinator state and the producer state of
+// partitions.
 
 package import Basics
 package import ClientCore
@@ -8,7 +9,7 @@ import KafkaProtocol
 package struct ListedTransactionalId: Hashable, Sendable {
     package var transactionalId: String
     package var producerId: Int64
-    /// Kafka's name of the state, such as `Ongoing`.
+    /// The Kafka state name, such as `Ongoing`.
     package var state: String
     package var coordinator: NodeId
 }
@@ -19,7 +20,7 @@ package struct DescribedTransaction: Sendable {
     package var epoch: Int16
     package var state: String
     package var timeout: Duration
-    /// Nil without a transaction.
+    /// Nil if no transaction is open.
     package var start: Timestamp?
     package var partitions: [TopicPartition]
 }
@@ -36,16 +37,17 @@ package struct OpenTransaction: Hashable, Sendable {
 }
 
 extension Admin {
-    /// Returns the transactional ids of the whole cluster, sorted. An empty list of states stands for all. `age` leaves
-    /// out transactions that are open for less time.
+    /// Returns the cluster's transactional IDs, sorted. An empty `states` matches all states. `minAge` excludes
+    /// transactions that have been open for less time.
     package func listTransactions(
-        states: [String] = [], age: Duration? = nil, completion: @escaping ResultHandler<[ListedTransactionalId]>
+        states: [String] = [], minAge: Duration? = nil, completion: @escaping ResultHandler<[ListedTransactionalId]>
     ) {
         let request = ListTransactionsRequest {
             $0.stateFilters = states
-            $0.durationFilter = age?.wholeMilliseconds ?? -1
+            $0.durationFilter = minAge?.wholeMilliseconds ?? -1
         }
-        onAllBrokers(request, code: \.errorCode, completion: sorting(by: \.transactionalId, completion: completion)) {
+        sendToAllBrokers(request, code: \.errorCode, completion: sorting(by: \.transactionalId, completion: completion))
+        {
             response, node in
             response.transactionStates.map {
                 ListedTransactionalId(
@@ -55,7 +57,7 @@ extension Admin {
         }
     }
 
-    /// Describes the transactional id of `coordinator`.
+    /// Describes the transactional ID that `coordinator` was created for.
     package func describeTransaction(
         _ coordinator: CoordinatorClient, completion: @escaping ResultHandler<DescribedTransaction>
     ) {
@@ -76,7 +78,7 @@ extension Admin {
         }
     }
 
-    /// Aborts the open transaction of the id of `coordinator`, by a new producer that takes its place.
+    /// Aborts a transactional ID's open transaction by initializing a new producer, which fences the old one.
     package func fenceProducer(_ coordinator: CoordinatorClient, completion: @escaping ResultHandler<Void>) {
         let request = InitProducerIdRequest {
             $0.transactionalId = coordinator.key
@@ -89,9 +91,9 @@ extension Admin {
         }
     }
 
-    // MARK: In partitions
+    // MARK: Partition producer state
 
-    /// Returns the transactions that are open in partitions, by their leaders.
+    /// Queries the partition leaders for open transactions.
     package func openTransactions(
         in partitions: [TopicPartition], completion: @escaping ResultHandler<[OpenTransaction]>
     ) {
@@ -110,16 +112,16 @@ extension Admin {
             }
         }
         guard !leaders.isEmpty else { return client.loop.runNext { completion(.success([])) } }
-        gatherAll(leaders, completion: sorting(by: \.partition, completion: completion)) { led, done in
+        gatherAll(leaders, completion: sorting(by: \.partition, completion: completion)) { entry, done in
             let request = DescribeProducersRequest {
-                $0.topics = byTopic(led.value).map { topic in
+                $0.topics = byTopic(entry.value).map { topic in
                     DescribeProducersRequest.TopicRequest {
                         $0.name = topic.topic
                         $0.partitionIndexes = topic.numbers
                     }
                 }
             }
-            send(request, to: .leader(led.key, of: led.value), completion: done) { response throws(ClientError) in
+            send(request, to: .leader(entry.key, of: entry.value), completion: done) { response throws(ClientError) in
                 var found: [OpenTransaction] = []
                 for topic in response.topics {
                     for partition in topic.partitions {
@@ -133,7 +135,7 @@ extension Admin {
         }
     }
 
-    /// Writes the marker that aborts a transaction in one partition. The other partitions keep theirs.
+    /// Writes an abort marker to one partition. The transaction's other partitions are not affected.
     package func abort(_ transaction: OpenTransaction, completion: @escaping ResultHandler<Void>) {
         let partition = transaction.partition
         retryingOnLeaderChange(of: [partition.topic], completion: completion) { done in

@@ -12,7 +12,7 @@ package struct UserInfo: Hashable, Sendable {
     package var iterations: Int32
 }
 
-/// A salted password. It must stay secret: it is enough to log in.
+/// A salted SCRAM password. Must be kept secret, because it is sufficient to authenticate.
 package struct NewPassword: Sendable {
     package var mechanism: Int8
     package var salt: [UInt8]

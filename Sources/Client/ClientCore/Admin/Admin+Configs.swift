@@ -18,7 +18,7 @@ package enum ConfigResource: Hashable, Sendable {
     case clientMetrics(String, NodeId)
     /// The connections of a Martlet broker.
     case connections(NodeId)
-    /// The recent changes of the cluster, from a Martlet broker.
+    /// Recent cluster events, from a Martlet broker.
     case events(NodeId)
     /// Recent requests that a Martlet broker denied because the client lacked a permission.
     case rejections(NodeId)
@@ -92,14 +92,14 @@ package enum ConfigResource: Hashable, Sendable {
     }
 }
 
-/// An entry of a configuration.
+/// A setting in a DescribeConfigs response.
 package struct ConfigEntry: Hashable, Sendable {
     package var name: String
     /// Nil for passwords and unset settings.
     package var value: String?
     package var isReadOnly: Bool
     package var isSensitive: Bool
-    /// The source in the protocol, which `sourceName` explains; -1 if unknown.
+    /// The config source code on the wire, or -1 if unknown. See `sourceName`.
     package var source: Int8
     /// The setting's value in each config source, including overridden values.
     package var valuesBySource: [Int8: String] = [:]
@@ -130,7 +130,7 @@ extension [ConfigEntry] {
     }
 }
 
-/// A change of a configuration entry.
+/// One operation in an IncrementalAlterConfigs request.
 package struct ConfigChange: Hashable, Sendable {
     package enum Operation: Int8, Sendable {
         case set = 0
@@ -197,7 +197,7 @@ extension Admin {
         var request = DescribeConfigsRequest([(resource.type, resource.name)])
         request.includeSynonyms = true
         let code = { (response: DescribeConfigsResponse) in
-            Self.retriable(response.results.prefix(1).map(\.errorCode), but: .unknownTopicOrPartition)
+            Self.retriableError(response.results.prefix(1).map(\.errorCode), but: .unknownTopicOrPartition)
         }
         send(request, to: resource.destination, retrying: code, completion: completion) {
             response throws(ClientError) in
@@ -242,7 +242,7 @@ extension Admin {
             ]
         }
         let code = { (response: IncrementalAlterConfigsResponse) in
-            Self.retriable(response.responses.prefix(1).map(\.errorCode), but: .unknownTopicOrPartition)
+            Self.retriableError(response.responses.prefix(1).map(\.errorCode), but: .unknownTopicOrPartition)
         }
         send(request, to: destination ?? resource.destination, retrying: code, completion: completion) {
             response throws(ClientError) in

@@ -4,7 +4,7 @@ package import Basics
 import Environment
 package import KafkaProtocol
 
-/// A committed offset of a group.
+/// A group's committed offset for one partition.
 package struct CommittedOffset: Hashable, Sendable {
     package var partition: TopicPartition
     package var offset: Offset
@@ -75,7 +75,7 @@ extension Admin {
                     }
                 ]
             }
-            coordinator.send(request, deadline: deadline, code: Self.code) { result in
+            coordinator.send(request, deadline: deadline, code: Self.groupError) { result in
                 switch result {
                 case .failure(let error): completion(.failure(error))
                 case .success(let response):
@@ -96,23 +96,22 @@ extension Admin {
         client.refreshMetadata(topics: unknown, deadline: deadline) { _ in body() }
     }
 
-    /// Requests the names of topics for which the response contains only the ids.
+    /// Refreshes metadata if the response identifies a topic only by an unknown ID.
     private func resolveNames(_ response: OffsetFetchResponse, done: @escaping () -> Void) {
         let topics = response.groups.flatMap(\.topics)
         guard topics.contains(where: { $0.name.isEmpty && client.metadata[$0.topicId] == nil }) else { return done() }
         client.refreshMetadata(topics: nil, deadline: deadline) { _ in done() }
     }
 
-    private static func code(_ response: OffsetFetchResponse) -> ErrorCode {
+    private static func groupError(_ response: OffsetFetchResponse) -> ErrorCode {
         response.groups.first?.errorCode ?? response.errorCode
     }
 
     private func handleOffsets(
         _ response: OffsetFetchResponse, coordinator: CoordinatorClient, partitions: [TopicPartition]?,
-        requireStable: Bool, member: MemberIdentity?,
-        completion: @escaping ResultHandler<[CommittedOffset]>
+        requireStable: Bool, member: MemberIdentity?, completion: @escaping ResultHandler<[CommittedOffset]>
     ) {
-        let code = Self.code(response)
+        let code = Self.groupError(response)
         guard !code.isError else {
             return completion(.failure(.refused(code, subject: "group '\(coordinator.key)'", message: nil)))
         }
@@ -134,11 +133,11 @@ extension Admin {
             }
             return
         }
-        if let refused = rows.first(where: { $0.code.isError && !missing.contains($0.code) }) {
+        if let failed = rows.first(where: { $0.code.isError && !missing.contains($0.code) }) {
             return completion(
                 .failure(
                     .refused(
-                        refused.code, subject: "group '\(coordinator.key)', \(refused.found.partition)", message: nil)))
+                        failed.code, subject: "group '\(coordinator.key)', \(failed.found.partition)", message: nil)))
         }
         completion(
             .success(
@@ -163,7 +162,7 @@ extension Admin {
                 }
             }
         }
-        let plain: [(found: CommittedOffset, code: ErrorCode)] = response.topics.flatMap { topic in
+        let legacy: [(found: CommittedOffset, code: ErrorCode)] = response.topics.flatMap { topic in
             topic.partitions.map { partition in
                 let found = CommittedOffset(
                     partition: TopicPartition(topic.name, partition.partitionIndex),
@@ -172,7 +171,7 @@ extension Admin {
                 return (found, partition.errorCode)
             }
         }
-        return grouped + plain
+        return grouped + legacy
     }
 
     // MARK: Committing and deleting
@@ -206,14 +205,14 @@ extension Admin {
                     }
                 }
             }
-            coordinator.send(request, while: shouldSend, deadline: deadline, code: { Self.code($0) }) { result in
+            coordinator.send(request, while: shouldSend, deadline: deadline, code: { Self.groupError($0) }) { result in
                 completion(result.map { Self.outcomes($0, client: client) })
             }
         }
     }
 
-    /// Returns the error of the first partition: an error of the whole group appears at each partition.
-    private static func code(_ response: OffsetCommitResponse) -> ErrorCode {
+    /// Returns the first partition's error, because a group-level error is repeated for every partition.
+    private static func groupError(_ response: OffsetCommitResponse) -> ErrorCode {
         response.topics.first?.partitions.first?.errorCode ?? .none
     }
 

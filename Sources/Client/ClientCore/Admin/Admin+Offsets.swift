@@ -4,12 +4,12 @@ package import Basics
 import Environment
 import KafkaProtocol
 
-/// A position in a partition.
+/// Specifies the offset that ListOffsets looks up.
 package enum OffsetSpec: Hashable, Sendable {
     case start
-    /// The first record on the leader's disk. Older ones are in the bucket (KIP-405).
+    /// The first record on the leader's disk. Older records are in tiered storage (KIP-405).
     case localStart
-    /// The end of the records that a consumer can read.
+    /// The high watermark, or the last stable offset with `read_committed`.
     case end
     /// The record with the highest timestamp (KIP-734).
     case maxTimestamp
@@ -27,8 +27,8 @@ package enum OffsetSpec: Hashable, Sendable {
     }
 }
 
-/// The offset for an `OffsetSpec`. It is -1 if all records are older.
-package struct FoundOffset: Hashable, Sendable {
+/// The result of looking up an `OffsetSpec`. The offset is -1 if all records are older than the requested time.
+package struct OffsetLookupResult: Hashable, Sendable {
     package var partition: TopicPartition
     package var spec: OffsetSpec
     package var offset: Offset
@@ -50,17 +50,18 @@ extension Admin {
     /// known to exist, to retry when a broker has not learned of one yet.
     package func listOffsets(
         _ specs: [(TopicPartition, OffsetSpec)], readsCommitted: Bool, retriesUnknown: Bool = false,
-        completion: @escaping ResultHandler<[FoundOffset]>
+        completion: @escaping ResultHandler<[OffsetLookupResult]>
     ) {
         let job = OffsetLookupJob(
             self, specs: specs, readsCommitted: readsCommitted, retriesUnknown: retriesUnknown, completion: completion)
         client.loop.runNext { job.start() }
     }
 
-    /// Deletes the records before an offset of each partition; -1 deletes up to the high watermark. Returns the new log
-    /// start offsets. The request is repeated if the leader has changed.
-    package func deleteRecords(_ before: [(TopicPartition, Offset)], completion: @escaping ResultHandler<[FoundOffset]>)
-    {
+    /// Deletes the records before the given offset in each partition; -1 deletes up to the high watermark. Returns the
+    /// new log start offsets. Retries if the leader has changed.
+    package func deleteRecords(
+        _ before: [(TopicPartition, Offset)], completion: @escaping ResultHandler<[OffsetLookupResult]>
+    ) {
         deleteRecordsOnce(before) { result in
             guard case .success(let found) = result else { return completion(result) }
             let moved = Set(found.filter { Self.isLeaderChange($0.error) }.map(\.partition))
@@ -80,7 +81,7 @@ extension Admin {
     }
 
     private func deleteRecordsOnce(
-        _ before: [(TopicPartition, Offset)], completion: @escaping ResultHandler<[FoundOffset]>
+        _ before: [(TopicPartition, Offset)], completion: @escaping ResultHandler<[OffsetLookupResult]>
     ) {
         sendToLeaders(before, completion: completion) { node, items, done in
             let request = DeleteRecordsRequest {
@@ -97,14 +98,14 @@ extension Admin {
                     }
                 }
             }
-            send(request, to: .leader(node, of: items.map(\.0)), completion: done, read: Self.found)
+            send(request, to: .leader(node, of: items.map(\.0)), completion: done, parse: Self.offsets)
         }
     }
 
-    private static func found(in response: DeleteRecordsResponse) -> [FoundOffset] {
+    private static func offsets(in response: DeleteRecordsResponse) -> [OffsetLookupResult] {
         response.topics.flatMap { topic in
             topic.partitions.map { partition in
-                FoundOffset(
+                OffsetLookupResult(
                     TopicPartition(topic.name, partition.partitionIndex), offset: Offset(partition.lowWatermark),
                     code: partition.errorCode)
             }
@@ -114,12 +115,12 @@ extension Admin {
     /// Sends the items to the leaders of their partitions and collects the responses.
     func sendToLeaders<Item>(
         _ items: [(TopicPartition, Item)],
-        completion: @escaping ResultHandler<[FoundOffset]>,
-        send: @escaping (NodeId, [(TopicPartition, Item)], @escaping ResultHandler<[FoundOffset]>) -> Void
+        completion: @escaping ResultHandler<[OffsetLookupResult]>,
+        send: @escaping (NodeId, [(TopicPartition, Item)], @escaping ResultHandler<[OffsetLookupResult]>) -> Void
     ) {
         withMetadata(of: items.map(\.0.topic), orFail: completion) { metadata in
             var groups: [(node: NodeId, items: [(TopicPartition, Item)])] = []
-            var found: [FoundOffset] = []
+            var found: [OffsetLookupResult] = []
             for (partition, item) in items {
                 guard let node = metadata.leader(of: partition) else {
                     let topicError = metadata[partition.topic]?.error ?? .unknownTopicOrPartition
@@ -128,7 +129,7 @@ extension Admin {
                         ? topicError
                         : metadata[partition.topic]?[partition.partition] == nil
                             ? .unknownTopicOrPartition : .leaderNotAvailable
-                    found.append(FoundOffset(partition, offset: .none, code: code))
+                    found.append(OffsetLookupResult(partition, offset: .none, code: code))
                     continue
                 }
                 if let index = groups.firstIndex(where: { $0.node == node }) {
@@ -138,14 +139,19 @@ extension Admin {
                 }
             }
             // Report a failure immediately instead of waiting for other leaders, which may be unresponsive.
-            var waiting = Optional(completion)
-            let join: ResultHandler<[FoundOffset]> = { result in waiting.take()?(result.map { found + $0 }) }
+            var pendingCompletion = Optional(completion)
+            let join: ResultHandler<[OffsetLookupResult]> = { result in
+                pendingCompletion.take()?(result.map { found + $0 })
+            }
             gatherAll(groups, completion: join) { group, done in
                 send(group.node, group.items) { result in
                     switch result {
                     case .success: done(result)
                     case .failure(.refused(.notLeaderOrFollower, _)):
-                        done(.success(group.items.map { FoundOffset($0.0, offset: .none, code: .notLeaderOrFollower) }))
+                        done(
+                            .success(
+                                group.items.map { OffsetLookupResult($0.0, offset: .none, code: .notLeaderOrFollower) })
+                        )
                     case .failure: join(result)
                     }
                 }
@@ -154,8 +160,8 @@ extension Admin {
     }
 }
 
-/// Finds offsets until each has a final result. A request may contain a partition only once, so several specs of one
-/// partition need several requests.
+/// Retries offset lookups until each has a final result. A request may contain a partition only once, so several specs
+/// for one partition need several requests.
 private final class OffsetLookupJob {
     /// A spec with its index in `specs`.
     private typealias IndexedOffsetSpec = (index: Int, spec: OffsetSpec)
@@ -164,12 +170,12 @@ private final class OffsetLookupJob {
     private let specs: [(TopicPartition, OffsetSpec)]
     private let readsCommitted: Bool
     private let retriesUnknown: Bool
-    private let completion: ResultHandler<[FoundOffset]>
-    private var found: [Int: FoundOffset] = [:]
+    private let completion: ResultHandler<[OffsetLookupResult]>
+    private var found: [Int: OffsetLookupResult] = [:]
 
     init(
         _ admin: Admin, specs: [(TopicPartition, OffsetSpec)], readsCommitted: Bool, retriesUnknown: Bool,
-        completion: @escaping ResultHandler<[FoundOffset]>
+        completion: @escaping ResultHandler<[OffsetLookupResult]>
     ) {
         self.admin = admin
         self.specs = specs
@@ -192,29 +198,29 @@ private final class OffsetLookupJob {
         admin.sendToLeaders(round) { [self] result in
             switch result {
             case .failure(let error): completion(.failure(error))
-            case .success(let parts): handleResults(parts, queries: byPartition)
+            case .success(let results): handleResults(results, queries: byPartition)
             }
         } send: { [self] node, items, done in
-            admin.send(request(items), to: .leader(node, of: items.map(\.0)), completion: done, read: Self.found)
+            admin.send(request(items), to: .leader(node, of: items.map(\.0)), completion: done, parse: Self.offsets)
         }
     }
 
-    private func handleResults(_ parts: [FoundOffset], queries: [TopicPartition: IndexedOffsetSpec]) {
-        var mustWait = false
-        for part in parts {
-            guard let (index, spec) = queries[part.partition] else { continue }
-            if case .refused(let code, _) = part.error, code.isRetriable,
+    private func handleResults(_ results: [OffsetLookupResult], queries: [TopicPartition: IndexedOffsetSpec]) {
+        var needsRetry = false
+        for result in results {
+            guard let (index, spec) = queries[result.partition] else { continue }
+            if case .refused(let code, _) = result.error, code.isRetriable,
                 retriesUnknown || code != .unknownTopicOrPartition,
                 admin.client.loop.now + .milliseconds(200) < admin.deadline
             {
-                mustWait = true
+                needsRetry = true
                 continue
             }
-            var part = part
-            part.spec = spec
-            found[index] = part
+            var result = result
+            result.spec = spec
+            found[index] = result
         }
-        guard mustWait else { return start() }
+        guard needsRetry else { return start() }
         _ = admin.client.loop.schedule(at: admin.client.loop.now + .milliseconds(100)) { self.start() }
     }
 
@@ -237,10 +243,10 @@ private final class OffsetLookupJob {
         }
     }
 
-    private static func found(in response: ListOffsetsResponse) -> [FoundOffset] {
+    private static func offsets(in response: ListOffsetsResponse) -> [OffsetLookupResult] {
         response.topics.flatMap { topic in
             topic.partitions.map { partition in
-                FoundOffset(
+                OffsetLookupResult(
                     TopicPartition(topic.name, partition.partitionIndex), offset: Offset(partition.offset),
                     timestamp: Timestamp(milliseconds: partition.timestamp), code: partition.errorCode)
             }

@@ -8,7 +8,7 @@ import Records
 extension Admin {
     /// Returns the timestamp of the first record at or after each offset, or nil if only transaction markers follow.
     /// Unreadable partitions are omitted.
-    package func recordTimes(
+    package func recordTimestamps(
         _ offsets: [(partition: TopicPartition, offset: Offset)],
         completion: @escaping ([TopicPartition: Timestamp?]) -> Void
     ) {
@@ -16,7 +16,7 @@ extension Admin {
         let join = { (times: [FoundTime]) in completion(Dictionary(times) { _, last in last }) }
         client.refreshMetadata(topics: Set(offsets.map(\.partition.topic)).sorted(), deadline: deadline) { _ in
             gather(offsets) { position, done in
-                findTime(position.partition, offset: position.offset, completion: done)
+                fetchTimestamp(position.partition, offset: position.offset, completion: done)
             } completion: {
                 join($0.flatMap { $0 })
             }
@@ -25,8 +25,10 @@ extension Admin {
 
     private typealias FoundTime = (TopicPartition, Timestamp?)
 
-    /// Fetches one batch after the other until one has records. The result is empty if the partition cannot be read.
-    private func findTime(_ partition: TopicPartition, offset: Offset, completion: @escaping ([FoundTime]) -> Void) {
+    /// Fetches one batch at a time, skipping control batches. The result is empty if the partition cannot be read.
+    private func fetchTimestamp(
+        _ partition: TopicPartition, offset: Offset, completion: @escaping ([FoundTime]) -> Void
+    ) {
         guard let leader = client.metadata.leader(of: partition) else { return completion([]) }
         let request = fetchRequest([(partition, offset)], readsCommitted: false, maxBytes: 1)
         client.request(request, to: .leader(leader, of: [partition]), deadline: deadline) { result in
@@ -35,16 +37,16 @@ extension Admin {
             else { return completion([]) }
             guard batch.header.isControl else {
                 return completion([
-                    (partition, Self.firstTime(item, batch: batch, partition: partition, offset: offset))
+                    (partition, Self.firstTimestamp(item, batch: batch, partition: partition, offset: offset))
                 ])
             }
             let next = batch.header.nextOffset
             guard next < Offset(item.highWatermark) else { return completion([(partition, nil)]) }
-            findTime(partition, offset: next, completion: completion)
+            fetchTimestamp(partition, offset: next, completion: completion)
         }
     }
 
-    private static func firstTime(
+    private static func firstTimestamp(
         _ item: FetchResponse.PartitionData, batch: RecordBatch, partition: TopicPartition, offset: Offset
     ) -> Timestamp {
         var iterator = FetchedRecordIterator(

@@ -1,5 +1,5 @@
-// Finds out whether a broker runs Apache Kafka, which logs an error for each request with one of Martlet's own resource
-// types.
+// Detects whether a broker runs Apache Kafka, which logs an error for every request that uses a Martlet-specific
+// resource type.
 
 package import Basics
 import KafkaProtocol
@@ -19,7 +19,7 @@ extension Admin {
                 client.martletBrokers.insert(node)
                 completion(.success(false))
             case .success:
-                // Older releases of Martlet can be recognized only by a request that needs a permission.
+                // Older Martlet releases can be detected only with DescribeConfigs, which requires a permission.
                 let broker = ConfigResource.broker(node)
                 let request = DescribeConfigsRequest([(broker.type, broker.name)], keys: [Admin.martletSetting])
                 send(request, to: .node(node), completion: completion) { response in

@@ -1,4 +1,4 @@
-// Topics: creating, deleting, extending, listing and describing them.
+// Creates, deletes, lists and describes topics, and adds partitions.
 
 package import Basics
 import Environment
@@ -28,7 +28,7 @@ extension Admin {
             $0.validateOnly = validateOnly
             $0.topics = topics.map(Self.creatable)
         }
-        let code = { (response: CreateTopicsResponse) in Self.retriable(response.topics.map(\.errorCode)) }
+        let code = { (response: CreateTopicsResponse) in Self.retriableError(response.topics.map(\.errorCode)) }
         send(request, to: .controller, retrying: code, completion: completion) { response in
             response.topics.map { Outcome(topic: $0.name, code: $0.errorCode, message: $0.errorMessage) }
         }
@@ -62,7 +62,7 @@ extension Admin {
             $0.timeoutMs = remainingMilliseconds
         }
         let code = { (response: DeleteTopicsResponse) in
-            Self.retriable(response.responses.map(\.errorCode), but: .unknownTopicOrPartition)
+            Self.retriableError(response.responses.map(\.errorCode), but: .unknownTopicOrPartition)
         }
         send(request, to: .controller, retrying: code, completion: completion) { response in
             response.responses.map {
@@ -87,7 +87,7 @@ extension Admin {
             ]
         }
         let code = { (response: CreatePartitionsResponse) in
-            Self.retriable(response.results.map(\.errorCode), but: .unknownTopicOrPartition)
+            Self.retriableError(response.results.map(\.errorCode), but: .unknownTopicOrPartition)
         }
         send(request, to: .controller, retrying: code, completion: completion) { response in
             Outcome(

@@ -38,39 +38,39 @@ package struct Admin {
 
     /// Returns the first error if all `codes` are retriable, so that the whole request can be retried. `permanentError`
     /// is treated as non-retriable.
-    static func retriable(_ codes: [ErrorCode], but permanentError: ErrorCode = .none) -> ErrorCode? {
+    static func retriableError(_ codes: [ErrorCode], but permanentError: ErrorCode = .none) -> ErrorCode? {
         codes.allSatisfy { $0.isRetriable && $0 != permanentError } ? codes.first : nil
     }
 
-    /// Sends a request, converts the response with `read` and passes the result to `completion`. Retries until the
-    /// deadline while `code` returns a retriable error. If quota throttling would outlast the deadline, `read` receives
-    /// the error response.
+    /// Sends a request, converts the response with `parse` and passes the result to `completion`. Retries until the
+    /// deadline while `code` returns a retriable error. If quota throttling would outlast the deadline, `parse`
+    /// receives the error response.
     package func send<Request: RequestMessage, Value>(
         _ request: Request, to destination: Destination,
         retrying code: @escaping (Request.Response) -> ErrorCode? = { _ in nil },
-        completion: @escaping ResultHandler<Value>, read: @escaping (Request.Response) throws(ClientError) -> Value
+        completion: @escaping ResultHandler<Value>, parse: @escaping (Request.Response) throws(ClientError) -> Value
     ) {
         client.request(request, to: destination, deadline: deadline) { result in
             guard case .success(let response) = result, code(response)?.isRetriable ?? false else {
-                return completion(result.tryMap(read))
+                return completion(result.tryMap(parse))
             }
             let next = client.loop.now + max(.milliseconds(100), .milliseconds(Int64(response.throttleTimeMs)))
-            guard next + .milliseconds(100) < deadline else { return completion(result.tryMap(read)) }
+            guard next + .milliseconds(100) < deadline else { return completion(result.tryMap(parse)) }
             _ = client.loop.schedule(at: next) {
                 client.refreshMetadata(topics: [], deadline: deadline) { _ in
-                    send(request, to: destination, retrying: code, completion: completion, read: read)
+                    send(request, to: destination, retrying: code, completion: completion, parse: parse)
                 }
             }
         }
     }
 
-    /// Sends a request to a coordinator, converts the response with `read` and passes the result to `completion`.
+    /// Sends a request to a coordinator, converts the response with `parse` and passes the result to `completion`.
     /// `code` extracts the top-level error, which shows whether the coordinator has moved.
     package func send<Request: RequestMessage, Value>(
         _ request: Request, over coordinator: CoordinatorClient, code: @escaping (Request.Response) -> ErrorCode?,
-        completion: @escaping ResultHandler<Value>, read: @escaping (Request.Response) throws(ClientError) -> Value
+        completion: @escaping ResultHandler<Value>, parse: @escaping (Request.Response) throws(ClientError) -> Value
     ) {
-        coordinator.send(request, deadline: deadline, code: { code($0) ?? .none }) { completion($0.tryMap(read)) }
+        coordinator.send(request, deadline: deadline, code: { code($0) ?? .none }) { completion($0.tryMap(parse)) }
     }
 
     /// Refreshes the metadata of the brokers and `topics`, then calls `body`. If the refresh fails, `completion`
@@ -108,18 +108,18 @@ package struct Admin {
         }
     }
 
-    /// Sends a request to all brokers and concatenates the items that `read` extracts from the responses. Fails with
+    /// Sends a request to all brokers and concatenates the items that `parse` extracts from the responses. Fails with
     /// the first broker error.
-    package func onAllBrokers<Request: RequestMessage, Item>(
+    package func sendToAllBrokers<Request: RequestMessage, Item>(
         _ request: Request, code: KeyPath<Request.Response, ErrorCode>, completion: @escaping ResultHandler<[Item]>,
-        read: @escaping (Request.Response, NodeId) -> [Item]
+        parse: @escaping (Request.Response, NodeId) -> [Item]
     ) {
         withMetadata(orFail: completion) { metadata in
             gatherAll(metadata.brokers.map(\.id), completion: completion) { node, done in
                 send(request, to: .node(node), retrying: { $0[keyPath: code] }, completion: done) {
                     response throws(ClientError) in
                     try response[keyPath: code].check("broker \(node)")
-                    return read(response, node)
+                    return parse(response, node)
                 }
             }
         }
@@ -132,8 +132,8 @@ package struct Admin {
 }
 
 extension Result where Failure == ClientError {
-    /// Like `map`, but an error thrown by `read` becomes the failure.
-    package func tryMap<Value>(_ read: (Success) throws(ClientError) -> Value) -> Result<Value, ClientError> {
-        Result<Value, ClientError> { () throws(ClientError) in try read(get()) }
+    /// Like `map`, but an error thrown by `parse` becomes the failure.
+    package func tryMap<Value>(_ parse: (Success) throws(ClientError) -> Value) -> Result<Value, ClientError> {
+        Result<Value, ClientError> { () throws(ClientError) in try parse(get()) }
     }
 }

@@ -1,4 +1,4 @@
-// A node of the cluster, as administrative tools see it.
+// A broker's registration, as returned by DescribeCluster.
 
 import Basics
 

@@ -4,7 +4,7 @@ package import Basics
 
 package struct PartitionBounds: Hashable, Sendable {
     package var start: Offset
-    /// The end of the records that consumers can read.
+    /// The high watermark.
     package var end: Offset
 
     package init(start: Offset, end: Offset) {
@@ -34,12 +34,12 @@ extension BlockingClient {
     }
 
     package func offsets(_ specs: [(TopicPartition, OffsetSpec)], readsCommitted: Bool = false) throws(ClientError)
-        -> [FoundOffset]
+        -> [OffsetLookupResult]
     {
         try perform { $0.listOffsets(specs, readsCommitted: readsCommitted, completion: $1) }
     }
 
-    /// Returns the offset for each of `specs`. Throws the first error of a partition.
+    /// Returns the offset for each of `specs`. Throws the first partition-level error.
     package func offsetsByPartition(
         _ specs: [(TopicPartition, OffsetSpec)], readsCommitted: Bool = false
     ) throws(ClientError) -> [TopicPartition: [OffsetSpec: Offset]] {

@@ -1,9 +1,11 @@
-// Plans reassignments that empty or fill brokers. It changes nothing itself.
+// Plans reassignments that drain or populate brokers, without executing them.
 //
-// Rules: A replica stays if its broker is allowed. A new replica goes to the allowed broker with the fewest replicas,
-// if possible in a rack without a replica of the partition. A new preferred leader is in sync if possible, and on the
-// broker with the fewest leaders. Between equal brokers the lower id wins, so that the same cluster always gives the
-// same plan. An ongoing reassignment counts as completed, so that a repeated command changes nothing.
+// - A replica stays in place if its broker is allowed.
+// - A new replica goes to the allowed broker with the fewest replicas, preferably in a rack that has no replica of the
+//   partition.
+// - A new preferred leader is in sync if possible, and on the broker with the fewest leaders.
+// - Ties go to the lower broker ID, so plans are deterministic.
+// - Ongoing reassignments are treated as completed, so repeating a command changes nothing.
 
 package import Basics
 
@@ -25,7 +27,7 @@ package struct ReassignmentPlan: Sendable {
     /// Partitions that have a suitable reassignment in progress, or only need an election of the preferred leader.
     package private(set) var pending: [PlannedReassignment] = []
     /// Partitions that need a reassignment but cannot have one, with the reason.
-    package private(set) var stuck: [(partition: TopicPartition, reason: String)] = []
+    package private(set) var unassignable: [(partition: TopicPartition, reason: String)] = []
 
     private let nodes: [NodeInfo]
     private let topics: [TopicInfo]
@@ -34,9 +36,9 @@ package struct ReassignmentPlan: Sendable {
     private var replicaCounts: [NodeId: Int] = [:]
     private var leaderCounts: [NodeId: Int] = [:]
 
-    /// Makes an empty plan. `topics` must be all topics of the cluster, since the plan balances the brokers. `ongoing`
-    /// are the reassignments in progress, requested before `topics`. Brokers in `cordoned` get new replicas only if the
-    /// caller names them.
+    /// Creates an empty plan. `topics` must include every topic in the cluster, because the plan balances broker load.
+    /// `ongoing` lists the reassignments in progress and must be fetched before `topics`. Brokers in `cordoned` receive
+    /// new replicas only if the caller names them explicitly.
     package init(
         _ topics: [TopicInfo], nodes: [NodeInfo], ongoing: [OngoingReassignment] = [], cordoned: Set<NodeId> = []
     ) {
@@ -59,7 +61,7 @@ package struct ReassignmentPlan: Sendable {
         }
     }
 
-    /// Makes other replicas the preferred leaders of the partitions that `broker` leads or would lead.
+    /// Moves preferred leadership away from `broker` wherever it is the current or preferred leader.
     package mutating func moveLeaders(from broker: NodeId) {
         for (key, partition) in partitions where partition.replicas.first == broker || partition.leader == broker {
             if isLeaving(key, broker: broker) {
@@ -69,13 +71,13 @@ package struct ReassignmentPlan: Sendable {
             let others = partition.replicas.filter { $0 != broker }
             let eligible = others.filter { isAlive($0) && partition.inSync.contains($0) }
             guard let leader = leastLoaded(eligible, counts: leaderCounts) else {
-                stuck.append(
+                unassignable.append(
                     (key, others.isEmpty ? "the partition has no other replica" : "no other replica is in sync"))
                 continue
             }
             let target = [leader] + others.filter { $0 != leader } + partition.replicas.filter { $0 == broker }
             add(key, partition: partition, target: target)
-            // The first replica becomes the leader by an election, without a reassignment.
+            // The replica order is already correct, so only a preferred leader election is needed.
             if target == partition.replicas, ongoing[key] == nil {
                 pending.append(PlannedReassignment(partition: key, from: target, to: target))
             }
@@ -96,30 +98,30 @@ package struct ReassignmentPlan: Sendable {
         }
     }
 
-    /// Moves the partitions of the topics in `wanted`, or of all topics if it is empty, to `allowed`. The number of
-    /// replicas stays, or becomes `factor`.
-    package mutating func spread(_ wanted: [String], on allowed: [NodeId], factor: Int?) {
-        for (key, partition) in partitions where wanted.isEmpty || wanted.contains(key.topic) {
-            let count = factor ?? partition.replicas.count
+    /// Moves the named topics, or all topics if the list is empty, onto the `allowed` brokers. A nil
+    /// `replicationFactor` keeps the replication factor.
+    package mutating func spread(_ topicNames: [String], on allowed: [NodeId], replicationFactor: Int?) {
+        for (key, partition) in partitions where topicNames.isEmpty || topicNames.contains(key.topic) {
+            let count = replicationFactor ?? partition.replicas.count
             place(
                 key, partition: partition, on: allowed, keeping: partition.replicas.filter { allowed.contains($0) },
                 count: count)
         }
     }
 
-    /// Adds a reassignment to given replicas.
+    /// Adds a reassignment with an explicit replica list.
     package mutating func assign(_ key: TopicPartition, to replicas: [NodeId]) {
         guard let partition = topics.first(where: { $0.name == key.topic })?[key.partition] else {
-            return stuck.append((key, "the partition does not exist"))
+            return unassignable.append((key, "the partition does not exist"))
         }
         if let unknown = replicas.first(where: { id in !nodes.contains { $0.broker.id == id } }) {
-            return stuck.append((key, "broker \(unknown) does not exist"))
+            return unassignable.append((key, "broker \(unknown) does not exist"))
         }
         guard Set(replicas).count == replicas.count else {
-            return stuck.append((key, "its replicas contain a broker twice"))
+            return unassignable.append((key, "its replicas contain a broker twice"))
         }
         guard !(moves + pending).contains(where: { $0.partition == key }) else {
-            return stuck.append((key, "the plan contains the partition twice"))
+            return unassignable.append((key, "the plan contains the partition twice"))
         }
         add(key, partition: partition, target: replicas)
     }
@@ -139,14 +141,15 @@ package struct ReassignmentPlan: Sendable {
     ) {
         // When the replication factor shrinks, prefer to keep in-sync replicas.
         let rank = { [self] (id: NodeId) in isAlive(id) ? (partition.inSync.contains(id) ? 0 : 1) : 2 }
-        let best = (0...2).flatMap { wanted in kept.filter { rank($0) == wanted } }.prefix(count)
+        let best = (0...2).flatMap { level in kept.filter { rank($0) == level } }.prefix(count)
         var target = kept.filter(best.contains)
         while target.count < count {
             let free = allowed.filter { isAlive($0) && !target.contains($0) }
             let racks = target.compactMap(rack)
             let inOtherRacks = free.filter { id in rack(id).map { !racks.contains($0) } ?? false }
             guard let next = leastLoaded(inOtherRacks.isEmpty ? free : inOtherRacks, counts: replicaCounts) else {
-                return stuck.append((key, "the partition needs \(count) replicas, and fewer allowed brokers are alive"))
+                return unassignable.append(
+                    (key, "the partition needs \(count) replicas, and fewer allowed brokers are alive"))
             }
             target.append(next)
             replicaCounts[next, default: 0] += 1
@@ -155,10 +158,10 @@ package struct ReassignmentPlan: Sendable {
         add(key, partition: partition, target: leaderFirst(target, partition: partition))
     }
 
-    /// Returns `target` with the preferred leader first. The former one stays if `target` has it. Otherwise it is the
-    /// broker with the fewest leaders, if possible one that has the records already.
+    /// Returns `target` with the preferred leader first. The order is unchanged if `target` includes the previous
+    /// preferred leader. Otherwise, picks the broker with the fewest leaders, preferring in-sync replicas.
     private func leaderFirst(_ target: [NodeId], partition: PartitionInfo) -> [NodeId] {
-        guard let former = partition.replicas.first, !target.contains(former) else { return target }
+        guard let previous = partition.replicas.first, !target.contains(previous) else { return target }
         let eligible = target.filter { partition.inSync.contains($0) && isAlive($0) }
         guard let leader = leastLoaded(eligible.isEmpty ? target : eligible, counts: leaderCounts) else {
             return target
@@ -169,12 +172,12 @@ package struct ReassignmentPlan: Sendable {
     private mutating func add(_ key: TopicPartition, partition: PartitionInfo, target: [NodeId]) {
         guard target != partition.replicas else {
             if let move = ongoing[key] {
-                let former = move.replicas.filter { !move.adding.contains($0) }
-                pending.append(PlannedReassignment(partition: key, from: former, to: target))
+                let previous = move.replicas.filter { !move.adding.contains($0) }
+                pending.append(PlannedReassignment(partition: key, from: previous, to: target))
             }
             return
         }
-        if let former = partition.replicas.first { leaderCounts[former, default: 1] -= 1 }
+        if let previous = partition.replicas.first { leaderCounts[previous, default: 1] -= 1 }
         if let leader = target.first { leaderCounts[leader, default: 0] += 1 }
         moves.append(PlannedReassignment(partition: key, from: partition.replicas, to: target))
     }

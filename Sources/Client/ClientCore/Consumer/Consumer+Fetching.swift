@@ -1,5 +1,5 @@
-// Fetch requests of a consumer and their responses. The consumer uses no fetch sessions: they save little for a client
-// that reads few partitions (KIP-227).
+// Sends the consumer's fetch requests and handles the responses. Fetch sessions (KIP-227) are not used, because they
+// save little for a client that reads few partitions.
 
 import Basics
 import Bytes
@@ -35,7 +35,7 @@ extension Consumer {
                 retryLater(partition)
                 continue
             }
-            guard !fetching.contains(node) else { continue }
+            guard !nodesInFlight.contains(node) else { continue }
             if let index = byNode.firstIndex(where: { $0.node == node }) {
                 byNode[index].partitions.append(partition)
             } else {
@@ -82,7 +82,7 @@ extension Consumer {
             for partition in partitions { retryLater(partition) }
             return refreshLeaders(Array(Set(partitions.map(\.topic))).sorted())
         }
-        fetching.insert(node)
+        nodesInFlight.insert(node)
         var requested: [TopicPartition: Offset] = [:]
         for partition in partitions {
             assigned[partition]?.isInFlight = true
@@ -90,7 +90,7 @@ extension Consumer {
         }
         let request = request(for: partitions)
         channel.send(request, timeout: settings.fetchWait + client.settings.requestTimeout) { [self] result in
-            fetching.remove(node)
+            nodesInFlight.remove(node)
             for partition in partitions { assigned[partition]?.isInFlight = false }
             guard !isClosed else { return }
             switch result {
@@ -120,7 +120,7 @@ extension Consumer {
                     $0.partitions = topic.items.map { number, state in
                         FetchRequest.FetchPartition {
                             $0.partition = number
-                            // With the epoch, a former or future leader rejects the request (KIP-320).
+                            // The broker rejects the request if its own leader epoch is older or newer (KIP-320).
                             $0.currentLeaderEpoch = known?[number]?.leaderEpoch.rawValue ?? -1
                             $0.fetchOffset = state.position.rawValue
                             $0.partitionMaxBytes = Int32(clamping: settings.maxPartitionBytes)
@@ -149,19 +149,19 @@ extension Consumer {
                         key, code: partition.errorCode,
                         hint: LeaderHint(partition.currentLeader, endpoints: response.nodeEndpoints))
                 } else {
-                    accept(partition, key: key, before: state)
+                    handlePartitionData(partition, key: key, before: state)
                 }
             }
         }
-        // The first partition of a request gets a batch of any size; the others share the remaining bytes (KIP-74). So
-        // the partitions that got records go to the end.
-        let isServed = { [assigned] (key: TopicPartition) in
+        // Only the first partition in a request may return a batch of any size; the others share the remaining bytes
+        // (KIP-74). To avoid starvation, move the partitions that returned records to the end.
+        let receivedRecords = { [assigned] (key: TopicPartition) in
             requested[key].map { assigned[key]?.position != $0 } ?? false
         }
-        fetchOrder = fetchOrder.filter { !isServed($0) } + fetchOrder.filter(isServed)
+        fetchOrder = fetchOrder.filter { !receivedRecords($0) } + fetchOrder.filter(receivedRecords)
     }
 
-    private func accept(_ item: FetchResponse.PartitionData, key: TopicPartition, before: PartitionState) {
+    private func handlePartitionData(_ item: FetchResponse.PartitionData, key: TopicPartition, before: PartitionState) {
         var state = before
         state.failures = 0
         if item.preferredReadReplica >= 0 { state.preferredReplica = NodeId(item.preferredReadReplica) }
@@ -181,14 +181,14 @@ extension Consumer {
         } else {
             assigned[key] = state
         }
-        guard var now = assigned[key], !now.hasReportedEnd, now.position >= Offset(end) else { return }
-        now.hasReportedEnd = true
-        assigned[key] = now
-        emit(.end(key, now.position))
+        guard var current = assigned[key], !current.hasReportedEnd, current.position >= Offset(end) else { return }
+        current.hasReportedEnd = true
+        assigned[key] = current
+        emit(.end(key, current.position))
     }
 
     private func handleError(_ key: TopicPartition, code: ErrorCode, hint: LeaderHint?) {
-        if code == .offsetOutOfRange { return outOfRange(key) }
+        if code == .offsetOutOfRange { return handleOffsetOutOfRange(key) }
         // Retrying cannot fix a batch that is corrupt on the leader. Kafka's Java consumer also fails here.
         let mayRetry = code.isRetriable && (code != .corruptMessage || assigned[key]?.preferredReplica != nil)
         guard mayRetry || code == .unknownTopicId || code == .fencedLeaderEpoch else {
@@ -204,8 +204,8 @@ extension Consumer {
 
     /// Applies the out-of-range policy, but only after confirming the log's bounds with the current leader. A leader
     /// that does not know the high watermark yet may return this error for a valid offset.
-    private func outOfRange(_ key: TopicPartition) {
-        guard let wanted = assigned[key]?.position else { return }
+    private func handleOffsetOutOfRange(_ key: TopicPartition) {
+        guard let requested = assigned[key]?.position else { return }
         assigned[key]?.isInFlight = true
         let specs: [OffsetSpec] = [.start, .end]
         let admin = Admin(client, timeout: .seconds(30))
@@ -215,7 +215,7 @@ extension Consumer {
             state.isInFlight = false
             assigned[key] = state
             // A seek has changed the position since the request.
-            guard state.position == wanted else { return scheduleFetches() }
+            guard state.position == requested else { return scheduleFetches() }
             guard case .success(let found) = result, found.count == 2, found[0].error == nil, found[1].error == nil
             else {
                 retryLater(key)
@@ -223,7 +223,7 @@ extension Consumer {
             }
             let start = found[0].offset
             let end = found[1].offset
-            guard wanted < start || wanted > end else {
+            guard requested < start || requested > end else {
                 retryLater(key)
                 return scheduleFetches()
             }
@@ -231,13 +231,13 @@ extension Consumer {
             switch settings.outOfRange {
             case .earliest: target = start
             case .latest: target = end
-            case .nearest: target = wanted < start ? start : end
+            case .nearest: target = requested < start ? start : end
             case .fail:
                 return fail(
-                    key, error: .refused(.offsetOutOfRange, subject: "\(key) at offset \(wanted)", message: nil))
+                    key, error: .refused(.offsetOutOfRange, subject: "\(key) at offset \(requested)", message: nil))
             }
             assigned[key]?.position = target
-            emit(.reset(key, from: wanted, to: target))
+            emit(.reset(key, from: requested, to: target))
             scheduleFetches()
         }
     }

@@ -13,7 +13,7 @@ import KafkaConnection
 
 /// A consumer without a group.
 package final class Consumer {
-    /// An event for the owner of the consumer, inside the client's event loop.
+    /// An event passed to `onEvent` on the client's event loop.
     package enum Event: Sendable {
         /// Batches with at least one new offset. The owner must `release` them after use.
         case records(FetchedRecords)
@@ -35,17 +35,17 @@ package final class Consumer {
         var hasReportedEnd = false
         var retryAt = Instant(nanoseconds: .min)
         var failures = 0
-        /// The replica that the broker recommends for reading (KIP-392).
+        /// The preferred read replica (KIP-392).
         var preferredReplica: NodeId?
     }
 
     package let client: ClusterClient
     package let settings: ConsumerSettings
     package var onEvent: ((Event) -> Void)?
-    /// The order of partitions in requests. Those that got records last are at the end.
+    /// The partition order in fetch requests. Partitions that most recently returned records come last.
     var fetchOrder: [TopicPartition] = []
     var assigned: [TopicPartition: PartitionState] = [:]
-    var fetching: Set<NodeId> = []
+    var nodesInFlight: Set<NodeId> = []
     var bufferedBytes = 0
     var isScheduled = false
     var isClosed = false
@@ -61,8 +61,7 @@ package final class Consumer {
 
     // MARK: Assignment
 
-    /// Begins to read `partition` at `offset`. Reading stops at `stop`, which is the first offset that the owner does
-    /// not need.
+    /// Starts consuming `partition` at `offset`. Fetching stops at `stop` (exclusive).
     package func assign(_ partition: TopicPartition, from offset: Offset, stop: Offset? = nil) {
         loop.assertInside()
         if assigned[partition] == nil { fetchOrder.append(partition) }
@@ -76,7 +75,6 @@ package final class Consumer {
         fetchOrder.removeAll { $0 == partition }
     }
 
-    /// Continues at another offset.
     package func seek(_ partition: TopicPartition, to offset: Offset) {
         assigned[partition]?.position = offset
         assigned[partition]?.hasReportedEnd = false
@@ -86,19 +84,18 @@ package final class Consumer {
     /// The offset of the next record of the partition, or nil if it is not assigned.
     package func position(_ partition: TopicPartition) -> Offset? { assigned[partition]?.position }
 
-    /// Pauses or resumes the reading of a partition.
     package func setPaused(_ partition: TopicPartition, isPaused: Bool) {
         assigned[partition]?.isPaused = isPaused
         if !isPaused { scheduleFetches() }
     }
 
-    /// Releases the memory of batches.
+    /// Returns the batches' bytes to the buffer budget, which may resume fetching.
     package func release(_ records: FetchedRecords) {
         bufferedBytes -= records.batches.count
         scheduleFetches()
     }
 
-    /// Stops all reading. No event follows.
+    /// Stops fetching. No further events are emitted.
     package func close() {
         isClosed = true
         onEvent = nil

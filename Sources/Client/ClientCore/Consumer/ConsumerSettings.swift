@@ -2,9 +2,8 @@
 
 import Basics
 
-/// Sizes, timeouts and policies of a consumer.
 package struct ConsumerSettings: Sendable {
-    /// What the consumer does when the log does not have the next offset.
+    /// The offset reset policy for an out-of-range position.
     package enum OutOfRange: Sendable {
         /// The partition fails.
         case fail
@@ -23,7 +22,7 @@ package struct ConsumerSettings: Sendable {
     package var fetchWait = Duration.milliseconds(500)
     /// Fetching pauses while unreleased batches occupy this many bytes.
     package var bufferBytes = 64 << 20
-    /// If true, the consumer leaves out records of aborted and open transactions.
+    /// Whether to use `read_committed` isolation, which excludes records of aborted and open transactions.
     package var readsCommitted = false
     package var outOfRange = OutOfRange.fail
     package var rack = ""

@@ -1,15 +1,15 @@
-// The batches of one partition in a fetch response, and the iteration over their records.
+// One partition's batches from a fetch response, and an iterator over their records.
 //
-// Batches stay compressed until the iteration, which may run on any one thread: the event loop must not spend time on
-// decompression. The iteration leaves out control batches, records below the requested offset (the broker sends whole
-// batches, KIP-74), and, with `readsCommitted`, records of aborted transactions (KIP-98).
+// Batches stay compressed until they are iterated, which any single thread may do, so the event loop spends no time on
+// decompression. The iterator skips control batches, records below the requested offset (the broker sends whole
+// batches, KIP-74) and, with `readsCommitted`, records of aborted transactions (KIP-98).
 
 package import Basics
 package import Bytes
 package import KafkaProtocol
 package import Records
 
-/// Batches of one partition from a requested offset on.
+/// One partition's batches, starting at the requested offset.
 package struct FetchedRecords: Sendable {
     package var partition: TopicPartition
     /// The iteration skips records below this offset.
@@ -22,14 +22,14 @@ package struct FetchedRecords: Sendable {
     package var logStartOffset: Offset
     /// Complete batches in order.
     package var batches: ByteSlice
-    /// The producers of aborted transactions with the first offset of each. Empty if the consumer reads all records.
+    /// The producer ID and first offset of each aborted transaction. Empty with `read_uncommitted`.
     package var aborted: [AbortedRange]
     /// The timestamp of the first record at or after `from`. Set only by searches, which omit batches without a match.
-    package var firstTime: Timestamp?
-    /// The progress of the reader, for the commits of a group member.
+    package var firstTimestamp: Timestamp?
+    /// Tracks how far the application has read, for a group member's offset commits.
     package var progress: ReadingProgress?
 
-    /// The number of records, by the headers of the batches.
+    /// The record count according to the batch headers, excluding control batches.
     package var recordCount: Int {
         var count = 0
         var sequence = RecordBatchSequence(batches)
@@ -44,7 +44,7 @@ package struct FetchedRecords: Sendable {
 }
 
 extension FetchedRecords {
-    /// Takes the complete batches of a response. Throws if a batch header is invalid.
+    /// Keeps the complete batches and drops a truncated final batch. Throws if a batch header is invalid.
     package init(
         _ partition: TopicPartition, from offset: Offset, item: FetchResponse.PartitionData
     ) throws(ClientError) {
@@ -80,8 +80,8 @@ package struct FetchedRecordsError: Error, Hashable, Sendable, CustomStringConve
 
 /// Iterates over fetched records.
 package struct FetchedRecordIterator {
-    /// Limit of the decompressed size of a batch.
-    package static let expansionLimit = 1 << 30
+    /// The maximum decompressed size of a batch.
+    package static let maxDecompressedBytes = 1 << 30
 
     private let fetched: FetchedRecords
     private var batches: RecordBatchSequence
@@ -122,11 +122,11 @@ package struct FetchedRecordIterator {
                 throw failure("a record batch has the unknown format \(header.magic)")
             }
             guard batch.hasValidChecksum else { throw failure("the checksum of a record batch is wrong") }
-            recordTransactions(batch)
+            trackAbortedTransactions(batch)
             if header.isControl || header.lastOffset < fetched.from { continue }
             if header.isTransactional, abortedProducers.contains(header.producerId) { continue }
             do throws(RecordError) {
-                reader = try RecordReader(batch, maxDecompressedBytes: FetchedRecordIterator.expansionLimit)
+                reader = try RecordReader(batch, maxDecompressedBytes: FetchedRecordIterator.maxDecompressedBytes)
             } catch {
                 throw failure("\(error)")
             }
@@ -137,7 +137,7 @@ package struct FetchedRecordIterator {
     }
 
     /// Tracks aborted transactions. Each begins at the offset in the response and ends with its control batch.
-    private mutating func recordTransactions(_ batch: RecordBatch) {
+    private mutating func trackAbortedTransactions(_ batch: RecordBatch) {
         while let first = pendingAborts.first, first.firstOffset <= batch.header.lastOffset {
             abortedProducers.insert(first.producerId)
             pendingAborts.removeFirst()

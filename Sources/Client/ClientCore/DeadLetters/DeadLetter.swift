@@ -16,7 +16,7 @@ package struct DeadLetter: Sendable {
     package let partition: TopicPartition
     /// The source topic, or nil if no header names it.
     package private(set) var topic: String?
-    /// Where the original record is or was.
+    /// The original record's location. The record may since have been deleted.
     package private(set) var source: (partition: TopicPartition, offset: Offset)?
     package private(set) var group: String?
     package private(set) var deliveryCount: String?
@@ -35,13 +35,16 @@ package struct DeadLetter: Sendable {
             }
             found[String(header.key.dropFirst(prefix.count))] = header.value
         }
-        let causes = found
-        func text(_ names: String...) -> String? { names.compactMap { causes[$0]?.validString }.first { !$0.isEmpty } }
+        let errorHeaders = found
+        func text(_ names: String...) -> String? {
+            names.compactMap { errorHeaders[$0]?.validString }.first { !$0.isEmpty }
+        }
         topic = text("topic", "original-topic")
         if let topic,
             let partition = text("partition").flatMap({ Int32($0) })
-                ?? causes["original-partition"].flatMap(DeadLetter.number),
-            let offset = text("offset").flatMap({ Int64($0) }) ?? causes["original-offset"].flatMap(DeadLetter.number)
+                ?? errorHeaders["original-partition"].flatMap(DeadLetter.number),
+            let offset = text("offset").flatMap({ Int64($0) })
+                ?? errorHeaders["original-offset"].flatMap(DeadLetter.number)
         {
             source = (TopicPartition(topic, partition), Offset(offset))
         }
@@ -61,7 +64,7 @@ package struct DeadLetter: Sendable {
 
     package var name: String { "\(partition) offset \(record.offset)" }
 
-    /// Why the record is a dead letter, in plain words. Nil if its headers do not say it.
+    /// A human-readable reason why the record was dead-lettered. Nil if the headers give none.
     package var explanation: String? {
         let group = group ?? "the group"
         switch reason {

@@ -15,10 +15,12 @@ package struct DeadLetterTopic: Sendable {
         package var individuallyRedriven: Set<Offset> = []
 
         /// The offset range that contains the pending dead letters.
-        package var pending: ReadingRange { ReadingRange(partition: partition, from: max(start, redriven), to: end) }
+        package var pending: PartitionOffsetRange {
+            PartitionOffsetRange(partition: partition, from: max(start, redriven), to: end)
+        }
 
         /// The offset range of the first `maxCount` pending dead letters.
-        package func pending(atMost maxCount: Int) -> ReadingRange {
+        package func pending(atMost maxCount: Int) -> PartitionOffsetRange {
             var range = pending
             guard Int64(maxCount) < range.to - range.from else { return range }
             var end = range.from + Int64(maxCount)

@@ -20,7 +20,7 @@ package struct RedriveRun {
         case tooManyMarks(DeadLetter)
     }
 
-    /// The topic for all records. If nil, each record returns to its own topic.
+    /// The destination topic for all records. If nil, each record returns to its source topic.
     package var target: String?
     /// Whether to skip dead letters without content whose original record is gone. Otherwise the run fails at the first
     /// one.
@@ -28,8 +28,8 @@ package struct RedriveRun {
     /// The maximum number of dead letters per partition.
     package var maxCount = Int.max
 
-    /// The number of records for each topic.
-    package private(set) var moved: [String: Int] = [:]
+    /// The number of records redriven to each topic.
+    package private(set) var redrivenCounts: [String: Int] = [:]
     package private(set) var skipped = 0
     private var topic: DeadLetterTopic
     private let client: any BlockingClient
@@ -42,55 +42,55 @@ package struct RedriveRun {
         originals = OriginalReader(client)
     }
 
-    /// Counts the records for each topic and, if `isExecuted` is true, writes them. Returns false if `shouldStop` has
-    /// ended the run before the last dead letter.
-    package mutating func run(isExecuted: Bool, shouldStop: () -> Bool = { false }) throws -> Bool {
-        let writer = isExecuted ? try RedriveWriter(client, topic: topic) : nil
+    /// Redrives the pending dead letters, or only counts them if `execute` is false. Returns false if `shouldStop`
+    /// interrupted the run.
+    package mutating func run(execute: Bool, shouldStop: () -> Bool = { false }) throws -> Bool {
+        let writer = execute ? try RedriveWriter(client, topic: topic) : nil
         defer { writer?.close() }
         // Creating the writer fenced earlier runs and ended their transactions, so the progress cannot change again
         // without this run failing.
-        if isExecuted { topic = try DeadLetterTopic(topic.name, client: client) }
+        if execute { topic = try DeadLetterTopic(topic.name, client: client) }
         let ranges = topic.partitions.map { $0.pending(atMost: maxCount) }.filter { $0.from < $0.to }
         guard !ranges.isEmpty else { return true }
         var reader = RangeReader(client, ranges: ranges)
         while let next = try reader.next() {
             guard let index = topic.partitions.firstIndex(where: { $0.partition == next.partition }) else { continue }
-            let waiting = next.records.filter { !topic.partitions[index].isRedriven($0.offset) }
+            let pending = next.records.filter { !topic.partitions[index].isRedriven($0.offset) }
             var records: [RedrivenRecord] = []
             var count = 0
             // Reading an original from its source topic may take another request, so check for a stop between records.
-            while count < waiting.count, count == 0 || !shouldStop() {
-                if let record = try original(of: DeadLetter(waiting[count], in: next.partition)) {
+            while count < pending.count, count == 0 || !shouldStop() {
+                if let record = try original(of: DeadLetter(pending[count], in: next.partition)) {
                     records.append(record)
                 }
                 count += 1
             }
-            topic.partitions[index].markAll(below: count < waiting.count ? waiting[count].offset : next.next)
+            topic.partitions[index].markAll(below: count < pending.count ? pending[count].offset : next.next)
             _ = try writer?.write(records, progress: topic.partitions[index])
-            for record in records { moved[record.topic, default: 0] += 1 }
-            if count < waiting.count || shouldStop() { return false }
+            for record in records { redrivenCounts[record.topic, default: 0] += 1 }
+            if count < pending.count || shouldStop() { return false }
         }
         return true
     }
 
-    /// Counts one dead letter and, if `isExecuted` is true, redrives it. Returns false if it was already redriven.
-    package mutating func redrive(_ deadLetter: DeadLetter, isExecuted: Bool) throws -> Bool {
-        guard !isExecuted else { return try redrive(deadLetter, isRepeated: false) != nil }
+    /// Counts one dead letter and, if `execute` is true, redrives it. Returns false if it was already redriven.
+    package mutating func redrive(_ deadLetter: DeadLetter, execute: Bool) throws -> Bool {
+        guard !execute else { return try redrive(deadLetter, force: false) != nil }
         let isRedriven =
             topic.partitions.first { $0.partition == deadLetter.partition }?.isRedriven(deadLetter.record.offset)
             ?? false
         guard !isRedriven, let record = try original(of: deadLetter) else { return false }
-        moved[record.topic, default: 0] += 1
+        redrivenCounts[record.topic, default: 0] += 1
         return true
     }
 
-    /// Redrives one dead letter. Returns nil if it was already redriven, unless `isRepeated` is set.
-    package mutating func redrive(_ deadLetter: DeadLetter, isRepeated: Bool) throws -> Delivery? {
+    /// Redrives one dead letter. Returns nil if it was already redriven, unless `force` is set.
+    package mutating func redrive(_ deadLetter: DeadLetter, force: Bool) throws -> Delivery? {
         let writer = try RedriveWriter(client, topic: topic)
         defer { writer.close() }
         topic = try DeadLetterTopic(topic.name, client: client)
         guard let index = topic.partitions.firstIndex(where: { $0.partition == deadLetter.partition }),
-            isRepeated || !topic.partitions[index].isRedriven(deadLetter.record.offset),
+            force || !topic.partitions[index].isRedriven(deadLetter.record.offset),
             let record = try original(of: deadLetter)
         else { return nil }
         topic.partitions[index].mark(deadLetter.record.offset)
@@ -98,7 +98,7 @@ package struct RedriveRun {
             throw Problem.tooManyMarks(deadLetter)
         }
         let delivery = try writer.write([record], progress: topic.partitions[index])
-        moved[record.topic, default: 0] += 1
+        redrivenCounts[record.topic, default: 0] += 1
         return delivery
     }
 
@@ -154,7 +154,7 @@ private struct RedriveWriter {
         let producer = client.call { client, done in done(Confined(Producer(client, settings: chosen), to: client.loop))
         }
         self.producer = producer
-        let result = client.result { producer.value.beginTransactions(deadline: $0.deadline, completion: $1) }
+        let result = client.result { producer.value.initTransactions(deadline: $0.deadline, completion: $1) }
         guard case .failure(let error) = result else { return }
         close()
         throw error

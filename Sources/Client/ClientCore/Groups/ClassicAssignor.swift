@@ -1,10 +1,9 @@
-// The assignors of classic groups, by which the leader of a group assigns partitions to members. They have the names
-// and results of Kafka's assignors, since members may use different clients. Pure functions; members have Kafka's order
-// (static ones sorted by instance id).
+// Client-side partition assignors, run by the leader of a classic group. Their names and results match Kafka's
+// assignors, because a group may mix client libraries. All are pure functions and order members as Kafka does, with
+// static members sorted by instance ID.
 
 package import Basics
 
-/// An assignor of classic groups.
 package enum ClassicAssignor: String, Hashable, Sendable, CaseIterable {
     /// Assigns each member a contiguous range of each topic's partitions.
     case range
@@ -17,7 +16,7 @@ package enum ClassicAssignor: String, Hashable, Sendable, CaseIterable {
     /// Whether members keep their partitions while they rejoin.
     var isCooperative: Bool { self == .cooperativeSticky }
 
-    /// A member according to its subscription.
+    /// A group member, as described by its subscription.
     package struct Member: Hashable, Sendable {
         package var id: String
         package var instanceId: String?
@@ -37,32 +36,33 @@ package enum ClassicAssignor: String, Hashable, Sendable, CaseIterable {
             self.generation = generation
         }
 
-        fileprivate var rank: (Int, String) { instanceId.map { (0, $0) } ?? (1, id) }
+        fileprivate var sortKey: (Int, String) { instanceId.map { (0, $0) } ?? (1, id) }
     }
 
-    /// Assigns the partitions of all subscribed topics. `counts` are the partition counts of the existing topics.
-    package func assign(_ members: [Member], counts: [String: Int]) -> [String: [TopicPartition]] {
-        let ordered = members.sorted { $0.rank < $1.rank }
+    /// Assigns the partitions of all subscribed topics. `partitionCounts` are the partition counts of the existing
+    /// topics.
+    package func assign(_ members: [Member], partitionCounts: [String: Int]) -> [String: [TopicPartition]] {
+        let ordered = members.sorted { $0.sortKey < $1.sortKey }
         var result = Dictionary(ordered.map { ($0.id, [TopicPartition]()) }) { first, _ in first }
         switch self {
-        case .range: Self.range(ordered, counts: counts, result: &result)
-        case .roundRobin: Self.roundRobin(ordered, counts: counts, result: &result)
-        case .cooperativeSticky: Self.cooperative(ordered, counts: counts, result: &result)
+        case .range: Self.range(ordered, partitionCounts: partitionCounts, result: &result)
+        case .roundRobin: Self.roundRobin(ordered, partitionCounts: partitionCounts, result: &result)
+        case .cooperativeSticky: Self.cooperative(ordered, partitionCounts: partitionCounts, result: &result)
         }
         return result
     }
 
     private static func range(
-        _ members: [Member], counts: [String: Int], result: inout [String: [TopicPartition]]
+        _ members: [Member], partitionCounts: [String: Int], result: inout [String: [TopicPartition]]
     ) {
         for topic in Set(members.flatMap(\.topics)).sorted() {
             let subscribers = members.filter { $0.topics.contains(topic) }
-            let count = counts[topic] ?? 0
-            let (each, more) = count.quotientAndRemainder(dividingBy: subscribers.count)
+            let count = partitionCounts[topic] ?? 0
+            let (each, extra) = count.quotientAndRemainder(dividingBy: subscribers.count)
             var next = 0
-            for (index, reader) in subscribers.enumerated() {
-                let size = each + (index < more ? 1 : 0)
-                result[reader.id, default: []] += (next..<next + size).map {
+            for (index, subscriber) in subscribers.enumerated() {
+                let size = each + (index < extra ? 1 : 0)
+                result[subscriber.id, default: []] += (next..<next + size).map {
                     TopicPartition(topic, Int32(clamping: $0))
                 }
                 next += size
@@ -71,29 +71,30 @@ package enum ClassicAssignor: String, Hashable, Sendable, CaseIterable {
     }
 
     private static func roundRobin(
-        _ members: [Member], counts: [String: Int], result: inout [String: [TopicPartition]]
+        _ members: [Member], partitionCounts: [String: Int], result: inout [String: [TopicPartition]]
     ) {
         guard !members.isEmpty else { return }
         let topics = members.map { Set($0.topics) }
         var cursor = 0
-        for partition in allPartitions(members, counts: counts) {
+        for partition in allPartitions(members, partitionCounts: partitionCounts) {
             while !topics[cursor % members.count].contains(partition.topic) { cursor += 1 }
             result[members[cursor % members.count].id, default: []].append(partition)
             cursor += 1
         }
     }
 
-    private static func allPartitions(_ members: [Member], counts: [String: Int]) -> [TopicPartition] {
+    private static func allPartitions(_ members: [Member], partitionCounts: [String: Int]) -> [TopicPartition] {
         Set(members.flatMap(\.topics)).sorted().flatMap { topic in
-            (0..<(counts[topic] ?? 0)).map { TopicPartition(topic, Int32(clamping: $0)) }
+            (0..<(partitionCounts[topic] ?? 0)).map { TopicPartition(topic, Int32(clamping: $0)) }
         }
     }
 
     private static func cooperative(
-        _ members: [Member], counts: [String: Int], result: inout [String: [TopicPartition]]
+        _ members: [Member], partitionCounts: [String: Int], result: inout [String: [TopicPartition]]
     ) {
-        let owners = owners(members, counts: counts)
-        let target = balanced(members, partitions: allPartitions(members, counts: counts), owners: owners)
+        let owners = owners(members, partitionCounts: partitionCounts)
+        let target = balanced(
+            members, partitions: allPartitions(members, partitionCounts: partitionCounts), owners: owners)
         for (partition, member) in target.sorted(by: { $0.key < $1.key }) {
             // Another member must revoke the partition first. The next rebalance assigns it.
             if let owner = owners[partition], owner != member { continue }
@@ -101,15 +102,15 @@ package enum ClassicAssignor: String, Hashable, Sendable, CaseIterable {
         }
     }
 
-    /// Returns the owners that still subscribe to the topics. If two members claim a partition, the one with the later
-    /// generation owns it, and neither if the generations are equal.
-    private static func owners(_ members: [Member], counts: [String: Int]) -> [TopicPartition: String] {
+    /// Returns each partition's current owner, ignoring owners that no longer subscribe to the topic. If two members
+    /// claim a partition, the later generation wins; with equal generations, the partition has no owner.
+    private static func owners(_ members: [Member], partitionCounts: [String: Int]) -> [TopicPartition: String] {
         var owners: [TopicPartition: (member: String, generation: Int32)] = [:]
         var disputed: Set<TopicPartition> = []
         for member in members {
             let topics = Set(member.topics)
             for partition in member.owned
-            where topics.contains(partition.topic) && Int(partition.partition) < counts[partition.topic] ?? 0 {
+            where topics.contains(partition.topic) && Int(partition.partition) < partitionCounts[partition.topic] ?? 0 {
                 if let other = owners[partition] {
                     if other.generation == member.generation { disputed.insert(partition) }
                     guard member.generation > other.generation else { continue }
@@ -122,8 +123,8 @@ package enum ClassicAssignor: String, Hashable, Sendable, CaseIterable {
         return owners.mapValues(\.member)
     }
 
-    /// Assigns each partition to a subscriber of its topic with few moves. If the subscriptions are equal, the loads
-    /// differ by one at most.
+    /// Assigns each partition to a subscriber of its topic with few moves. With identical subscriptions, members'
+    /// partition counts differ by at most one.
     private static func balanced(
         _ members: [Member], partitions: [TopicPartition], owners: [TopicPartition: String]
     ) -> [TopicPartition: String] {
@@ -144,8 +145,7 @@ package enum ClassicAssignor: String, Hashable, Sendable, CaseIterable {
             target[partition] = least
             loads[least] += 1
         }
-        // Partitions move from the member with the highest load to the one with the lowest while that improves the
-        // balance.
+        // Move partitions to the least loaded subscriber for as long as that improves the balance.
         var hasMoved = true
         while hasMoved {
             hasMoved = false

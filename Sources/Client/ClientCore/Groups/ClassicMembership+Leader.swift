@@ -1,5 +1,5 @@
-// The leader of a classic group computes the assignment from the subscriptions of all members. It starts a rebalance
-// when a topic has got more partitions.
+// The classic group leader's work: computing the assignment from all members' subscriptions, and triggering a rebalance
+// when a topic gains partitions.
 
 import Basics
 import Bytes
@@ -36,8 +36,8 @@ extension ClassicMembership {
         }
     }
 
-    /// Starts a rebalance if a topic has got more partitions since the leader computed the assignment: they have no
-    /// owner. A broker with old metadata may report fewer partitions, which changes nothing.
+    /// Triggers a rebalance if a topic has gained partitions since the assignment was computed, because the new
+    /// partitions have no owner. A lower count is ignored, since it can come from a broker with stale metadata.
     func checkPartitionCounts(mayRefresh: Bool = true) {
         guard case .stable(let leadership?) = state else { return }
         let counts = leadership.partitionCounts
@@ -56,7 +56,7 @@ extension ClassicMembership {
     private static func assign(
         _ members: [ClassicAssignor.Member], assignor: ClassicAssignor, counts: [String: Int]
     ) -> (Assignments, Leadership) {
-        let assigned = assignor.assign(members, counts: counts)
+        let assigned = assignor.assign(members, partitionCounts: counts)
         let count = assigned.values.reduce(0) { $0 + $1.count }
         let assignments = members.map { member in
             SyncGroupRequest.SyncGroupRequestAssignment {

@@ -21,13 +21,14 @@ final class ClassicMembership: Membership {
     private var heartbeat: TimerToken?
     private(set) var state = State.joining
     private var lastResponse: Instant
-    /// Counts the JoinGroup requests: responses to earlier requests are ignored.
+    /// Incremented for each JoinGroup request, so that responses to earlier requests can be ignored.
     private(set) var attempt = 0
 
     enum State {
         /// The member has no assignment yet. It sends no heartbeats.
         case joining
-        /// The member has the assignment of a generation and sends heartbeats. The leader has a `Leadership`.
+        /// The member has this generation's assignment and sends heartbeats. The payload is set only on the group
+        /// leader.
         case stable(Leadership?)
         /// The member sends heartbeats while its owner revokes partitions; then it rejoins.
         case revoking
@@ -35,7 +36,7 @@ final class ClassicMembership: Membership {
         case left
     }
 
-    /// What the leader must watch after it has computed an assignment.
+    /// The state that the group leader monitors after computing an assignment.
     struct Leadership {
         /// The number of partitions of each topic in the assignment.
         var partitionCounts: [String: Int] = [:]
@@ -129,22 +130,22 @@ final class ClassicMembership: Membership {
             switch result {
             case .success(let (assignments, leadership)):
                 guard response.skipAssignment else { return sync(assignments, leadership: leadership) }
-                // A static leader that came back gets the previous assignment, which may have left partitions
+                // A returning static leader inherits the previous assignment, which may have left partitions
                 // unassigned.
                 let hasUnassigned = self.assignor?.isCooperative ?? false
                 sync(
                     [],
                     leadership: Leadership(partitionCounts: leadership.partitionCounts, hasUnassigned: hasUnassigned))
-            // Without metadata of the topics there is no assignment. The leader of the next generation requests it
-            // again.
+            // An assignment requires topic metadata. Rejoin, so that the next generation's leader retries the lookup.
             case .failure(.timedOut): join(reason: "the topics are not known")
             case .failure(let error): fail(error)
             }
         }
     }
 
-    /// An unassigned partition gets an owner when its previous owner rejoins. A static member that restarts meanwhile
-    /// does not rejoin for that, so the leader starts a rebalance when the rebalance timeout has passed.
+    /// Triggers a rebalance if none has occurred within the rebalance timeout. Unassigned partitions normally get an
+    /// owner when their previous owner rejoins, but a static member that restarts in the meantime never triggers that
+    /// rebalance.
     private func watchUnassigned() {
         let attempt = attempt
         _ = loop.schedule(at: loop.now + settings.rebalanceTimeout) { [weak self] in
@@ -181,7 +182,8 @@ final class ClassicMembership: Membership {
         let partitions: [TopicPartition]
         do {
             partitions =
-                response.assignment.isEmpty ? [] : try ConsumerProtocolAssignment(prefixed: response.assignment).flat
+                response.assignment.isEmpty
+                ? [] : try ConsumerProtocolAssignment(prefixed: response.assignment).flattened
         } catch {
             return fail(.invalid("the assignment from the group's leader cannot be decoded: \(error)"))
         }
@@ -215,8 +217,8 @@ final class ClassicMembership: Membership {
             identity.memberId = memberId ?? ""
             sendJoin("joins")
         case .rebalanceInProgress:
-            // JoinGroup names the partitions that the member still has. It must not miss those being revoked: the
-            // leader would assign them to other members too early.
+            // Delay the rejoin until revocation completes. JoinGroup would omit the partitions being revoked, and the
+            // leader would reassign them too early.
             if isRevoking { scheduleHeartbeat() } else { join(reason: "a rebalance is in progress") }
         case .unknownMemberId, .illegalGeneration:
             if code == .unknownMemberId { identity.memberId = "" }
@@ -242,7 +244,7 @@ final class ClassicMembership: Membership {
         owner?.membershipFailed(error)
     }
 
-    func handleRejection(_ code: ErrorCode) {
+    func handleFencingError(_ code: ErrorCode) {
         guard sendsHeartbeats else { return }
         handleError(code, memberId: nil)
     }

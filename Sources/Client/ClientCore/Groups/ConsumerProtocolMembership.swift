@@ -1,8 +1,8 @@
-// A member of a group with the protocol `consumer` (KIP-848). One request, ConsumerGroupHeartbeat, joins, reports the
-// subscription and the partitions, brings the target assignment and leaves.
+// Group membership with the `consumer` protocol (KIP-848). A single request type, ConsumerGroupHeartbeat, is used to
+// join, report the subscription and owned partitions, receive the target assignment, and leave.
 //
-// The coordinator computes the assignment. The member first revokes the partitions that the target does not name and
-// reports that; the coordinator assigns a partition when its previous owner has revoked it.
+// The coordinator computes the assignment. The member first revokes the partitions that are not in the target and
+// acknowledges the revocation. The coordinator reassigns a partition only after its previous owner has revoked it.
 
 import Basics
 import Environment
@@ -15,7 +15,7 @@ final class ConsumerProtocolMembership: Membership {
     private static let temporaryLeaveEpoch: Int32 = -2
 
     private enum State {
-        /// The member joins the group or belongs to it.
+        /// The member is joining or has joined the group.
         case active(Session)
         /// The coordinator has removed the member. It joins again when its owner has dropped the partitions.
         case rejoining
@@ -47,7 +47,7 @@ final class ConsumerProtocolMembership: Membership {
         if case .active(let session) = state { send(.full, session: session) }
     }
 
-    /// Whether the member still is in `session`. Responses and timers of an earlier session are ignored.
+    /// Whether `session` is still active. Responses and timers from earlier sessions are ignored.
     private func isCurrent(_ session: Session) -> Bool {
         if case .active(let current) = state { current === session } else { false }
     }
@@ -63,7 +63,8 @@ final class ConsumerProtocolMembership: Membership {
         session.heartbeat = .scheduled(timer, content)
     }
 
-    /// Sends a heartbeat with at least `content`. If one is in flight, the next follows its response at once.
+    /// Sends a heartbeat with at least `content`. If one is already in flight, the new heartbeat is sent as soon as the
+    /// response arrives.
     private func send(_ content: HeartbeatContent, session: Session) {
         let due: HeartbeatContent
         switch session.heartbeat {
@@ -136,41 +137,44 @@ final class ConsumerProtocolMembership: Membership {
 
     // MARK: Assignment
 
-    /// Resolves the assignment's topic IDs to names. `known` is the number of names resolved earlier.
+    /// Resolves the assignment's topic IDs to names. `resolvedCount` is the number of names resolved earlier.
     private func resolve(
-        _ assignment: ConsumerGroupHeartbeatResponse.Assignment, known: Int? = nil, session: Session
+        _ assignment: ConsumerGroupHeartbeatResponse.Assignment, resolvedCount: Int? = nil, session: Session
     ) {
-        let isNamed = assignment.topicPartitions.allSatisfy { client.metadata[$0.topicId] != nil }
-        guard !isNamed else { return setTarget(assignment, known: known, session: session) }
+        let isResolved = assignment.topicPartitions.allSatisfy { client.metadata[$0.topicId] != nil }
+        guard !isResolved else { return setTarget(assignment, resolvedCount: resolvedCount, session: session) }
         let number = session.assignmentCount
         let topics = settings.topicPattern == nil ? settings.topics : nil
         client.refreshMetadata(topics: topics, deadline: loop.now + interval) { [weak self] _ in
             guard let self, isCurrent(session), number == session.assignmentCount else { return }
-            setTarget(assignment, known: known, session: session)
+            setTarget(assignment, resolvedCount: resolvedCount, session: session)
         }
     }
 
-    /// Makes the partitions of all topics with a known name the target. The coordinator sends an assignment once, so
-    /// the member requests metadata until it knows the other names.
-    private func setTarget(_ assignment: ConsumerGroupHeartbeatResponse.Assignment, known: Int?, session: Session) {
-        let named = assignment.topicPartitions.compactMap { topic in
+    /// Sets the target to the partitions whose topic names are known. The coordinator sends an assignment only once, so
+    /// the member keeps refreshing metadata until the remaining topic IDs resolve.
+    private func setTarget(
+        _ assignment: ConsumerGroupHeartbeatResponse.Assignment, resolvedCount: Int?, session: Session
+    ) {
+        let resolved = assignment.topicPartitions.compactMap { topic in
             client.metadata[topic.topicId].map { (name: $0.name, partitions: topic.partitions) }
         }
-        if let timer = session.nameTimer { loop.cancel(timer) }
-        session.nameTimer = nil
-        if named.count < assignment.topicPartitions.count {
+        if let timer = session.topicResolutionTimer { loop.cancel(timer) }
+        session.topicResolutionTimer = nil
+        if resolved.count < assignment.topicPartitions.count {
             let number = session.assignmentCount
-            session.nameTimer = loop.schedule(at: loop.now + min(interval, .seconds(1))) { [weak self] in
+            session.topicResolutionTimer = loop.schedule(at: loop.now + min(interval, .seconds(1))) { [weak self] in
                 guard let self, isCurrent(session), number == session.assignmentCount else { return }
-                resolve(assignment, known: named.count, session: session)
+                resolve(assignment, resolvedCount: resolved.count, session: session)
             }
         }
-        guard named.count != known else { return }
-        session.setTarget(named.flatMap { topic in topic.partitions.map { TopicPartition(topic.name, $0) } }.sorted())
+        guard resolved.count != resolvedCount else { return }
+        session.setTarget(
+            resolved.flatMap { topic in topic.partitions.map { TopicPartition(topic.name, $0) } }.sorted())
         reconcile(session)
     }
 
-    /// Revokes the partitions that the target does not name, and then assigns the new ones.
+    /// Revokes the partitions that are not in the target, then assigns the new ones.
     private func reconcile(_ session: Session) {
         guard case .pending(let target) = session.reconciliation, !session.reportsPartitions else { return }
         let kept = Set(target)
@@ -220,7 +224,7 @@ final class ConsumerProtocolMembership: Membership {
 
     private func end(_ session: Session, next: State) {
         if case .scheduled(let timer?, _) = session.heartbeat { loop.cancel(timer) }
-        if let timer = session.nameTimer { loop.cancel(timer) }
+        if let timer = session.topicResolutionTimer { loop.cancel(timer) }
         state = next
     }
 
@@ -230,7 +234,7 @@ final class ConsumerProtocolMembership: Membership {
         owner?.membershipFailed(error)
     }
 
-    func handleRejection(_ code: ErrorCode) {
+    func handleFencingError(_ code: ErrorCode) {
         if case .left = state { return }
         switch code {
         case .unknownMemberId: rejoinWithoutPartitions()

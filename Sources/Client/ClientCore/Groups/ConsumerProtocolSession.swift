@@ -1,11 +1,11 @@
-// The state of a member with the protocol `consumer` from its join until it leaves or the coordinator removes it.
+// The state of a `consumer` protocol member, from joining until it leaves or is fenced.
 
 import Basics
 import Environment
 import KafkaProtocol
 
 extension ConsumerProtocolMembership {
-    /// What a heartbeat reports; each case includes the ones before it.
+    /// The fields that a heartbeat carries. Each case includes the ones before it.
     enum HeartbeatContent: Comparable {
         /// Only the member and its epoch.
         case keepAlive
@@ -16,9 +16,9 @@ extension ConsumerProtocolMembership {
     }
 
     enum HeartbeatState {
-        /// The timer sends the next heartbeat; before the start there is no timer.
+        /// The timer will send the next heartbeat. The timer is nil before the first heartbeat.
         case scheduled(TimerToken?, HeartbeatContent)
-        /// A heartbeat has no response yet. If `next` is set, another heartbeat follows the response at once.
+        /// A heartbeat is in flight. If `next` is set, another is sent as soon as the response arrives.
         case inFlight(HeartbeatContent, next: HeartbeatContent?)
     }
 
@@ -28,22 +28,22 @@ extension ConsumerProtocolMembership {
         case complete
         /// The member has not begun to apply this target.
         case pending([TopicPartition])
-        /// The owner revokes partitions. Then the member applies the target, and after it `next`, which arrived
-        /// meanwhile.
+        /// The consumer is revoking partitions. Afterward, the member applies the target and then `next`, a newer
+        /// target that arrived during the revocation.
         case revoking([TopicPartition], next: [TopicPartition]?)
     }
 
     final class Session {
         var owned: [TopicPartition] = []
         var heartbeat = HeartbeatState.scheduled(nil, .full)
-        /// Counts the assignments in responses: topic names that are found for an earlier one are ignored.
+        /// The number of assignments received, used to ignore topic name lookups for superseded assignments.
         var assignmentCount = 0
-        /// Starts the next request for the names of assigned topics.
-        var nameTimer: TimerToken?
+        /// Retries resolving the assigned topic IDs to names.
+        var topicResolutionTimer: TimerToken?
         var reconciliation = Reconciliation.complete
 
-        /// Whether a heartbeat in flight reports the partitions. Until its response the member takes no new ones: the
-        /// coordinator would regard a partition that the heartbeat does not name as revoked.
+        /// Whether the in-flight heartbeat lists the owned partitions. The member accepts no new partitions until the
+        /// response arrives, because the coordinator would treat any unlisted partition as revoked.
         var reportsPartitions: Bool {
             if case .inFlight(let content, _) = heartbeat { content >= .ownedPartitions } else { false }
         }
@@ -59,7 +59,7 @@ extension ConsumerProtocolMembership {
 }
 
 extension ClusterMetadata {
-    /// The partitions by the ids of their topics. Partitions of unknown topics are left out.
+    /// Groups partitions by topic ID, omitting unknown topics.
     func heartbeatPartitions(_ partitions: [TopicPartition]) -> [ConsumerGroupHeartbeatRequest.TopicPartitions] {
         byTopic(partitions).compactMap { topic, numbers in
             guard let id = self[topic]?.id else { return nil }

@@ -1,24 +1,25 @@
-// Requests to the coordinator of one group, or of one transactional id. The client finds the coordinator with the first
-// request, and again when it has moved.
+// Sends requests to a group or transaction coordinator. Discovers the coordinator on the first request, and again
+// whenever it moves.
 //
-// The client has separate connections for this, since a broker responds to the requests of one connection in order: a
-// JoinGroup that waits for other members must not delay fetches. Owner: the client's event loop.
+// Uses dedicated connections, because a broker responds in order on each connection and a JoinGroup that is waiting for
+// other members must not delay fetches.
 //
-// A JoinGroup may take minutes. Nothing is sent on its connection meanwhile, so TCP does not notice that the peer has
-// gone. Therefore the client checks from time to time that the coordinator responds and still knows the connection.
+// A JoinGroup may take minutes, and TCP does not detect a dead peer on an idle connection. The client therefore checks
+// periodically that the coordinator is responsive and the connection is still valid.
+//
+// Owner: the client's event loop.
 
 package import Basics
 import Environment
 import KafkaConnection
 package import KafkaProtocol
 
-/// Sends requests to the coordinator of a group, or of a transactional id.
 package final class CoordinatorClient {
     package enum Kind: Int8, Sendable { case group, transactions }
 
     private let client: ClusterClient
     private let kind: Kind
-    /// The id of the group, or the transactional id.
+    /// The group ID or transactional ID.
     package let key: String
     private let channels: BrokerChannels
     /// Separate connections for liveness probes.
@@ -77,7 +78,9 @@ package final class CoordinatorClient {
                 code: code, completion: completion)
         }
         let resend = { sendAgain(request) }
-        guard let address else { return find(deadline, resend: resend, completion: { completion(.failure($0)) }) }
+        guard let address else {
+            return findCoordinator(deadline, resend: resend, completion: { completion(.failure($0)) })
+        }
         switch channels.availability(to: address) {
         case .wait(let instant):
             // The coordinator may have moved to another broker.
@@ -85,10 +88,10 @@ package final class CoordinatorClient {
             retry(at: min(instant, deadline), resend: resend)
         case .channel(let channel):
             let responseTimeout = min(timeout ?? client.settings.requestTimeout, deadline - now)
-            let wait = Wait(end: now + responseTimeout)
-            if responseTimeout > client.settings.requestTimeout { watch(channel, wait: wait) }
+            let outstanding = OutstandingRequest(end: now + responseTimeout)
+            if responseTimeout > client.settings.requestTimeout { scheduleProbe(channel, outstanding: outstanding) }
             channel.send(request, timeout: responseTimeout) { [self] result in
-                wait.isFinished = true
+                outstanding.isFinished = true
                 switch result {
                 case .failure(let error) where error.isRetriable:
                     lastFailure = .channel(error)
@@ -110,29 +113,31 @@ package final class CoordinatorClient {
 
     private var lastFailure: AttemptError?
 
-    // MARK: Long waits
+    // MARK: Long-running requests
 
     /// The state of a request that may take longer than `requestTimeout`.
-    private final class Wait {
+    private final class OutstandingRequest {
         let end: Instant
         var isFinished = false
 
         init(end: Instant) { self.end = end }
     }
 
-    /// Checks the broker of `channel` while the request has no response. If the broker does not respond to a check, the
-    /// channel is closed, and the request is sent again.
-    private func watch(_ channel: Channel, wait: Wait) {
+    /// Periodically probes the broker while a request is outstanding. If a probe fails, closes the channel so that the
+    /// request is retried.
+    private func scheduleProbe(_ channel: Channel, outstanding: OutstandingRequest) {
         let now = client.loop.now
         _ = client.loop.schedule(at: now + client.settings.requestTimeout) { [weak self, weak channel] in
-            guard let self, let channel, !wait.isFinished, !isClosed, channel.state != .closed else { return }
-            // A machine that has restarted does not know the connection and resets it when data arrives.
+            guard let self, let channel, !outstanding.isFinished, !isClosed, channel.state != .closed else { return }
+            // Write to the connection, so that a rebooted host responds with a TCP reset.
             if channel.state == .ready, channel.pendingCount == 1 {
-                channel.send(apiVersionsRequest, timeout: wait.end - client.loop.now + client.settings.requestTimeout) {
+                channel.send(
+                    apiVersionsRequest, timeout: outstanding.end - client.loop.now + client.settings.requestTimeout
+                ) {
                     _ in
                 }
             }
-            probe(channel, wait: wait)
+            probe(channel, outstanding: outstanding)
         }
     }
 
@@ -143,18 +148,18 @@ package final class CoordinatorClient {
         }
     }
 
-    private func probe(_ channel: Channel, wait: Wait) {
+    private func probe(_ channel: Channel, outstanding: OutstandingRequest) {
         // An address in backoff has just failed, so treat the probe as failed.
         guard case .channel(let other) = probes.availability(to: channel.address) else { return channel.close() }
         other.send(apiVersionsRequest, timeout: client.settings.requestTimeout) { [weak self, weak channel] result in
-            guard let self, let channel, !wait.isFinished else { return }
+            guard let self, let channel, !outstanding.isFinished else { return }
             if case .failure = result { return channel.close() }
             probes.keep(only: [])
-            watch(channel, wait: wait)
+            scheduleProbe(channel, outstanding: outstanding)
         }
     }
 
-    /// Returns whether the request must be sent again. Forgets the address if another broker may be the coordinator.
+    /// Returns whether to retry the request. Clears the cached address if the coordinator may have moved.
     private func isRetriable(_ code: ErrorCode) -> Bool {
         switch code {
         case .notCoordinator, .coordinatorNotAvailable:
@@ -174,7 +179,9 @@ package final class CoordinatorClient {
         _ = client.loop.schedule(at: instant) { resend() }
     }
 
-    private func find(_ deadline: Instant, resend: @escaping () -> Void, completion: @escaping (ClientError) -> Void) {
+    private func findCoordinator(
+        _ deadline: Instant, resend: @escaping () -> Void, completion: @escaping (ClientError) -> Void
+    ) {
         let request = FindCoordinatorRequest {
             $0.key = key
             $0.keyType = kind.rawValue

@@ -9,14 +9,14 @@ extension GroupConsumer {
 
     // MARK: Start offsets
 
-    /// Begins to read newly assigned partitions at the committed offsets of the group. `OffsetReset` decides for the
-    /// other partitions.
-    func begin(_ partitions: [TopicPartition]) {
+    /// Starts consuming newly assigned partitions at the group's committed offsets. Partitions without one follow the
+    /// `OffsetReset` policy.
+    func initializePositions(_ partitions: [TopicPartition]) {
         guard !partitions.isEmpty else {
             onEvent?(.assigned([]))
             return
         }
-        // A commit in flight may change the offsets, so they are fetched after its response.
+        // An in-flight commit may change the offsets, so fetch them after it completes.
         guard !isCommitting else { return partitionsAwaitingCommit.append(partitions) }
         let lossCount = lossCount
         fetchCommitted(partitions) { [weak self] result in
@@ -29,65 +29,65 @@ extension GroupConsumer {
             case .success(let committed):
                 var found: [TopicPartition: Offset] = [:]
                 for partition in partitions {
-                    found[partition] = owned[partition]?.start(committed: committed[partition])
+                    found[partition] = owned[partition]?.startOffset(committed: committed[partition])
                 }
                 let missing = partitions.filter { owned[$0] != nil && found[$0] == nil }
-                if missing.count < partitions.count { read(from: found) }
-                if !missing.isEmpty { beginReset(missing) }
+                if missing.count < partitions.count { startFetching(from: found) }
+                if !missing.isEmpty { resetPositions(missing) }
             }
         }
     }
 
-    private func beginReset(_ partitions: [TopicPartition]) {
+    private func resetPositions(_ partitions: [TopicPartition]) {
         let lossCount = lossCount
-        findReset(partitions) { [weak self] result in
+        fetchResetOffsets(partitions) { [weak self] result in
             guard let self, !isClosed, lossCount == self.lossCount else { return }
             switch result {
             case .failure(.timedOut): retryLater(partitions)
             case .failure(let error): fail(error)
-            case .success(let found): read(from: found)
+            case .success(let found): startFetching(from: found)
             }
         }
     }
 
-    /// Tries again in a second. Partitions whose brokers respond are read meanwhile.
+    /// Retries after one second. Other partitions continue to be consumed.
     private func retryLater(_ partitions: [TopicPartition]) {
         let lossCount = lossCount
         _ = loop.schedule(at: loop.now + .seconds(1)) { [weak self] in
             guard let self, !isClosed, lossCount == self.lossCount else { return }
-            beginRemaining(partitions)
+            initializeRemainingPositions(partitions)
         }
     }
 
-    /// Errors with which the coordinator rejects the member id, the instance or the epoch of this member.
+    /// Errors indicating that the coordinator rejected this member's ID, instance ID or epoch.
     private static let fencingErrors: Set<ErrorCode> = [
         .unknownMemberId, .illegalGeneration, .staleMemberEpoch, .fencedInstanceId,
     ]
 
-    /// Reports the error to the membership, and begins again with the partitions that the member still has then.
+    /// Reports the error to the membership, then retries for the partitions that are still owned.
     private func retryAfterFencing(_ partitions: [TopicPartition], code: ErrorCode) {
-        membership.handleRejection(code)
+        membership.handleFencingError(code)
         let lossCount = lossCount
         _ = loop.schedule(at: loop.now + .milliseconds(100)) { [weak self] in
             guard let self, !isClosed, lossCount == self.lossCount else { return }
-            beginRemaining(partitions)
+            initializeRemainingPositions(partitions)
         }
     }
 
-    private func read(from offsets: [TopicPartition: Offset]) {
-        var begun: [(partition: TopicPartition, offset: Offset)] = []
-        var hasContinued = false
+    private func startFetching(from offsets: [TopicPartition: Offset]) {
+        var started: [(partition: TopicPartition, offset: Offset)] = []
+        var hasResumed = false
         for (partition, offset) in offsets.sorted(by: { $0.key < $1.key }) {
             // The partition may have been revoked since the request.
             guard let state = owned[partition], state.processed == nil, !state.isRevoking else { continue }
             let offset = state.pendingSeek ?? offset
             owned[partition]?.begin(at: offset)
-            // The owner has the partition already if the member only waited for the end of a transaction.
-            if state.restart == nil { begun.append((partition, offset)) } else { hasContinued = true }
+            // Don't report a new assignment when resuming after resolving a transaction's outcome.
+            if state.rewindOffset == nil { started.append((partition, offset)) } else { hasResumed = true }
             consumer.assign(partition, from: offset)
             if state.isPaused { consumer.setPaused(partition, isPaused: true) }
         }
-        if !begun.isEmpty || !hasContinued { onEvent?(.assigned(begun)) }
+        if !started.isEmpty || !hasResumed { onEvent?(.assigned(started)) }
     }
 
     /// Fetches the committed offsets. Partitions without one are left out of the result.
@@ -105,7 +105,7 @@ extension GroupConsumer {
         }
     }
 
-    private func findReset(
+    private func fetchResetOffsets(
         _ partitions: [TopicPartition], completion: @escaping ResultHandler<[TopicPartition: Offset]>
     ) {
         let spec: OffsetSpec
@@ -152,37 +152,37 @@ extension GroupConsumer {
         return offsets
     }
 
-    /// Makes the offsets of all processed records part of the transaction of `producer`. They stay uncommitted here: if
-    /// the transaction is aborted, the next one must have them again.
+    /// Adds the offsets of all processed records to the producer's transaction. They are not marked as committed yet,
+    /// because after an abort the next transaction must include them again.
     package func commit(in producer: Producer, completion: @escaping ResultHandler<Void>) {
         let offsets = uncommitted()
-        inTransaction.merge(offsets) { _, last in last }
+        transactionOffsets.merge(offsets) { _, last in last }
         transactionalProducer = producer
         producer.addOffsets(
             offsets, of: coordinator, member: identity, deadline: loop.now + settings.sessionTimeout,
             completion: completion)
     }
 
-    /// Handles the end of the transaction with offsets of this member. After an abort the member reads their records
-    /// again. If a commit has failed before the abort, it may have succeeded nevertheless, so the committed offsets of
-    /// the group decide.
+    /// Handles the end of a transaction that included this member's offsets. After an abort, the member rewinds and
+    /// reprocesses the records. A commit that failed before the abort may still have taken effect, in which case the
+    /// group's committed offsets determine the position.
     package func endTransaction(isCommitted: Bool) {
-        let offsets = inTransaction
+        let offsets = transactionOffsets
         let mayBeCommitted = transactionalProducer?.mayBeCommitted ?? false
-        inTransaction = [:]
+        transactionOffsets = [:]
         transactionalProducer = nil
         guard isCommitted || !mayBeCommitted else { return awaitCommitted(offsets) }
         for (partition, offset) in offsets.sorted(by: { $0.key < $1.key }) {
             if isCommitted {
                 owned[partition]?.committed = offset
-                owned[partition]?.restart = offset
-            } else if let restart = owned[partition]?.restart {
+                owned[partition]?.rewindOffset = offset
+            } else if let restart = owned[partition]?.rewindOffset {
                 seek(partition, to: restart)
             }
         }
     }
 
-    /// Reads the partitions of a transaction again when the group's committed offsets show whether it is committed.
+    /// Suspends the transaction's partitions until the group's committed offsets reveal whether it committed.
     private func awaitCommitted(_ offsets: [TopicPartition: Offset]) {
         let partitions = offsets.keys.filter { owned[$0].map { $0.processed != nil && !$0.isRevoking } ?? false }
             .sorted()
@@ -190,7 +190,7 @@ extension GroupConsumer {
             consumer.unassign(partition)
             owned[partition]?.awaitCommitted(offsets[partition])
         }
-        if !partitions.isEmpty { begin(partitions) }
+        if !partitions.isEmpty { initializePositions(partitions) }
     }
 
     /// Commits `offsets`, each the offset of the next record to read. Commits are sent one at a time; otherwise a
@@ -199,10 +199,10 @@ extension GroupConsumer {
         _ offsets: [TopicPartition: Offset], deadline: Instant? = nil, completion: @escaping ResultHandler<Void>
     ) {
         guard !offsets.isEmpty else { return completion(.success(())) }
-        guard commits.count < GroupConsumer.maxCommits else { return completion(.failure(.bufferFull)) }
-        // The commit keeps the identity of the member that requested it: the coordinator rejects it if the member has
-        // rejoined since.
-        commits.append(
+        guard pendingCommits.count < GroupConsumer.maxPendingCommits else { return completion(.failure(.bufferFull)) }
+        // Capture the current member identity, so that the coordinator rejects the commit if the member rejoins before
+        // it is sent.
+        pendingCommits.append(
             PendingCommit(
                 offsets: offsets, member: identity, lossCount: lossCount,
                 deadline: deadline ?? loop.now + settings.sessionTimeout,
@@ -211,9 +211,9 @@ extension GroupConsumer {
     }
 
     private func sendCommit() {
-        guard !isCommitting, !commits.isEmpty else { return }
+        guard !isCommitting, !pendingCommits.isEmpty else { return }
         isCommitting = true
-        let next = commits.removeFirst()
+        let next = pendingCommits.removeFirst()
         let offsets = next.offsets.map { OffsetToCommit($0.key, offset: $0.value) }.sorted {
             $0.partition < $1.partition
         }
@@ -228,20 +228,20 @@ extension GroupConsumer {
             let outcome = handleCommit(result, commit: next)
             next.completion(outcome)
             sendCommit()
-            if !isCommitting { beginAwaitingPartitions() }
+            if !isCommitting { initializeDeferredPositions() }
         }
     }
 
-    private func beginAwaitingPartitions() {
+    private func initializeDeferredPositions() {
         let waiting = partitionsAwaitingCommit
         partitionsAwaitingCommit = []
-        for partitions in waiting where !isClosed { beginRemaining(partitions) }
+        for partitions in waiting where !isClosed { initializeRemainingPositions(partitions) }
     }
 
-    /// Begins to read those of `partitions` that the member still has and does not read yet.
-    private func beginRemaining(_ partitions: [TopicPartition]) {
+    /// Initializes the positions of partitions that are still owned and not yet started.
+    private func initializeRemainingPositions(_ partitions: [TopicPartition]) {
         let remaining = partitions.filter { owned[$0].map { $0.processed == nil && !$0.isRevoking } ?? false }
-        if !remaining.isEmpty { begin(remaining) }
+        if !remaining.isEmpty { initializePositions(remaining) }
     }
 
     private func handleCommit(
@@ -266,9 +266,9 @@ extension GroupConsumer {
             guard let firstError else { return .success(()) }
             let error = ClientError.refused(firstError, subject: "commit of group '\(settings.group)'", message: nil)
             onEvent?(.commitFailed(error))
-            // An error for an earlier identity of the member does not concern the present one.
+            // Ignore fencing errors that refer to an earlier member identity.
             if Self.fencingErrors.contains(firstError), commit.member == identity {
-                membership.handleRejection(firstError)
+                membership.handleFencingError(firstError)
             }
             return .failure(error)
         }

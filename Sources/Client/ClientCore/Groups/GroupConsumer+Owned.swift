@@ -1,20 +1,20 @@
-// The state of each partition of a group's consumer: its processed and committed offsets, and the batches that the
-// readers have.
+// Per-partition state of a `GroupConsumer`: the processed and committed offsets, and the batches handed to the
+// application's readers.
 
 import Basics
 
 extension GroupConsumer {
     /// An assigned partition.
     struct OwnedPartition {
-        let ownership = Ownership()
-        /// The offset after the last processed record. Nil until the member knows where to begin.
+        let assignmentToken = AssignmentToken()
+        /// The offset after the last processed record. Nil until the start position is known.
         var processed: Offset?
         var committed: Offset?
-        /// The member reads again from this offset after an aborted transaction. Nil until the reading has begun.
-        var restart: Offset?
+        /// The offset to rewind to after an aborted transaction. Nil until consumption starts.
+        var rewindOffset: Offset?
         /// The offset sent in a transaction whose outcome is unknown. Nil if the last outcome is known.
         private var possiblyCommitted: Offset?
-        /// The offset of a seek that came before the member knew where to begin.
+        /// A seek requested before the start position was known.
         var pendingSeek: Offset?
         /// Batches that readers have not released.
         var unreleasedCount = 0
@@ -25,7 +25,7 @@ extension GroupConsumer {
         private var delivered: [(next: Offset, progress: ReadingProgress, isReleased: Bool)] = []
 
         mutating func trackDelivery(_ records: inout FetchedRecords) {
-            let progress = ReadingProgress(from: records.from, of: ownership)
+            let progress = ReadingProgress(from: records.from, of: assignmentToken)
             records.progress = progress
             unreleasedCount += 1
             delivered.append((records.next, progress, false))
@@ -33,15 +33,15 @@ extension GroupConsumer {
 
         /// Records that a reader has released a batch. A batch from before a seek changes no offset.
         mutating func release(_ records: FetchedRecords) {
-            // The member may have lost the partition and got it again since.
-            guard records.progress?.ownership === ownership else { return }
+            // The partition may have been lost and reassigned since the batch was fetched.
+            guard records.progress?.assignmentToken === assignmentToken else { return }
             unreleasedCount -= 1
             guard let index = delivered.firstIndex(where: { $0.progress === records.progress }) else { return }
             delivered[index].isReleased = true
             updateProcessed()
         }
 
-        /// Advances `processed` to what the readers have finished.
+        /// Advances `processed` past the contiguous records that readers have finished.
         mutating func updateProcessed() {
             while let first = delivered.first {
                 processed = first.progress.finished
@@ -50,40 +50,40 @@ extension GroupConsumer {
             }
         }
 
-        /// Begins to read at `offset`.
+        /// Sets the start position.
         mutating func begin(at offset: Offset) {
             processed = offset
-            restart = offset
+            rewindOffset = offset
             pendingSeek = nil
             possiblyCommitted = nil
         }
 
         /// Stops the readers until the member knows whether the transaction with `offset` is committed.
         mutating func awaitCommitted(_ offset: Offset?) {
-            withdraw()
+            invalidateDeliveries()
             processed = nil
             delivered = []
             possiblyCommitted = offset
         }
 
-        /// Returns where to begin if `committed` is the group's committed offset. Nil if `OffsetReset` decides.
-        func start(committed: Offset?) -> Offset? {
+        /// Returns the start position given the group's committed offset, or nil if the `OffsetReset` policy applies.
+        func startOffset(committed: Offset?) -> Offset? {
             guard let possiblyCommitted, committed != possiblyCommitted else { return committed }
-            return restart
+            return rewindOffset
         }
 
-        /// Makes the readers skip the records that they have not begun.
-        func withdraw() { for entry in delivered { entry.progress.withdraw() } }
+        /// Makes readers skip the records that they have not started processing.
+        func invalidateDeliveries() { for entry in delivered { entry.progress.invalidate() } }
 
-        /// Continues at `offset` after the batches that readers have.
+        /// Moves the position to `offset` once the outstanding batches are processed.
         mutating func reset(to offset: Offset) {
-            delivered.append((offset, ReadingProgress(from: offset, of: ownership), true))
+            delivered.append((offset, ReadingProgress(from: offset, of: assignmentToken), true))
             updateProcessed()
         }
 
-        /// Continues at `offset`. Readers skip the rest of their batches.
+        /// Moves the position to `offset` immediately. Readers skip the rest of their batches.
         mutating func seek(to offset: Offset) {
-            withdraw()
+            invalidateDeliveries()
             processed = offset
             delivered = []
         }

@@ -1,20 +1,19 @@
-// A consumer that shares topics with the other members of its group. The membership decides which partitions it reads,
-// a `Consumer` reads them, and the group's consumer commits the processed offsets.
+// A consumer group member. A `Membership` determines the assignment, a `Consumer` fetches the partitions, and this
+// class tracks and commits the processed offsets. A "reader" is the application code that processes the fetched
+// batches.
 //
-// Rule: an offset is committed only when all records below it are processed: when the reader has released their
-// batches, or reported them in `ReadingProgress`. Before the member revokes a partition, it waits for the readers'
-// batches and commits. So each record is processed at least once, and again only after a failure.
+// Invariant: an offset is committed only after all earlier records are processed, meaning that the reader has released
+// their batches or reported them in `ReadingProgress`. Before revoking a partition, the member waits for outstanding
+// batches and commits. Each record is therefore processed at least once, and is redelivered only after a failure.
 //
-// Owner: the client's event loop. Offsets are in `GroupConsumer+Offsets`, the state of each partition in
-// `GroupConsumer+Owned`.
+// Owner: the client's event loop.
 
 package import Basics
 import Environment
 import KafkaProtocol
 
-/// A consumer in a group.
 package final class GroupConsumer {
-    /// An event for the owner of the consumer, inside the client's event loop.
+    /// An event passed to `onEvent` on the client's event loop.
     package enum Event: Sendable {
         /// Batches to process. The owner must `release` them afterwards.
         case records(FetchedRecords)
@@ -24,7 +23,7 @@ package final class GroupConsumer {
         case assigned([(partition: TopicPartition, offset: Offset)])
         /// The member revokes these partitions as soon as the owner has released their batches.
         case revoking([TopicPartition])
-        /// The member does not have these partitions any more. If they are lost, other members may read them already,
+        /// The member no longer owns these partitions. If they were lost, other members may already be consuming them,
         /// and their offsets cannot be committed.
         case revoked([TopicPartition], isLost: Bool)
         case committed([TopicPartition: Offset])
@@ -33,7 +32,7 @@ package final class GroupConsumer {
         case failed(ClientError)
     }
 
-    /// A commit that was not sent yet.
+    /// A queued commit.
     struct PendingCommit {
         var offsets: [TopicPartition: Offset]
         var member: MemberIdentity
@@ -43,8 +42,8 @@ package final class GroupConsumer {
         var completion: ResultHandler<Void>
     }
 
-    /// Limit of commits that were not sent yet. Further commits fail.
-    static let maxCommits = 10_000
+    /// The maximum number of queued commits. Further commits fail.
+    static let maxPendingCommits = 10_000
 
     package let client: ClusterClient
     package let settings: GroupConsumerSettings
@@ -56,21 +55,21 @@ package final class GroupConsumer {
     /// Revocations in progress. Each completes when readers have released all batches of its partitions.
     private var revocations: [Revocation] = []
     /// Offsets that take effect when the current transaction commits.
-    var inTransaction: [TopicPartition: Offset] = [:]
+    var transactionOffsets: [TopicPartition: Offset] = [:]
     /// The producer of that transaction.
     var transactionalProducer: Producer?
-    var commits: [PendingCommit] = []
+    var pendingCommits: [PendingCommit] = []
     var isCommitting = false
-    /// Assigned partitions whose reading begins when no commit is in flight.
+    /// Assigned partitions that will start once no commit is in flight.
     var partitionsAwaitingCommit: [[TopicPartition]] = []
-    /// Counts the losses of all partitions. Responses to requests from before a loss are ignored.
+    /// Incremented whenever the member loses its assignment, so that responses to earlier requests can be ignored.
     private(set) var lossCount = 0
     private var commitTimer: TimerToken?
     private(set) var isClosed = false
 
     private final class Revocation {
         var partitions: Set<TopicPartition>
-        /// Whether the membership ends afterwards, also if the member loses the partitions before.
+        /// Whether the membership ends after this revocation, even if the partitions are lost first.
         let isLast: Bool
         var done: (() -> Void)?
 
@@ -130,9 +129,10 @@ package final class GroupConsumer {
         }
     }
 
-    /// Releases the memory of batches and records their progress, so that their offsets can be committed.
+    /// Releases batches and records their progress, so that their offsets can be committed.
     ///
-    /// - Parameter isFinished: false if the reader has skipped some records; then only its `ReadingProgress` counts.
+    /// - Parameter isFinished: Pass false if the reader skipped records. Only the records reported in `ReadingProgress`
+    ///   are then treated as processed.
     package func release(_ records: FetchedRecords, isFinished: Bool = true) {
         if isFinished { records.progress?.finish(upTo: records.next) }
         owned[records.partition]?.release(records)
@@ -140,11 +140,11 @@ package final class GroupConsumer {
         finishRevocations()
     }
 
-    /// Returns whether the member has had the partition without interruption since it fetched the records of
+    /// Returns whether the member has owned the partition continuously since fetching the records tracked by
     /// `progress`.
-    package func hasKept(_ partition: TopicPartition, since progress: ReadingProgress?) -> Bool {
+    package func hasOwned(_ partition: TopicPartition, since progress: ReadingProgress?) -> Bool {
         guard let progress else { return false }
-        return owned[partition]?.ownership === progress.ownership
+        return owned[partition]?.assignmentToken === progress.assignmentToken
     }
 
     /// Pauses or resumes the fetching of a partition, which stays assigned.
@@ -153,7 +153,7 @@ package final class GroupConsumer {
         consumer.setPaused(partition, isPaused: isPaused)
     }
 
-    /// Continues at another offset. The next commit stores it, even if no record was processed since.
+    /// Seeks to `offset`. The next commit stores the new position, even if no record has been processed since.
     package func seek(_ partition: TopicPartition, to offset: Offset) {
         guard let state = owned[partition] else { return }
         guard state.processed != nil else {
@@ -161,8 +161,8 @@ package final class GroupConsumer {
             return
         }
         owned[partition]?.seek(to: offset)
-        // An abort undoes a seek in the transaction, and no earlier one.
-        if inTransaction[partition] == nil { owned[partition]?.restart = offset }
+        // An abort undoes only seeks made within the transaction.
+        if transactionOffsets[partition] == nil { owned[partition]?.rewindOffset = offset }
         consumer.seek(partition, to: offset)
     }
 
@@ -185,7 +185,7 @@ package final class GroupConsumer {
         guard !isClosed else { return completion() }
         isClosed = true
         onEvent = nil
-        for state in owned.values { state.withdraw() }
+        for state in owned.values { state.invalidateDeliveries() }
         if let commitTimer { loop.cancel(commitTimer) }
         let leave = { [self] in
             membership.leave(deadline: deadline) { [self] in
@@ -209,8 +209,8 @@ package final class GroupConsumer {
 }
 
 extension GroupConsumer: MembershipOwner {
-    /// Time that a revocation waits for the readers. A classic member may send no heartbeats meanwhile, so its session
-    /// must not expire.
+    /// How long a revocation waits for readers. A classic member may not be sending heartbeats during that time, so the
+    /// wait must be shorter than the session timeout.
     private var revocationTimeout: Duration {
         let half = settings.rebalanceTimeout / 2
         return settings.groupProtocol == .classic ? min(half, settings.sessionTimeout / 2) : half
@@ -226,7 +226,7 @@ extension GroupConsumer: MembershipOwner {
                 let revoked = partitions.filter { owned[$0] != nil }
                 for partition in revoked {
                     owned[partition] = nil
-                    inTransaction[partition] = nil
+                    transactionOffsets[partition] = nil
                 }
                 if !revoked.isEmpty { onEvent?(.revoked(revoked, isLost: false)) }
                 done()
@@ -241,7 +241,7 @@ extension GroupConsumer: MembershipOwner {
         for partition in partitions {
             consumer.unassign(partition)
             owned[partition]?.isRevoking = true
-            owned[partition]?.withdraw()
+            owned[partition]?.invalidateDeliveries()
         }
         onEvent?(.revoking(partitions))
         let entry = Revocation(Set(partitions), isLast: isLast, done: done)
@@ -250,7 +250,7 @@ extension GroupConsumer: MembershipOwner {
         finishRevocations()
     }
 
-    /// Drops all partitions, also those being revoked: other members may have them already.
+    /// Drops all partitions, including those being revoked, because other members may already own them.
     private func dropPartitions(_ done: () -> Void) {
         lossCount += 1
         let last = revocations.first(where: \.isLast)
@@ -260,10 +260,10 @@ extension GroupConsumer: MembershipOwner {
         let lost = owned.keys.sorted()
         for partition in lost {
             consumer.unassign(partition)
-            owned[partition]?.withdraw()
+            owned[partition]?.invalidateDeliveries()
         }
         owned = [:]
-        inTransaction = [:]
+        transactionOffsets = [:]
         if !lost.isEmpty { onEvent?(.revoked(lost, isLost: true)) }
         if let last { finishRevocation(last) } else { done() }
     }
@@ -283,13 +283,13 @@ extension GroupConsumer: MembershipOwner {
 
     func assign(_ partitions: [TopicPartition]) {
         for partition in partitions { owned[partition] = OwnedPartition() }
-        begin(partitions)
+        initializePositions(partitions)
     }
 
     func membershipFailed(_ error: ClientError) {
         guard !isClosed else { return }
         isClosed = true
-        for state in owned.values { state.withdraw() }
+        for state in owned.values { state.invalidateDeliveries() }
         if let commitTimer { loop.cancel(commitTimer) }
         consumer.close()
         coordinator.close()

@@ -1,4 +1,4 @@
-// The settings of a group's consumer.
+// Settings for `GroupConsumer`.
 
 /// The protocol that assigns partitions to members.
 package enum GroupProtocol: String, Hashable, Sendable {
@@ -16,22 +16,21 @@ package enum OffsetReset: String, Hashable, Sendable {
     case none
 }
 
-/// Names and timeouts of a member.
 package struct GroupConsumerSettings: Sendable {
     package var group: String
     package var topics: [String]
-    /// Also reads the topics whose whole name matches. Only for the protocol `consumer`.
+    /// Also subscribes to topics whose full name matches this regex. Requires the `consumer` group protocol.
     package var topicPattern: String?
     package var groupProtocol = GroupProtocol.classic
-    /// Makes a static member with this name (KIP-345).
+    /// The group instance ID, which enables static membership (KIP-345).
     package var instanceId: String?
     /// Assignors of a classic group in order of preference.
     package var assignors: [ClassicAssignor] = [.range, .cooperativeSticky]
-    /// The coordinator's assignor for the protocol `consumer`. Nil for its default.
+    /// The server-side assignor for the `consumer` group protocol. Nil selects the coordinator's default.
     package var remoteAssignor: String?
     package var sessionTimeout = Duration.seconds(45)
     package var heartbeatInterval = Duration.seconds(3)
-    /// Time that a rebalance waits for this member.
+    /// How long a rebalance waits for this member.
     package var rebalanceTimeout = Duration.seconds(300)
     /// The auto-commit interval. Nil disables auto-commit.
     package var commitInterval: Duration? = .seconds(5)

@@ -1,4 +1,4 @@
-// The interfaces between a group's consumer and its membership, for both group protocols.
+// The interfaces between `GroupConsumer` and the two group protocol implementations.
 
 import Basics
 import KafkaProtocol
@@ -11,24 +11,24 @@ package struct MemberIdentity: Hashable, Sendable {
     package var instanceId: String?
 }
 
-/// The consumer that owns the membership. All calls are inside the client's event loop.
+/// The consumer that owns the membership. All methods are called on the client's event loop.
 protocol MembershipOwner: AnyObject {
-    /// Revokes `partitions`. `done` is called when they are not read any more and their offsets are committed. Lost
-    /// partitions may belong to other members already.
+    /// Revokes `partitions`, and calls `done` once consumption has stopped and the offsets are committed. Lost
+    /// partitions may already belong to other members.
     func revoke(_ partitions: [TopicPartition], isLost: Bool, done: @escaping () -> Void)
-    /// Begins to read `partitions`, which were not assigned before.
+    /// Starts consuming newly assigned partitions.
     func assign(_ partitions: [TopicPartition])
     /// The membership has ended with an error.
     func membershipFailed(_ error: ClientError)
 }
 
-/// The membership in a group by one of the protocols.
+/// The member side of a group protocol, either `classic` or `consumer`.
 protocol Membership: AnyObject {
     var identity: MemberIdentity { get }
     /// Joins the group.
     func start()
     /// Leaves the group. A static member keeps its partitions for the session timeout.
     func leave(deadline: Instant, completion: @escaping () -> Void)
-    /// Handles an error by which the coordinator has rejected the identity of the member in a request for offsets.
-    func handleRejection(_ code: ErrorCode)
+    /// Handles a fencing error returned by an offset fetch or commit.
+    func handleFencingError(_ code: ErrorCode)
 }

@@ -1,23 +1,23 @@
-// The progress of the reader of a fetch response, record by record, without a message to the event loop for each.
+// Tracks the application's progress through a fetch response with atomics, avoiding an event-loop hop per record.
 //
-// The reader records the offsets that it has processed, and the event loop reads them for commits. The loop withdraws
-// records when the partition is revoked or after a seek; the reader checks that before each record.
+// The reader stores the processed offset, and the event loop loads it for commits. After a revocation or seek, the
+// event loop invalidates the remaining records; the reader checks for that before each record.
 
 package import Basics
 import Synchronization
 
-/// Identifies the time between the assignment of a partition and its revocation.
-final class Ownership: Sendable {}
+/// Identifies one period of partition ownership, from assignment to revocation.
+final class AssignmentToken: Sendable {}
 
 /// Shared by a reader on any thread and the event loop of its consumer.
 package final class ReadingProgress: Sendable {
     private let offset: Atomic<Int64>
-    private let withdrawn = Atomic<Bool>(false)
-    let ownership: Ownership
+    private let invalidated = Atomic<Bool>(false)
+    let assignmentToken: AssignmentToken
 
-    init(from start: Offset, of ownership: Ownership) {
+    init(from start: Offset, of assignmentToken: AssignmentToken) {
         offset = Atomic(start.rawValue)
-        self.ownership = ownership
+        self.assignmentToken = assignmentToken
     }
 
     /// The offset after the last processed record.
@@ -27,7 +27,7 @@ package final class ReadingProgress: Sendable {
     package func finish(upTo next: Offset) { offset.max(next.rawValue, ordering: .releasing) }
 
     /// Whether the reader must skip the remaining records.
-    package var isWithdrawn: Bool { withdrawn.load(ordering: .acquiring) }
+    package var isInvalidated: Bool { invalidated.load(ordering: .acquiring) }
 
-    func withdraw() { withdrawn.store(true, ordering: .releasing) }
+    func invalidate() { invalidated.store(true, ordering: .releasing) }
 }

@@ -5,8 +5,9 @@ import Bytes
 import Records
 
 extension ClosedBatch {
-    /// Returns batches of at most `maxBytes` bytes before compression, or of one record each. They divide the sequence
-    /// numbers of this batch, which the broker has not stored. Returns nil if the batch cannot be decoded.
+    /// Splits this batch into batches of at most `maxBytes` uncompressed bytes, or of a single record. The new batches
+    /// reuse this batch's sequence numbers, which is safe because the broker did not store it. Returns nil if the batch
+    /// cannot be decoded.
     func split(upTo maxBytes: Int, settings: ProducerSettings) -> [ClosedBatch]? {
         guard let batch = RecordBatch(bytes),
             var reader = try? RecordReader(batch, maxDecompressedBytes: uncompressedBytes)
@@ -18,12 +19,12 @@ extension ClosedBatch {
                 isTransactional: settings.transactionalId != nil)
         }
         var open = makeOpen()
-        var waiting = reports[...]
+        var remainingCallbacks = callbacks[...]
         var first: Int32 = 0
         func close() throws(CompressionError) {
             let part = try ClosedBatch(open, number: number + Int(first), deadline: deadline, settings: settings)
             if let sequenceGeneration {
-                part.stamp(
+                part.setProducerState(
                     producerId: batch.header.producerId, epoch: batch.header.producerEpoch,
                     sequence: BatchHeader.sequence(batch.header.baseSequence, advancedBy: first),
                     generation: sequenceGeneration)
@@ -39,8 +40,10 @@ extension ClosedBatch {
                     try close()
                     open = makeOpen()
                 }
-                let report = waiting.first?.index == first + open.recordCount ? waiting.removeFirst().handler : nil
-                open.append(part, reservedBytes: reservedBytes, now: record.timestamp, report: report)
+                let callback =
+                    remainingCallbacks.first?.index == first + open.recordCount
+                    ? remainingCallbacks.removeFirst().handler : nil
+                open.append(part, reservedBytes: reservedBytes, now: record.timestamp, callback: callback)
             }
             try close()
         } catch {
@@ -57,7 +60,7 @@ extension ProducerRecord {
     }
 }
 
-/// The tags of the records in a batch. Consecutive records mostly have consecutive tags, so one entry stores a run.
+/// The tags of a batch's records, run-length encoded because consecutive records usually have consecutive tags.
 struct RecordTags {
     private var runs: [(index: Int32, tag: Int)] = []
 

@@ -1,22 +1,22 @@
-// The records of one partition that a producer has not delivered: an open batch, which takes records, the closed
-// batches in order, and the number of batches in flight.
+// A producer's accumulator for one partition: the open batch that accepts records, the ordered queue of closed batches,
+// and the in-flight batch count.
 
 import Basics
 import Bytes
 import Records
 
-/// A batch that is complete.
+/// An encoded batch that accepts no more records.
 final class ClosedBatch {
-    /// The encoded batch. The producer writes the sequence number into it before it is sent first.
+    /// The encoded batch. The producer patches in the sequence number before the first send.
     let bytes: ByteSlice
     let recordCount: Int32
     /// Size before compression, with the header.
     let uncompressedBytes: Int
-    /// Bytes that the batch takes from the producer's memory.
+    /// Bytes reserved in the producer's buffer.
     let reservedBytes: Int
-    let reports: [(index: Int32, timestamp: Timestamp, handler: DeliveryHandler)]
+    let callbacks: [(index: Int32, timestamp: Timestamp, handler: DeliveryHandler)]
     let tags: RecordTags
-    /// The index of the first record among all records of the partition.
+    /// The index of the batch's first record among all records queued for the partition. Determines the send order.
     let number: Int
     let deadline: Instant
     var attempts = 0
@@ -29,14 +29,14 @@ final class ClosedBatch {
         bytes = try open.finish(settings)
         recordCount = open.recordCount
         reservedBytes = open.reservedBytes
-        reports = open.reports
+        callbacks = open.callbacks
         tags = open.tags
         self.number = number
         self.deadline = deadline
     }
 
     /// Writes the producer id, epoch and sequence number into the header and updates the checksum.
-    func stamp(producerId: Int64, epoch: Int16, sequence: Int32, generation: Int) {
+    func setProducerState(producerId: Int64, epoch: Int16, sequence: Int32, generation: Int) {
         bytes.patch(producerId, at: 43)
         bytes.patch(epoch, at: 51)
         bytes.patch(sequence, at: 53)
@@ -51,7 +51,7 @@ final class OpenBatch {
     let openedAt: Instant
     private(set) var reservedBytes = 0
     private(set) var recordCount: Int32 = 0
-    private(set) var reports: [(index: Int32, timestamp: Timestamp, handler: DeliveryHandler)] = []
+    private(set) var callbacks: [(index: Int32, timestamp: Timestamp, handler: DeliveryHandler)] = []
     private(set) var tags = RecordTags()
 
     init(openedAt: Instant, capacity: Int, isTransactional: Bool) {
@@ -60,10 +60,10 @@ final class OpenBatch {
         builder.isTransactional = isTransactional
     }
 
-    func append(_ record: ProducerRecord, reservedBytes: Int, now: Timestamp, report: DeliveryHandler?) {
+    func append(_ record: ProducerRecord, reservedBytes: Int, now: Timestamp, callback: DeliveryHandler?) {
         let timestamp = record.timestamp ?? now
         builder.append(timestamp: timestamp, key: record.key, value: record.value, headers: record.headers)
-        if let report { reports.append((recordCount, timestamp, report)) }
+        if let callback { callbacks.append((recordCount, timestamp, callback)) }
         if let tag = record.tag { tags.append(tag, at: recordCount) }
         recordCount += 1
         self.reservedBytes += reservedBytes
@@ -86,7 +86,7 @@ final class PartitionQueue {
     var inFlight = 0
     /// Whether the queue is in `Producer.active`. It must appear only once: a request that lists a partition twice gets
     /// one result for both batches.
-    var isListed = false
+    var isActive = false
     var retryAt = Instant(nanoseconds: .min)
     var backoffFailures = 0
     /// The reason why the last batch was not stored.
@@ -98,7 +98,7 @@ final class PartitionQueue {
     private var nextNumber = 0
     /// The first batch of a generation that the broker rejected permanently on its first attempt.
     private var gap: (number: Int, generation: Int)?
-    /// The generation of the last stored batch. The leader knows the producer by that batch.
+    /// The generation of the last stored batch, for which the leader has producer state.
     private var knownGeneration: Int?
 
     init(_ partition: TopicPartition) { self.partition = partition }
@@ -120,8 +120,9 @@ final class PartitionQueue {
 
     func recordStored(_ batch: ClosedBatch) { knownGeneration = batch.sequenceGeneration }
 
-    /// Whether the broker has stored a batch of this generation. Then it checks the sequence numbers of later batches.
-    func isKnown(_ generation: Int) -> Bool { knownGeneration == generation }
+    /// Whether the broker has stored a batch from this generation, and therefore validates the sequence numbers of
+    /// later batches.
+    func hasProducerState(_ generation: Int) -> Bool { knownGeneration == generation }
 
     /// Whether an earlier part of a split batch has a sequence number but was not sent yet. The broker can store
     /// `batch` only after it.
@@ -145,7 +146,7 @@ final class PartitionQueue {
         return batch.sequenceGeneration == gap.generation && batch.number > gap.number
     }
 
-    /// Inserts a batch that must be sent again at its place in the order.
+    /// Reinserts a batch in its original position for a retry.
     func requeue(_ batch: ClosedBatch) {
         if isBehindGap(batch) { batch.sequenceGeneration = nil }
         let index = closed.firstIndex { $0.number > batch.number } ?? closed.endIndex
@@ -153,10 +154,10 @@ final class PartitionQueue {
     }
 
     /// Removes and returns the batches whose deadline has passed.
-    func removeOverdue(at now: Instant) -> [ClosedBatch] {
+    func removeExpired(at now: Instant) -> [ClosedBatch] {
         guard closed.contains(where: { $0.deadline <= now }) else { return [] }
-        let overdue = closed.filter { $0.deadline <= now }
+        let expired = closed.filter { $0.deadline <= now }
         closed.removeAll { $0.deadline <= now }
-        return overdue
+        return expired
     }
 }

@@ -1,11 +1,11 @@
-// The partition of each record. A key determines it as in Kafka's Java client. Records without a key go to one
-// partition until a batch is full (KIP-480), so that few records still make full batches.
+// Chooses a partition for each record. Keyed records are hashed as in Kafka's Java client. Records without a key stick
+// to one partition until a batch is full (KIP-480), which keeps batches large at low throughput.
 
 package import Bytes
 
 /// Computes the partition of a key.
 package enum Partitioner {
-    /// Returns `Utils.toPositive(murmur2(key)) % count` as in Java. An empty key is a key, too.
+    /// Returns `Utils.toPositive(murmur2(key)) % count`, as in Java. An empty key is hashed like any other.
     package static func partition(ofKey key: ByteSlice, count: Int32) -> Int32 {
         (murmur2(key) & 0x7fff_ffff) % count
     }
@@ -38,7 +38,7 @@ package enum Partitioner {
     }
 }
 
-/// The partition of records without a key. It changes at random when a batch is closed.
+/// The sticky partition for records without a key. Switches to a random other partition when a batch is closed.
 struct StickyPartition {
     private(set) var current: Int32?
 
@@ -51,7 +51,7 @@ struct StickyPartition {
     }
 
     /// Changes to another partition, if there is one.
-    mutating func move(_ candidates: [Int32], random: inout some RandomNumberGenerator) {
+    mutating func switchPartition(_ candidates: [Int32], random: inout some RandomNumberGenerator) {
         let others = candidates.filter { $0 != current }
         current = others.randomElement(using: &random) ?? current
     }

@@ -1,9 +1,9 @@
-// The producer id and the sequence numbers (KIP-98), by which the broker stores a repeated batch only once.
+// Idempotence (KIP-98): the producer ID and sequence numbers that let the broker deduplicate retried batches.
 //
-// A batch gets its sequence number at its first sending. If the producer drops a batch after that, the numbers have a
-// gap, and the broker rejects later batches. Then the producer needs a new id with new numbers. But after a lost
-// response, other batches may be stored already, and under a new id the broker would store them again. So these batches
-// keep their numbers until each has a final response or has expired. Until then the producer sends no new batches.
+// A batch is assigned its sequence number when it is first sent. Dropping it after that leaves a sequence gap, so the
+// broker rejects later batches and the producer needs a new ID. However, batches whose responses were lost may already
+// be stored, and resending them under a new ID would duplicate them. They therefore keep their sequence numbers until
+// each has a final response or expires. No new batches are sent until then.
 
 import Basics
 import Environment
@@ -17,25 +17,25 @@ struct ProducerIdentity {
         case missing
         case requested
         case valid(producerId: Int64, epoch: Int16)
-        /// The sequence numbers have a gap. Batches with numbers are still sent with the old id; then the producer
-        /// needs a new one.
-        case broken(producerId: Int64, epoch: Int16)
-        /// The brokers provide no id, and the settings do not require one.
+        /// The sequence has a gap. Already sequenced batches are still sent with the old ID, after which the producer
+        /// requests a new one.
+        case sequenceGap(producerId: Int64, epoch: Int16)
+        /// The brokers cannot allocate a producer ID, and the settings do not require idempotence.
         case unavailable
     }
 
     var state = State.missing
-    /// Rises with each new id.
+    /// Incremented whenever a new producer ID or epoch is adopted.
     private(set) var generation = 0
 
     var current: (producerId: Int64, epoch: Int16)? {
         switch state {
-        case .valid(let producerId, let epoch), .broken(let producerId, let epoch): (producerId, epoch)
+        case .valid(let producerId, let epoch), .sequenceGap(let producerId, let epoch): (producerId, epoch)
         case .missing, .requested, .unavailable: nil
         }
     }
 
-    var isBroken: Bool { if case .broken = state { true } else { false } }
+    var hasSequenceGap: Bool { if case .sequenceGap = state { true } else { false } }
 
     mutating func begin(producerId: Int64, epoch: Int16) {
         state = .valid(producerId: producerId, epoch: epoch)
@@ -44,7 +44,7 @@ struct ProducerIdentity {
 
     /// Records that a batch with a sequence number was dropped.
     mutating func recordGap() {
-        if case .valid(let producerId, let epoch) = state { state = .broken(producerId: producerId, epoch: epoch) }
+        if case .valid(let producerId, let epoch) = state { state = .sequenceGap(producerId: producerId, epoch: epoch) }
     }
 }
 
@@ -59,11 +59,11 @@ extension Producer {
     }
 
     /// Returns whether batches may be sent. Requests a producer id if one is needed.
-    func hasProducerId() -> Bool {
+    func ensureProducerId() -> Bool {
         guard needsProducerId else { return true }
         // The EndTxn response supplies the ID and epoch for the next transaction.
-        if let transaction { return hasIdentity(transaction) }
-        if identity.isBroken, !active.contains(where: \.hasSequencedBatches) { identity.state = .missing }
+        if let transaction { return ensureTransactionalIdentity(transaction) }
+        if identity.hasSequenceGap, !active.contains(where: \.hasSequencedBatches) { identity.state = .missing }
         if identity.current != nil { return true }
         if case .missing = identity.state, active.contains(where: { $0.open != nil || !$0.closed.isEmpty }) {
             requestProducerId()
@@ -83,7 +83,7 @@ extension Producer {
             case .success(let response) where !response.errorCode.isError:
                 adopt(producerId: response.producerId, epoch: response.producerEpoch)
             case .success(let response) where response.errorCode.isRetriable: return retryProducerId()
-            // During an outage the producer keeps asking. The records expire by their own deadlines.
+            // Keep retrying during an outage. Records expire according to their own deadlines.
             case .failure(.timedOut): return retryProducerId()
             case .success(let response):
                 let isFinal = settings.idempotence == .required || Producer.fatalErrors.contains(response.errorCode)
@@ -95,7 +95,7 @@ extension Producer {
         }
     }
 
-    /// Begins with a new identity, whose sequence numbers begin at 0.
+    /// Adopts a new producer ID and epoch, and resets all sequence numbers to 0.
     func adopt(producerId: Int64, epoch: Int16) {
         identity.begin(producerId: producerId, epoch: epoch)
         for topic in topics.values { for queue in topic.queues { queue.nextSequence = 0 } }
@@ -108,7 +108,7 @@ extension Producer {
 
     private func retryProducerId() { timer.set(loop.now + .milliseconds(100)) }
 
-    /// Continues without sequence numbers, or fails all waiting records if the settings require them.
+    /// Falls back to non-idempotent sends, or fails all queued records if idempotence is required.
     private func continueWithoutId(_ error: ClientError) {
         guard settings.idempotence == .required else {
             identity.state = .unavailable
@@ -122,10 +122,10 @@ extension Producer {
         }
     }
 
-    /// Writes a sequence number into a batch, unless it has one of the current identity.
-    func stamp(_ batch: ClosedBatch, queue: PartitionQueue) {
+    /// Assigns a sequence number to a batch, unless it already has one for the current producer ID and epoch.
+    func assignSequence(_ batch: ClosedBatch, queue: PartitionQueue) {
         guard let current = identity.current, batch.sequenceGeneration != identity.generation else { return }
-        batch.stamp(
+        batch.setProducerState(
             producerId: current.producerId, epoch: current.epoch, sequence: queue.nextSequence,
             generation: identity.generation)
         queue.nextSequence = Int32(

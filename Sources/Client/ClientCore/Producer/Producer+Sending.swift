@@ -1,9 +1,9 @@
-// Produce requests and their responses. A request has at most one batch of each partition.
+// Sends Produce requests and handles their responses. A request contains at most one batch per partition.
 //
-// Order: the batches of a partition are sent in the order of their numbers, and repeated batches go first. With a
-// producer id several batches may be in flight: the broker rejects those that arrive too early, so the log has the
-// order of `send`. A broker that does not know the producer accepts any first number (KIP-360), so the first batch is
-// sent alone. Without a producer id, a partition that has failed sends one batch at a time until one succeeds.
+// Ordering: a partition's batches are sent in creation order, so retries go first. With idempotence, several batches
+// may be in flight, because the broker rejects out-of-order batches and the log therefore preserves the order of `send`
+// calls. A broker without state for the producer accepts any initial sequence number (KIP-360), so the first batch is
+// sent alone. After a failure, a partition sends one batch at a time until one succeeds.
 
 import Basics
 import Bytes
@@ -13,30 +13,30 @@ import KafkaProtocol
 import Records
 
 extension Producer {
-    /// Runs `drain` in the next step of the event loop.
+    /// Schedules `drain` for the next event-loop iteration.
     func scheduleDrain() {
-        guard !isDraining else { return }
-        isDraining = true
+        guard !isDrainScheduled else { return }
+        isDrainScheduled = true
         loop.runNext { self.drain() }
     }
 
     /// Sends all batches that are due and sets the timer for the others.
     private func drain() {
-        isDraining = false
+        isDrainScheduled = false
         let now = loop.now
         var wakeAt = Instant.distantFuture
         expire(at: now)
-        if transaction?.dropsRecords ?? false { discardWaiting() }
-        for queue in active where queue.isIdle { queue.isListed = false }
-        active.removeAll { !$0.isListed }
-        guard hasProducerId() else { return active.isEmpty ? () : timer.set(now + .milliseconds(500)) }
+        if transaction?.dropsRecords ?? false { failUnsentRecords() }
+        for queue in active where queue.isIdle { queue.isActive = false }
+        active.removeAll { !$0.isActive }
+        guard ensureProducerId() else { return active.isEmpty ? () : timer.set(now + .milliseconds(500)) }
         var requests: [(node: NodeId, batches: [(PartitionQueue, ClosedBatch)], bytes: Int)] = []
         for queue in active {
             closeIfDue(queue, now: now, wakeAt: &wakeAt)
-            splitKnownAsTooLarge(queue)
+            splitIfOversized(queue)
             guard let first = queue.closed.first else { continue }
             wakeAt = min(wakeAt, first.deadline)
-            if identity.isBroken, first.sequenceGeneration == nil { continue }
+            if identity.hasSequenceGap, first.sequenceGeneration == nil { continue }
             guard maySend(queue, now: now, wakeAt: &wakeAt), let leader = leader(of: queue, now: now, wakeAt: &wakeAt)
             else { continue }
             let index = requests.firstIndex { $0.node == leader }
@@ -69,7 +69,7 @@ extension Producer {
             return false
         }
         return queue.inFlight == 0
-            || (queue.backoffFailures == 0 && (identity.current == nil || queue.isKnown(identity.generation)))
+            || (queue.backoffFailures == 0 && (identity.current == nil || queue.hasProducerState(identity.generation)))
     }
 
     private func leader(of queue: PartitionQueue, now: Instant, wakeAt: inout Instant) -> NodeId? {
@@ -82,7 +82,7 @@ extension Producer {
         return nil
     }
 
-    /// Requests the metadata of a topic, which may have got more partitions.
+    /// Refreshes a topic's metadata to discover new partitions.
     func refresh(_ topic: Topic) {
         guard !topic.isRefreshing else { return }
         topic.isRefreshing = true
@@ -104,7 +104,7 @@ extension Producer {
     private func expire(at now: Instant) {
         for queue in active {
             if let open = queue.open, open.openedAt + settings.deliveryTimeout <= now { close(queue) }
-            for batch in queue.removeOverdue(at: now) {
+            for batch in queue.removeExpired(at: now) {
                 if batch.sequenceGeneration != nil { identity.recordGap() }
                 fail(
                     batch, queue: queue,
@@ -120,7 +120,7 @@ extension Producer {
         for (queue, batch) in batches {
             queue.inFlight += 1
             batch.attempts += 1
-            stamp(batch, queue: queue)
+            assignSequence(batch, queue: queue)
         }
         guard let channel = client.channel(to: node) else {
             for (queue, batch) in batches {
@@ -138,7 +138,7 @@ extension Producer {
                     if let error {
                         handleFailure(batch, queue: queue, error: error)
                     } else {
-                        complete(batch, queue: queue, base: .none, appended: .none)
+                        complete(batch, queue: queue, baseOffset: .none, logAppendTime: .none)
                     }
                 }
                 scheduleDrain()
@@ -198,18 +198,18 @@ extension Producer {
         let code = item.errorCode
         if !code.isError || code == .duplicateSequenceNumber {
             return complete(
-                batch, queue: queue, base: Offset(item.baseOffset),
-                appended: Timestamp(milliseconds: item.logAppendTimeMs))
+                batch, queue: queue, baseOffset: Offset(item.baseOffset),
+                logAppendTime: Timestamp(milliseconds: item.logAppendTimeMs))
         }
         let waitsForEarlier =
             code == .outOfOrderSequenceNumber && batch.sequenceGeneration != nil
-            && (queue.backoffFailures > 0 || identity.isBroken)
+            && (queue.backoffFailures > 0 || identity.hasSequenceGap)
         if code == .messageTooLarge || code == .recordListTooLarge {
             guard batch.recordCount == 1 else { return split(batch, queue: queue) }
         }
         if code == .outOfOrderSequenceNumber, batch.attempts == 1, queue.isBehindUnsent(batch) {
-            // The batch was sent together with a batch that was too large. The broker has not stored it; it follows the
-            // parts of the other.
+            // This batch was pipelined behind an oversized batch and was not stored. Resend it after the oversized
+            // batch's parts.
             batch.attempts = 0
             queue.inFlight -= 1
             return queue.requeue(batch)
@@ -224,7 +224,7 @@ extension Producer {
         }
         queue.inFlight -= 1
         if batch.sequenceGeneration != nil {
-            // Earlier batches of this partition may be stored: they keep their numbers until their responses arrive.
+            // Earlier batches may already be stored, so they keep their sequence numbers until their responses arrive.
             identity.recordGap()
             if code != .outOfOrderSequenceNumber, batch.attempts == 1 { queue.recordGap(at: batch) }
         }
@@ -258,27 +258,27 @@ extension Producer {
         scheduleDrain()
     }
 
-    private func complete(_ batch: ClosedBatch, queue: PartitionQueue, base: Offset, appended: Timestamp) {
+    private func complete(_ batch: ClosedBatch, queue: PartitionQueue, baseOffset: Offset, logAppendTime: Timestamp) {
         queue.inFlight -= 1
         queue.backoffFailures = 0
         queue.lastBrokerError = nil
         queue.recordStored(batch)
         releaseMemory(batch.reservedBytes) {
-            for report in batch.reports {
-                let (offset, overflows) = base.rawValue.addingReportingOverflow(Int64(report.index))
-                let time = appended == .none ? report.timestamp : appended
-                report.handler(
+            for callback in batch.callbacks {
+                let (offset, overflows) = baseOffset.rawValue.addingReportingOverflow(Int64(callback.index))
+                let time = logAppendTime == .none ? callback.timestamp : logAppendTime
+                callback.handler(
                     .success(
                         Delivery(
                             topic: queue.partition.topic, partition: queue.partition.partition,
-                            offset: base < .zero || overflows ? .none : Offset(offset),
+                            offset: baseOffset < .zero || overflows ? .none : Offset(offset),
                             timestamp: time)))
             }
         }
     }
 
     func fail(_ batch: ClosedBatch, queue: PartitionQueue, error: ClientError) {
-        report(error, of: queue.partition, count: batch.recordCount, reports: batch.reports, tags: batch.tags)
+        report(error, of: queue.partition, count: batch.recordCount, callbacks: batch.callbacks, tags: batch.tags)
         releaseMemory(batch.reservedBytes) {}
     }
 }

@@ -1,8 +1,8 @@
-// Batches that are too large for the broker. The producer splits such a batch and sends the parts, as Kafka's Java
-// producer does. A single record that is too large fails with its size and the limit.
+// Handles batches that the broker rejects as too large. The producer splits and resends them, as Kafka's Java producer
+// does. A single oversized record fails with an error that states its size and the limit.
 //
-// The limit applies to compressed bytes, and the error does not contain it. So the producer halves the batch size of
-// the topic until the broker accepts the batches, and keeps that size.
+// The limit applies to compressed bytes and is not included in the broker's error. The producer therefore halves the
+// topic's batch size until batches are accepted, and keeps that size.
 
 import Basics
 import Bytes
@@ -15,7 +15,7 @@ extension Producer {
         topics[queue.partition.topic]?.batchBytes ?? settings.batchBytes
     }
 
-    /// Replaces a rejected batch by its parts.
+    /// Splits a rejected batch and requeues the parts.
     func split(_ batch: ClosedBatch, queue: PartitionQueue) {
         queue.inFlight -= 1
         if let topic = topics[queue.partition.topic], topic.batchBytes >= batch.uncompressedBytes {
@@ -30,9 +30,8 @@ extension Producer {
         scheduleDrain()
     }
 
-    /// Splits the next batch before its first sending, if the batch size of the topic has become smaller since it was
-    /// closed.
-    func splitKnownAsTooLarge(_ queue: PartitionQueue) {
+    /// Splits the next unsent batch if the topic's batch size has shrunk since the batch was closed.
+    func splitIfOversized(_ queue: PartitionQueue) {
         guard let first = queue.closed.first, first.attempts == 0, first.recordCount > 1,
             first.uncompressedBytes > batchBytes(of: queue)
         else { return }

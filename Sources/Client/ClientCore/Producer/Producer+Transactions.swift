@@ -14,15 +14,15 @@ final class ProducerTransaction {
     let coordinator: CoordinatorClient
     /// Whether the coordinator may know of the transaction, so that EndTxn is required.
     private(set) var isOpen = false
-    /// Whether the producer has requested a commit and learned of no success. False again when the next transaction
-    /// opens.
+    /// Whether a commit was requested but not confirmed. Reset when the next transaction opens.
     var mayBeCommitted = false
     /// Whether EndTxn is in flight. New records wait for the next transaction.
     var isEnding = false
     var isAborting = false
-    /// The first failure. After it the transaction can only be aborted.
+    /// The first failure. Once set, the transaction can only be aborted.
     private(set) var error: ClientError?
-    /// Whether another producer has the same id now, so that the brokers reject all requests of this one.
+    /// Whether a newer producer with the same transactional ID has fenced this one, so that brokers reject all its
+    /// requests.
     private(set) var isFenced = false
 
     init(_ client: ClusterClient, id: String) { coordinator = CoordinatorClient(client, key: id, kind: .transactions) }
@@ -31,7 +31,7 @@ final class ProducerTransaction {
     var dropsRecords: Bool { isAborting || error != nil }
 
     func fail(_ error: ClientError) {
-        if case .refused(let code, _) = error, ProducerTransaction.fencing.contains(code) { isFenced = true }
+        if case .refused(let code, _) = error, ProducerTransaction.fencingErrors.contains(code) { isFenced = true }
         if !isAborting { self.error = self.error ?? error }
     }
 
@@ -41,14 +41,16 @@ final class ProducerTransaction {
         mayBeCommitted = false
     }
 
-    func begin() {
+    func reset() {
         isOpen = false
         isEnding = false
         isAborting = false
         error = nil
     }
 
-    private static let fencing: Set<ErrorCode> = [.invalidProducerEpoch, .producerFenced, .invalidProducerIdMapping]
+    private static let fencingErrors: Set<ErrorCode> = [
+        .invalidProducerEpoch, .producerFenced, .invalidProducerIdMapping,
+    ]
 }
 
 extension Producer {
@@ -58,7 +60,7 @@ extension Producer {
     // MARK: Identity
 
     /// Takes over the transactional id: older producers with it are fenced, and their open transaction is aborted.
-    package func beginTransactions(deadline: Instant, completion: @escaping ResultHandler<Void>) {
+    package func initTransactions(deadline: Instant, completion: @escaping ResultHandler<Void>) {
         guard let transaction, let id = settings.transactionalId else {
             return loop.runNext { completion(.failure(.invalid("the producer has no transactional id"))) }
         }
@@ -74,23 +76,23 @@ extension Producer {
                 completion(.failure(error))
             case .success(let response):
                 adopt(producerId: response.producerId, epoch: response.producerEpoch)
-                transaction.begin()
+                transaction.reset()
                 scheduleDrain()
                 completion(.success(()))
             }
         }
     }
 
-    /// Whether batches may be sent now. Asks for an identity if the last transaction has left none.
-    func hasIdentity(_ transaction: ProducerTransaction) -> Bool {
+    /// Returns whether batches may be sent now. Requests a new producer ID and epoch if the last transaction
+    /// invalidated them.
+    func ensureTransactionalIdentity(_ transaction: ProducerTransaction) -> Bool {
         if case .missing = identity.state, !transaction.isFenced, active.contains(where: { !$0.isIdle }) {
-            beginTransactions(deadline: loop.now + settings.deliveryTimeout) { _ in }
+            initTransactions(deadline: loop.now + settings.deliveryTimeout) { _ in }
         }
         return identity.current != nil && !transaction.isEnding
     }
 
-    /// Sends a request to the coordinator, and repeats it while the coordinator still completes the previous
-    /// transaction.
+    /// Sends a request to the coordinator, retrying while the previous transaction is still completing.
     private func sendToCoordinator<Request: RequestMessage>(
         _ request: Request, deadline: Instant, code: KeyPath<Request.Response, ErrorCode>,
         completion: @escaping ResultHandler<Request.Response>
@@ -112,7 +114,7 @@ extension Producer {
         }
     }
 
-    /// Closes the connections to the coordinator of the transactional id. The producer must not be used afterwards.
+    /// Closes the transaction coordinator connections. The producer must not be used afterward.
     package func close() { transaction?.coordinator.close() }
 
     // MARK: Commit and abort
@@ -134,8 +136,8 @@ extension Producer {
         }
     }
 
-    /// Aborts the transaction. Records that wait are dropped. If that fails, the producer drops records until an abort
-    /// succeeds.
+    /// Aborts the transaction and drops unsent records. If the abort fails, the producer keeps dropping records until
+    /// an abort succeeds.
     package func abortTransaction(deadline: Instant, completion: @escaping ResultHandler<Void>) {
         guard let transaction else { return loop.runNext { completion(.success(())) } }
         transaction.isAborting = true
@@ -149,7 +151,7 @@ extension Producer {
         }
     }
 
-    /// Calls `completion` when each record has its result, or with false at `deadline`.
+    /// Calls `completion` with true once all records have completed, or with false at `deadline`.
     private func flush(until deadline: Instant, completion: @escaping (_ isComplete: Bool) -> Void) {
         var timer: TimerToken?
         var isFinished = false
@@ -169,10 +171,10 @@ extension Producer {
     ) {
         guard !transaction.isFenced else { return completion(.failure(Producer.fenced)) }
         guard transaction.isOpen, let current = identity.current else {
-            transaction.begin()
-            // After a failed end the coordinator may still have the transaction.
+            transaction.reset()
+            // After a failed EndTxn, the transaction may still be open on the coordinator.
             if !isCommitted, case .missing = identity.state {
-                return beginTransactions(deadline: deadline, completion: completion)
+                return initTransactions(deadline: deadline, completion: completion)
             }
             return completion(.success(()))
         }
@@ -190,13 +192,13 @@ extension Producer {
             if case .success(let response) = result, response.producerId >= 0 {
                 transaction.mayBeCommitted = false
                 adopt(producerId: response.producerId, epoch: response.producerEpoch)
-                transaction.begin()
+                transaction.reset()
                 return completion(.success(()))
             }
-            // A new identity aborts the transaction, unless it has ended.
+            // Reinitializing the producer ID aborts the transaction if it is still open.
             if !transaction.isFenced {
                 identity.state = .missing
-                transaction.begin()
+                transaction.reset()
             }
             completion(.failure(Producer.failure(of: result, isCommitted: isCommitted)))
         }
@@ -213,9 +215,9 @@ extension Producer {
     }
 
     /// Fails all records that are not in flight.
-    func discardWaiting() {
+    func failUnsentRecords() {
         for topic in topics.values.sorted(by: { $0.name < $1.name }) {
-            failRecordsBeforeMetadata(topic, error: .invalid("the transaction was aborted"))
+            failRecordsAwaitingMetadata(topic, error: .invalid("the transaction was aborted"))
         }
         for queue in active {
             close(queue)
@@ -227,11 +229,10 @@ extension Producer {
 
     // MARK: Offsets
 
-    /// Makes offsets of a group part of the transaction. `member` is the consumer that has read up to them.
+    /// Adds a group's offsets to the transaction. `member` is the consumer that processed the records.
     package func addOffsets(
         _ offsets: [TopicPartition: Offset], metadata: String = "", of group: CoordinatorClient,
-        member: MemberIdentity?, deadline: Instant,
-        completion: @escaping ResultHandler<Void>
+        member: MemberIdentity?, deadline: Instant, completion: @escaping ResultHandler<Void>
     ) {
         guard let transaction, let current = identity.current, !transaction.isEnding else {
             let reason = "the producer cannot add offsets: its transaction has not begun, or is ending"

@@ -1,9 +1,10 @@
-// A producer collects records into batches for each partition, sends them, and reports the result of each record.
+// The producer accumulates records into per-partition batches, sends them, and reports each record's result.
 //
-// The stages of a record: `send`, waiting for the topic's metadata, the open batch of its partition, a closed batch
-// (full, or after `linger`), a Produce request, its response or a retry after a backoff, the report. A record uses the
-// producer's memory from `send` to the report. Owner: the client's event loop. Requests are in `Producer+Sending`, the
-// producer id in `Producer+Identity`.
+// After `send`, a record waits for topic metadata and is then appended to its partition's open batch. The batch closes
+// when it is full or `linger` expires, and is sent in a Produce request, with backoff between retries. The record
+// occupies buffer memory until its result is reported.
+//
+// Owner: the client's event loop.
 
 import Basics
 import Bytes
@@ -11,9 +12,8 @@ import Environment
 import KafkaConnection
 import Records
 
-/// A producer of one client.
 package final class Producer {
-    /// The state of a topic in the producer.
+    /// Per-topic producer state.
     final class Topic {
         var name: String
         var info: TopicInfo?
@@ -21,10 +21,10 @@ package final class Producer {
         var sticky = StickyPartition()
         /// Batch size before compression: from the settings, or smaller if the broker rejected batches as too large.
         var batchBytes: Int
-        /// The topic's `max.message.bytes`, if the producer has requested it for a record that is too large.
+        /// The topic's `max.message.bytes`, fetched after a record is rejected as too large.
         var maxMessageBytes: String?
-        /// Records that wait for the metadata of the topic.
-        var recordsBeforeMetadata: [(record: ProducerRecord, charge: Int, report: DeliveryHandler?)] = []
+        /// Records waiting for the topic's metadata.
+        var recordsAwaitingMetadata: [(record: ProducerRecord, charge: Int, report: DeliveryHandler?)] = []
         var isRequestingMetadata = false
         var isRefreshing = false
 
@@ -41,14 +41,14 @@ package final class Producer {
     /// Called for failed records without a handler of their own.
     package var onFailure: ((FailedRecords) -> Void)?
     var topics: [String: Topic] = [:]
-    /// Partitions with undelivered records, in the order in which they got them.
+    /// Partitions with undelivered records, in the order they became nonempty.
     var active: [PartitionQueue] = []
     var identity = ProducerIdentity()
     /// Nil for a producer without a transactional id.
     let transaction: ProducerTransaction?
     /// Produce requests in flight for each broker.
     var inFlight: [NodeId: Int] = [:]
-    var isDraining = false
+    var isDrainScheduled = false
     var isFlushing = false
     /// Fires when a batch is due, or can be sent again.
     private(set) lazy var timer = EarliestTimer(on: loop) { [weak self] in self?.scheduleDrain() }
@@ -67,7 +67,7 @@ package final class Producer {
 
     // MARK: Accepting records
 
-    /// Whether `send` fails because the memory is full.
+    /// Whether the buffer is full, in which case `send` fails.
     package var isFull: Bool { bufferedBytes >= settings.bufferBytes }
 
     /// Sends a record to `topic`. `report` is called once with the result.
@@ -75,7 +75,7 @@ package final class Producer {
         send([record], to: topic, report: report)
     }
 
-    /// Sends records in order, or none if the memory is full. `report` is called for each of them.
+    /// Sends records in order, or fails them all if the buffer is full. `report` is called once per record.
     package func send(_ records: [ProducerRecord], to name: String, report: DeliveryHandler? = nil) {
         loop.assertInside()
         let topic = topic(name)
@@ -86,8 +86,8 @@ package final class Producer {
         for record in records {
             let reservedBytes = record.reservedBytes
             bufferedBytes += reservedBytes
-            if topic.info == nil || !topic.recordsBeforeMetadata.isEmpty {
-                topic.recordsBeforeMetadata.append((record, reservedBytes, report))
+            if topic.info == nil || !topic.recordsAwaitingMetadata.isEmpty {
+                topic.recordsAwaitingMetadata.append((record, reservedBytes, report))
             } else {
                 appendToBatch(record, reservedBytes: reservedBytes, topic: topic, now: now, report: report)
             }
@@ -111,11 +111,11 @@ package final class Producer {
         client.topic(topic.name, deadline: loop.now + settings.deliveryTimeout) { [self] result in
             topic.isRequestingMetadata = false
             switch result {
-            case .failure(let error): failRecordsBeforeMetadata(topic, error: error)
+            case .failure(let error): failRecordsAwaitingMetadata(topic, error: error)
             case .success(let info):
                 updateTopic(topic, info: info)
-                let waiting = topic.recordsBeforeMetadata
-                topic.recordsBeforeMetadata = []
+                let waiting = topic.recordsAwaitingMetadata
+                topic.recordsAwaitingMetadata = []
                 let now = client.environment.clock.wallClock
                 for record in waiting {
                     appendToBatch(
@@ -126,10 +126,10 @@ package final class Producer {
         }
     }
 
-    /// Reports the failure of all records that wait for the metadata of `topic`.
-    func failRecordsBeforeMetadata(_ topic: Topic, error: ClientError) {
-        let waiting = topic.recordsBeforeMetadata
-        topic.recordsBeforeMetadata = []
+    /// Fails all records that are waiting for the topic's metadata.
+    func failRecordsAwaitingMetadata(_ topic: Topic, error: ClientError) {
+        let waiting = topic.recordsAwaitingMetadata
+        topic.recordsAwaitingMetadata = []
         if !waiting.isEmpty { transaction?.fail(error) }
         let withoutHandler = waiting.filter { $0.report == nil }.map(\.record)
         if !withoutHandler.isEmpty {
@@ -155,7 +155,7 @@ package final class Producer {
         guard let number = partition(of: record, topic: topic), topic.queues.indices.contains(Int(number)) else {
             let reason = "topic '\(topic.name)' has no partition \(record.partition ?? -1)"
             transaction?.fail(.invalid(reason))
-            // The partition may have been added since the last metadata.
+            // The partition may have been added since the last metadata refresh.
             refresh(topic)
             if report == nil {
                 let partition = TopicPartition(topic.name, record.partition ?? -1)
@@ -169,19 +169,19 @@ package final class Producer {
         {
             close(queue)
         }
-        if !queue.isListed {
-            queue.isListed = true
+        if !queue.isActive {
+            queue.isActive = true
             active.append(queue)
         }
         let open: OpenBatch
-        if let present = queue.open {
-            open = present
+        if let existing = queue.open {
+            open = existing
         } else {
             let capacity = settings.linger == .zero ? 4096 : min(topic.batchBytes, max(reservedBytes, 64 << 10))
             open = OpenBatch(openedAt: loop.now, capacity: capacity, isTransactional: settings.transactionalId != nil)
             queue.open = open
         }
-        open.append(record, reservedBytes: reservedBytes, now: now, report: report)
+        open.append(record, reservedBytes: reservedBytes, now: now, callback: report)
     }
 
     private func partition(of record: ProducerRecord, topic: Topic) -> Int32? {
@@ -195,8 +195,8 @@ package final class Producer {
     /// Returns the partitions that have a leader, or all partitions if none has.
     private func candidates(_ topic: Topic) -> [Int32] {
         let partitions = topic.info?.partitions ?? []
-        let led = partitions.filter { $0.leader != .none }.map(\.partition)
-        return led.isEmpty ? partitions.map(\.partition) : led
+        let available = partitions.filter { $0.leader != .none }.map(\.partition)
+        return available.isEmpty ? partitions.map(\.partition) : available
     }
 
     /// Closes the open batch of a partition.
@@ -204,7 +204,7 @@ package final class Producer {
         guard let open = queue.open else { return }
         queue.open = nil
         if let topic = topics[queue.partition.topic], topic.sticky.current == queue.partition.partition {
-            topic.sticky.move(candidates(topic), random: &random)
+            topic.sticky.switchPartition(candidates(topic), random: &random)
         }
         do throws(CompressionError) {
             let number = queue.reserveNumbers(open.recordCount)
@@ -213,7 +213,7 @@ package final class Producer {
                     open, number: number, deadline: open.openedAt + settings.deliveryTimeout, settings: settings))
         } catch {
             let failure = ClientError.invalid("the producer cannot compress a batch: \(error)")
-            report(failure, of: queue.partition, count: open.recordCount, reports: open.reports, tags: open.tags)
+            report(failure, of: queue.partition, count: open.recordCount, callbacks: open.callbacks, tags: open.tags)
             releaseMemory(open.reservedBytes) {}
         }
     }
@@ -221,19 +221,20 @@ package final class Producer {
     /// Reports records that failed. Records without handlers are reported together.
     func report(
         _ error: ClientError, of partition: TopicPartition, count: Int32,
-        reports: [(index: Int32, timestamp: Timestamp, handler: DeliveryHandler)], tags: RecordTags
+        callbacks: [(index: Int32, timestamp: Timestamp, handler: DeliveryHandler)], tags: RecordTags
     ) {
         transaction?.fail(error)
-        if reports.count < count {
-            let handled = Set(reports.map(\.index))
+        if callbacks.count < count {
+            let handled = Set(callbacks.map(\.index))
             let firstTag =
                 handled.isEmpty
                 ? tags.lowest : (0..<count).lazy.filter { !handled.contains($0) }.compactMap(tags.tag).min()
             onFailure?(
-                FailedRecords(partition: partition, error: error, count: Int(count) - reports.count, firstTag: firstTag)
+                FailedRecords(
+                    partition: partition, error: error, count: Int(count) - callbacks.count, firstTag: firstTag)
             )
         }
-        for report in reports { report.handler(.failure(error)) }
+        for report in callbacks { report.handler(.failure(error)) }
     }
 
     // MARK: Memory and flushing
@@ -244,7 +245,7 @@ package final class Producer {
         capacityWaiters.append(body)
     }
 
-    /// Sends all open batches without lingering. Calls `completion` when each record has its result.
+    /// Sends all open batches without lingering. Calls `completion` once all records have completed.
     package func flush(_ completion: @escaping () -> Void) {
         guard bufferedBytes > 0 else { return loop.runNext(completion) }
         isFlushing = true
@@ -252,7 +253,7 @@ package final class Producer {
         scheduleDrain()
     }
 
-    /// Releases the memory of records and reports their results by `notify`.
+    /// Releases buffer memory, calls `notify` to report the results, and then wakes capacity and flush waiters.
     func releaseMemory(_ reservedBytes: Int, notify: () -> Void) {
         bufferedBytes -= reservedBytes
         notify()

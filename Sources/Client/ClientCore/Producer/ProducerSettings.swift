@@ -1,12 +1,11 @@
-// The settings of a producer, and the records and results that it exchanges with its owner.
+// Producer settings, and the producer's record and result types.
 
 package import Basics
 package import Bytes
 package import Records
 
-/// Sizes and timeouts of a producer.
 package struct ProducerSettings: Sendable {
-    /// Whether records carry a producer id and sequence numbers, so that a repeated batch is stored once (KIP-98).
+    /// Whether batches carry a producer ID and sequence numbers, so that the broker can deduplicate retries (KIP-98).
     package enum Idempotence: Sendable {
         /// Only if the broker supports it and `acks` is -1.
         case automatic
@@ -22,28 +21,29 @@ package struct ProducerSettings: Sendable {
     package var batchBytes = 256 << 10
     /// The maximum number of records per batch.
     package var batchRecords = Int.max
-    /// Time that a batch that is not full waits for more records.
+    /// How long a partial batch waits for more records.
     package var linger = Duration.milliseconds(5)
-    /// Limit of Produce requests in flight for each broker. With idempotence, up to 5 keep their order.
+    /// The maximum number of in-flight Produce requests per broker. With idempotence, ordering is preserved for up to
+    /// 5.
     package var maxInFlight = 5
-    /// Limit of the size of a Produce request.
+    /// The maximum size of a Produce request.
     package var requestBytes = 8 << 20
-    /// Limit of the bytes of all undelivered records. Above it `send` fails.
+    /// The buffer size for undelivered records. `send` fails when the buffer is full.
     package var bufferBytes = 64 << 20
     /// Time after which an undelivered record fails.
     package var deliveryTimeout = Duration.seconds(120)
-    /// Time that the broker may wait for the in-sync replicas.
+    /// How long the broker may wait for the in-sync replicas.
     package var requestTimeout = Duration.seconds(30)
     package var idempotence = Idempotence.automatic
-    /// The name by which a producer keeps its identity over restarts. With it all records belong to transactions.
+    /// Identifies the producer across restarts. If set, all records are sent in transactions.
     package var transactionalId: String?
-    /// Time after which the cluster aborts a transaction by itself.
+    /// How long a transaction may stay open before the coordinator aborts it.
     package var transactionTimeout = Duration.seconds(60)
 
     package init() {}
 }
 
-/// A record for a producer.
+/// A record to send.
 package struct ProducerRecord: Sendable {
     /// If nil, the producer chooses the partition.
     package var partition: Int32?
@@ -51,7 +51,7 @@ package struct ProducerRecord: Sendable {
     /// Nil makes the record a tombstone.
     package var value: ByteSlice?
     package var headers: [RecordHeader]
-    /// If nil, the producer takes the time of `send`.
+    /// If nil, defaults to the time of the `send` call.
     package var timestamp: Timestamp?
     /// A caller-defined number, such as an input line number, reported in `FailedRecords`. Either all records in a
     /// batch have one, or none do.
@@ -92,11 +92,11 @@ package struct FailedRecords: Sendable {
 package struct Delivery: Hashable, Sendable {
     package var topic: String
     package var partition: Int32
-    /// -1 if the broker returned no offset: with acks=0, or for a batch that it had stored before.
+    /// -1 if the broker returned no offset, which happens with acks=0 or for a duplicate batch.
     package var offset: Offset
     /// The timestamp of the record in the log.
     package var timestamp: Timestamp
 }
 
-/// Called once for a record, inside the producer's event loop.
+/// Called once per record, on the producer's event loop.
 package typealias DeliveryHandler = ResultHandler<Delivery>

@@ -1,4 +1,4 @@
-// Single fetches at given offsets, for callers that need no consumer.
+// One-off fetches at given offsets, for callers that do not need a consumer.
 
 package import Basics
 import Bytes
@@ -18,12 +18,12 @@ extension Admin {
         }
     }
 
-    /// Fetches from the leaders that the client knows.
+    /// Makes one fetch attempt, using cached leaders where possible.
     private func fetchOnce(
         _ positions: [(partition: TopicPartition, offset: Offset)], topics: [String], readsCommitted: Bool,
         maxBytes: Int, completion: @escaping ResultHandler<[FetchedRecords]>
     ) {
-        let isKnown = positions.allSatisfy { client.metadata.leader(of: $0.partition) != nil }
+        let hasLeaders = positions.allSatisfy { client.metadata.leader(of: $0.partition) != nil }
         let fetch = {
             var byNode: [NodeId: [(TopicPartition, Offset)]] = [:]
             for (partition, offset) in positions {
@@ -36,18 +36,19 @@ extension Admin {
                 }
                 byNode[leader, default: []].append((partition, offset))
             }
-            gatherAll(byNode.sorted { $0.key < $1.key }, completion: completion) { led, done in
-                let request = fetchRequest(led.value, readsCommitted: readsCommitted, maxBytes: maxBytes / byNode.count)
-                send(request, to: .leader(led.key, of: led.value.map(\.0)), completion: done) {
+            gatherAll(byNode.sorted { $0.key < $1.key }, completion: completion) { entry, done in
+                let request = fetchRequest(
+                    entry.value, readsCommitted: readsCommitted, maxBytes: maxBytes / byNode.count)
+                send(request, to: .leader(entry.key, of: entry.value.map(\.0)), completion: done) {
                     response throws(ClientError) in
-                    try records(in: response, requested: led.value)
+                    try records(in: response, requested: entry.value)
                 }
             }
         }
-        if isKnown { fetch() } else { withMetadata(of: topics, orFail: completion) { _ in fetch() } }
+        if hasLeaders { fetch() } else { withMetadata(of: topics, orFail: completion) { _ in fetch() } }
     }
 
-    /// Makes a request that does not wait for records.
+    /// Builds a fetch request that returns immediately.
     func fetchRequest(_ items: [(TopicPartition, Offset)], readsCommitted: Bool, maxBytes: Int) -> FetchRequest {
         FetchRequest {
             $0.isolationLevel = readsCommitted ? 1 : 0
@@ -70,7 +71,7 @@ extension Admin {
         }
     }
 
-    /// Returns the records of a response. Throws the error of the first partition with one.
+    /// Extracts the records from a response. Throws the first partition-level error.
     private func records(in response: FetchResponse, requested: [(TopicPartition, Offset)]) throws(ClientError)
         -> [FetchedRecords]
     {

@@ -7,7 +7,7 @@ import KafkaProtocol
 package import Records
 
 extension Admin {
-    /// Fetches those batches of `blocks` that may have a match. `next` of the results shows how far each block was
+    /// Fetches the batches in `blocks` that may contain a match. Each result's `next` shows how far its block was
     /// searched.
     package func fetchMatching(
         _ filter: RecordFilter, in blocks: [RecordSearch.Block], maxBytes: Int,
@@ -16,20 +16,20 @@ extension Admin {
         let fetchAll = { [self] in
             fetchRecords(blocks.map { ($0.partition, $0.start) }, maxBytes: maxBytes, completion: completion)
         }
-        let isKnown = blocks.allSatisfy { client.metadata.leader(of: $0.partition) != nil }
-        guard !filter.isEmpty, client.mayUseBrokerSideSearch, isKnown else { return fetchAll() }
+        let hasLeaders = blocks.allSatisfy { client.metadata.leader(of: $0.partition) != nil }
+        guard !filter.isEmpty, client.mayUseBrokerSideSearch, hasLeaders else { return fetchAll() }
         let byNode = Dictionary(grouping: blocks) { client.metadata.leader(of: $0.partition) ?? .none }
         let fetchFound = { (result: Result<[Matches], ClientError>) in
             if case .success(let matches) = result { fetch(matches, completion: completion) } else { fetchAll() }
         }
-        gatherAll(byNode.sorted { $0.key < $1.key }, completion: fetchFound) { led, done in
-            let leader = Destination.leader(led.key, of: led.value.map(\.partition))
-            send(request(filter, blocks: led.value), to: leader, completion: done) { response throws(ClientError) in
+        gatherAll(byNode.sorted { $0.key < $1.key }, completion: fetchFound) { entry, done in
+            let leader = Destination.leader(entry.key, of: entry.value.map(\.partition))
+            send(request(filter, blocks: entry.value), to: leader, completion: done) { response throws(ClientError) in
                 let code = response.results.first?.errorCode ?? .unknownServerError
-                // Apache Kafka does not know the type of the resource.
+                // Apache Kafka does not support this resource type.
                 if code == .invalidRequest { client.mayUseBrokerSideSearch = false }
                 try code.check("a search")
-                return (response.results.first?.configs ?? []).compactMap { Matches($0, blocks: led.value) }
+                return (response.results.first?.configs ?? []).compactMap { Matches($0, blocks: entry.value) }
             }
         }
     }
@@ -41,19 +41,19 @@ extension Admin {
             [(DiagnosticRpc.search.rawValue, blocks.first?.partition.topic ?? "")], keys: keys)
     }
 
-    /// Fetches the batches that a broker has named.
+    /// Fetches the batches that the broker reported as matching.
     private func fetch(_ matches: [Matches], completion: @escaping ResultHandler<[FetchedRecords]>) {
         let progress = matches.map(\.progress)
         let ranges = matches.flatMap { match in match.ranges.map { (partition: match.partition, range: $0) } }
         guard !ranges.isEmpty else { return completion(.success(progress)) }
         let join = { (result: Result<[FetchedRecords], ClientError>) in
-            // In the order of the offsets, as a search expects them.
+            // `RecordSearch` expects offset order.
             completion(
                 result.map { found in (progress + found).sorted { ($0.partition, $0.from) < ($1.partition, $1.from) } })
         }
         gatherAll(ranges, completion: join) { match, done in
             fetchRecords([(match.partition, match.range.start)], maxBytes: match.range.byteCount) { result in
-                done(result.map { fetched in fetched.map { $0.cut(at: match.range.end) } })
+                done(result.map { fetched in fetched.map { $0.truncated(at: match.range.end) } })
             }
         }
     }
@@ -69,7 +69,7 @@ private struct Matches {
 
     var partition: TopicPartition
     var ranges: [Range] = []
-    /// The searched part of the block, without any record.
+    /// The searched offset range, represented as an empty fetch result.
     var progress: FetchedRecords
 
     /// Reads the entry `partition.NUMBER`: the offset up to which the broker has searched, the timestamp of the first
@@ -83,11 +83,11 @@ private struct Matches {
         progress = FetchedRecords(
             partition: partition, from: block.start, next: Offset(next), highWatermark: .none, lastStableOffset: .none,
             logStartOffset: .none, batches: .empty, aborted: [],
-            firstTime: Int64(parts[1]).map { Timestamp(milliseconds: $0) })
+            firstTimestamp: Int64(parts[1]).map { Timestamp(milliseconds: $0) })
         for text in parts[2].split(separator: ",") {
             let numbers = text.split(separator: ":").compactMap { Int64($0) }
             guard numbers.count == 3 else { return nil }
-            // The first batch may begin before the block, and its earlier records belong to another one.
+            // The first batch may start before this block. Its earlier records belong to another block.
             ranges.append(
                 Range(start: max(block.start, Offset(numbers[0])), end: Offset(numbers[1]), byteCount: Int(numbers[2])))
         }
@@ -96,13 +96,13 @@ private struct Matches {
 
 extension FetchedRecords {
     /// Returns the records without the batches that begin at `end` or later.
-    fileprivate func cut(at end: Offset) -> FetchedRecords {
-        var cut = self
+    fileprivate func truncated(at end: Offset) -> FetchedRecords {
+        var truncated = self
         var count = 0
         var sequence = RecordBatchSequence(batches)
         while let batch = sequence.next(), batch.header.baseOffset < end { count += batch.bytes.count }
-        cut.batches = batches.prefix(count)
-        cut.next = min(next, end)
-        return cut
+        truncated.batches = batches.prefix(count)
+        truncated.next = min(next, end)
+        return truncated
     }
 }

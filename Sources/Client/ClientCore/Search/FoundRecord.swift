@@ -4,7 +4,7 @@ package import Basics
 import Bytes
 package import Records
 
-/// A record that a search has found, without the batch around it.
+/// A matching record, copied out of its batch.
 package struct FoundRecord: Sendable {
     package var partition: TopicPartition
     package var record: Record

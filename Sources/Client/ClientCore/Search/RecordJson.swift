@@ -1,4 +1,4 @@
-// Records as lines of JSON.
+// Formats records as JSON Lines.
 
 package import Basics
 package import Bytes
@@ -18,14 +18,14 @@ package enum RecordJson {
         return line
     }
 
-    /// Returns an object with the content of a record that was perhaps not read from its topic.
+    /// Returns a JSON object with only the key, value and headers, for a record that may have no topic position.
     package static func content(_ key: ByteSlice?, value: ByteSlice?, headers: [RecordHeader]) -> String {
         var line: [UInt8] = []
         addContent(key, value: value, headers: headers, line: &line)
         return "{" + String(decoding: line.dropFirst(), as: UTF8.self) + "}"
     }
 
-    /// Adds the parts, each after a comma.
+    /// Appends the key, value and headers, each preceded by a comma.
     private static func addContent(_ key: ByteSlice?, value: ByteSlice?, headers: [RecordHeader], line: inout [UInt8]) {
         field("key", bytes: key, line: &line)
         field("value", bytes: value, line: &line)

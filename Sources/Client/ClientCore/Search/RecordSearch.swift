@@ -1,16 +1,16 @@
-// A search of a topic's records, newest first, in steps. It reads blocks of the partitions from their ends towards
-// their starts, and continues with the partition that has the newest remaining records. Between two steps the search is
-// a plain value, so that the caller can drop it at any time.
+// Searches a topic's records incrementally, newest first. Scans each partition backward in blocks, always continuing
+// with the partition that has the newest remaining records. Between calls to `advance`, the search is a plain value
+// that the caller can discard.
 //
-// Within a partition the results are in the order of offsets. Among partitions they are in the order of timestamps, as
-// far as these rise with the offsets.
+// Results are ordered by offset within a partition. Across partitions they are ordered by timestamp, provided that
+// timestamps increase with offsets.
 
 package import Basics
 import Bytes
 package import Records
 
 package struct RecordSearch: Sendable {
-    /// The offsets of a partition that were not searched yet.
+    /// A partition's offset range that has not been searched yet.
     package struct UnsearchedRange: Hashable, Sendable {
         package var partition: Int32
         package var start: Offset
@@ -44,9 +44,9 @@ package struct RecordSearch: Sendable {
     /// in the response.
     package typealias Read = (_ blocks: [Block]) throws -> [FetchedRecords]
 
-    private static let firstBlock: Int64 = 500
-    /// About the number of offsets that one round searches in all partitions. `shouldStop` can end a step only between
-    /// two rounds.
+    private static let initialBlockSize: Int64 = 500
+    /// The approximate number of offsets searched per round across all partitions. `shouldStop` is checked only between
+    /// rounds.
     private static let maxOffsetsPerRound: Int64 = 80_000
 
     package let topic: String
@@ -54,7 +54,7 @@ package struct RecordSearch: Sendable {
     /// Keys and values in results are truncated to this size.
     private let maxFieldBytes: Int
     package private(set) var unsearched: [UnsearchedRange]
-    /// All records that are newer were searched. Nil if the time is unknown, and after the last record.
+    /// All records newer than this time have been searched. Nil if unknown or if the search is complete.
     package private(set) var reached: Timestamp?
 
     package init(topic: String, filter: RecordFilter, unsearched: [UnsearchedRange], maxFieldBytes: Int = .max) {
@@ -64,43 +64,44 @@ package struct RecordSearch: Sendable {
         self.unsearched = unsearched.filter { $0.count > 0 }
     }
 
-    /// The number of offsets that were not searched. Compaction leaves offsets without records.
+    /// The number of unsearched offsets. After compaction, this may exceed the number of records.
     package var remaining: Int64 { unsearched.reduce(0) { $0 + $1.count } }
 
     /// Searches until there are `limit` results, or until `shouldStop` returns true. Returns the results, newest first.
     package mutating func advance(limit: Int, shouldStop: () -> Bool, read: Read) throws -> [FoundRecord] {
         var found: [FoundRecord] = []
-        var parts = unsearched.map(PartitionScan.init)
-        var size = filter.isEmpty ? Int64(limit) : RecordSearch.firstBlock
+        var scans = unsearched.map(PartitionScan.init)
+        var size = filter.isEmpty ? Int64(limit) : RecordSearch.initialBlockSize
         var hasRead = false
         while found.count < limit {
-            let newest = parts.indices.max { (parts[$0].newest ?? .none) < (parts[$1].newest ?? .none) }
-            let next = newest.flatMap { parts[$0].newest }
-            // These partitions may have a newer result among the offsets that were not searched.
-            let open = parts.indices.filter { parts[$0].mayHave(newerThan: next) }
-            if open.isEmpty {
-                guard let newest, next != nil, let record = parts[newest].results.popLast() else { break }
+            let newest = scans.indices.max { (scans[$0].newest ?? .none) < (scans[$1].newest ?? .none) }
+            let next = newest.flatMap { scans[$0].newest }
+            // These partitions may still have a newer match in their unsearched range.
+            let candidates = scans.indices.filter { scans[$0].mayHaveMatch(newerThan: next) }
+            if candidates.isEmpty {
+                guard let newest, next != nil, let record = scans[newest].results.popLast() else { break }
                 found.append(record)
                 continue
             }
             guard !hasRead || !shouldStop() else { break }
-            try searchNextBlocks(at: open, of: &parts, size: size, limit: limit, read: read)
+            try searchNextBlocks(at: candidates, of: &scans, size: size, limit: limit, read: read)
             hasRead = true
-            size = min(size * 4, max(RecordSearch.firstBlock, RecordSearch.maxOffsetsPerRound / Int64(parts.count)))
+            size = min(
+                size * 4, max(RecordSearch.initialBlockSize, RecordSearch.maxOffsetsPerRound / Int64(scans.count)))
         }
-        reached = parts.filter { $0.start < $0.low }.compactMap(\.oldest).max()
-        unsearched = parts.map(\.rest).filter { $0.count > 0 }
+        reached = scans.filter { $0.start < $0.low }.compactMap(\.oldest).max()
+        unsearched = scans.map(\.rest).filter { $0.count > 0 }
         return found
     }
 
-    /// A partition during a step.
+    /// A partition's scan state during one call to `advance`.
     private struct PartitionScan {
         let partition: Int32
         let start: Offset
         let end: Offset
-        /// All offsets from here on were searched.
+        /// The lowest offset searched so far.
         var low: Offset
-        /// The time of the record at `low`; nil before the first.
+        /// The timestamp of the record at `low`. Nil until a record has been read.
         var oldest: Timestamp?
         /// Results that were not returned yet, newest last.
         var results: [FoundRecord] = []
@@ -114,18 +115,18 @@ package struct RecordSearch: Sendable {
 
         var newest: Timestamp? { results.last?.record.timestamp }
 
-        func mayHave(newerThan time: Timestamp?) -> Bool {
+        func mayHaveMatch(newerThan time: Timestamp?) -> Bool {
             guard results.isEmpty, start < low else { return false }
             guard let time, let oldest else { return true }
             return oldest > time
         }
 
-        /// The offsets for the next step. It finds the results again that were not returned.
+        /// The range for the next call to `advance`. Includes unreturned results, so that they are found again.
         var rest: UnsearchedRange {
             UnsearchedRange(partition: partition, start: start, end: results.last.map { $0.record.offset + 1 } ?? low)
         }
 
-        /// Keeps the newest `count` results, since the step returns no more.
+        /// Keeps only the newest `count` results, the most that `advance` can return.
         mutating func dropOldest(_ count: Int) {
             guard results.count > count else { return }
             results.removeFirst(results.count - count)
@@ -137,28 +138,28 @@ package struct RecordSearch: Sendable {
 
     /// Searches the next block of some partitions.
     private func searchNextBlocks(
-        at indices: [Int], of parts: inout [PartitionScan], size: Int64, limit: Int, read: Read
+        at indices: [Int], of scans: inout [PartitionScan], size: Int64, limit: Int, read: Read
     ) throws {
-        var numbers: [TopicPartition: Int] = [:]
+        var scanIndices: [TopicPartition: Int] = [:]
         var blocks: [Block] = []
         for index in indices {
-            let partition = TopicPartition(topic, parts[index].partition)
-            numbers[partition] = index
-            let begin = max(parts[index].start, parts[index].low + -size)
-            blocks.append(Block(partition: partition, start: begin, end: parts[index].low))
-            parts[index].low = begin
-            parts[index].oldest = nil
+            let partition = TopicPartition(topic, scans[index].partition)
+            scanIndices[partition] = index
+            let begin = max(scans[index].start, scans[index].low + -size)
+            blocks.append(Block(partition: partition, start: begin, end: scans[index].low))
+            scans[index].low = begin
+            scans[index].oldest = nil
         }
         while !blocks.isEmpty {
             let ends = Dictionary(blocks.map { ($0.partition, $0.end) }) { first, _ in first }
             var next: [TopicPartition: Offset] = [:]
             for fetched in try read(blocks) where fetched.next > fetched.from {
-                guard let index = numbers[fetched.partition], let end = ends[fetched.partition] else { continue }
+                guard let index = scanIndices[fetched.partition], let end = ends[fetched.partition] else { continue }
                 next[fetched.partition] = max(next[fetched.partition] ?? .zero, fetched.next)
-                try collectMatches(fetched, until: end, into: &parts[index])
-                parts[index].dropOldest(limit)
+                try collectMatches(fetched, until: end, into: &scans[index])
+                scans[index].dropOldest(limit)
             }
-            // Without any progress, the rest of the offsets has no records.
+            // If no partition advanced, the remaining ranges contain no records.
             guard !next.isEmpty else { break }
             blocks = blocks.compactMap { block in
                 var rest = block
@@ -168,13 +169,13 @@ package struct RecordSearch: Sendable {
         }
     }
 
-    private func collectMatches(_ fetched: FetchedRecords, until end: Offset, into part: inout PartitionScan) throws {
+    private func collectMatches(_ fetched: FetchedRecords, until end: Offset, into scan: inout PartitionScan) throws {
         var iterator = FetchedRecordIterator(fetched)
-        part.oldest = part.oldest ?? fetched.firstTime
+        scan.oldest = scan.oldest ?? fetched.firstTimestamp
         while let record = try iterator.next(), record.offset < end {
-            part.oldest = part.oldest ?? record.timestamp
+            scan.oldest = scan.oldest ?? record.timestamp
             if filter.matches(record) {
-                part.results.append(FoundRecord(record, in: fetched.partition, maxFieldBytes: maxFieldBytes))
+                scan.results.append(FoundRecord(record, in: fetched.partition, maxFieldBytes: maxFieldBytes))
             }
         }
     }

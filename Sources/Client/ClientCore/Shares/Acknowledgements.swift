@@ -1,12 +1,12 @@
-// The acknowledgements of acquired records as ShareFetch and ShareAcknowledge have them: ranges of offsets with one
-// type each.
+// Acknowledgements in the form that ShareFetch and ShareAcknowledge use: offset ranges with one acknowledgement type
+// each.
 
 import Basics
 import KafkaProtocol
 
 /// How a member acknowledges an acquired record.
 package enum AcknowledgementType: Int8, Hashable, Sendable, CaseIterable {
-    /// The offset has no record that a reader could get.
+    /// The offset has no deliverable record.
     case gap = 0
     /// The record is processed.
     case accept = 1
@@ -14,16 +14,16 @@ package enum AcknowledgementType: Int8, Hashable, Sendable, CaseIterable {
     case release = 2
     /// The record cannot be processed. It is dead-lettered if the group has a dead-letter topic.
     case reject = 3
-    /// The member still works on the record, and gets a new lock.
+    /// Renews the acquisition lock because the member is still processing the record.
     case renew = 4
 }
 
-/// A partition in requests of a share group. The id tells a topic from a later one with the same name.
-struct SharedPartition: Hashable, Comparable {
+/// Identifies a partition in share group requests. The topic ID distinguishes a re-created topic from its predecessor.
+struct ShareTopicPartition: Hashable, Comparable {
     var topicId: Uuid
     var name: TopicPartition
 
-    static func < (left: SharedPartition, right: SharedPartition) -> Bool { left.name < right.name }
+    static func < (left: ShareTopicPartition, right: ShareTopicPartition) -> Bool { left.name < right.name }
 }
 
 /// Acknowledgements of one partition.
@@ -47,7 +47,7 @@ struct Acknowledgements {
     }
 
     /// The batches in offset order, as brokers require, with adjacent batches of the same type merged.
-    var inOrder: [Batch] {
+    var coalesced: [Batch] {
         var joined = Acknowledgements()
         for batch in batches.sorted(by: { $0.offsets.lowerBound < $1.offsets.lowerBound }) {
             joined.add(batch.offsets, type: batch.type)
@@ -84,8 +84,8 @@ extension ShareAcknowledgeRequest.AcknowledgeTopic: AcknowledgedTopic {}
 extension ShareAcknowledgeRequest.AcknowledgePartition: AcknowledgedPartition {}
 extension ShareAcknowledgeRequest.AcknowledgementBatch: AcknowledgedRange {}
 
-extension [SharedPartition: Acknowledgements] {
-    /// The entries by topic, sorted, so that equal acknowledgements make equal requests.
+extension [ShareTopicPartition: Acknowledgements] {
+    /// Groups the entries by topic in sorted order, so that requests are deterministic.
     func requestTopics<Topic: AcknowledgedTopic>() -> [Topic] {
         var topics: [Topic] = []
         for (partition, acknowledgements) in sorted(by: { $0.key < $1.key }) {
@@ -93,7 +93,7 @@ extension [SharedPartition: Acknowledgements] {
             topics[topics.count - 1].partitions.append(
                 Topic.Partition {
                     $0.partitionIndex = partition.name.partition
-                    $0.acknowledgementBatches = acknowledgements.inOrder.map { batch in
+                    $0.acknowledgementBatches = acknowledgements.coalesced.map { batch in
                         Topic.Partition.Range {
                             $0.firstOffset = batch.offsets.lowerBound
                             $0.lastOffset = batch.offsets.upperBound

@@ -8,14 +8,14 @@ package import Bytes
 package import Records
 import Synchronization
 
-/// Whether the member still has the records of a delivery. The event loop writes it, the reader checks it before each
-/// record.
+/// Tracks whether the member still holds a delivery's acquisition lock. The event loop updates it, and the application
+/// checks it before each record.
 package final class RecordLock: Sendable {
     private let lost = Atomic<Bool>(false)
 
     package init() {}
 
-    /// Whether other members may have the records already.
+    /// Whether the lock was lost, so that other members may already have acquired the records.
     package var isLost: Bool { lost.load(ordering: .acquiring) }
 
     func markLost() { lost.store(true, ordering: .releasing) }
@@ -35,7 +35,7 @@ package struct AcquiredRecords: Sendable {
         }
     }
 
-    /// A record with the number of its deliveries.
+    /// A record and its delivery count.
     package struct Item: Sendable {
         package var record: Record
         package var deliveryCount: Int
@@ -44,16 +44,16 @@ package struct AcquiredRecords: Sendable {
     /// The result of `read`.
     package struct Content: Sendable {
         package var items: [Item] = []
-        /// Acquired offsets without a record: compaction has removed it, or it ends a transaction.
+        /// Acquired offsets without a record, because of compaction or transaction markers.
         package var gaps: [ClosedRange<Int64>] = []
         /// Acquired offsets whose records cannot be read.
-        package var damage: [(offsets: ClosedRange<Int64>, reason: String)] = []
+        package var corruptRanges: [(offsets: ClosedRange<Int64>, reason: String)] = []
     }
 
     /// Identifies the delivery in `ShareConsumer.acknowledge`.
     package let id: Int
     package let partition: TopicPartition
-    /// In the order of their offsets, without overlaps.
+    /// Sorted by offset and non-overlapping.
     package let ranges: [Range]
     package let lock: RecordLock
     let batches: ByteSlice
@@ -69,15 +69,15 @@ package struct AcquiredRecords: Sendable {
     /// Reads all acquired records.
     package func read() -> Content {
         var content = Content()
-        var rest = OffsetRanges(ranges.map(\.offsets))
+        var remaining = OffsetRanges(ranges.map(\.offsets))
         var index = 0
         var sequence = RecordBatchSequence(batches)
         while let batch = sequence.next() {
             let offsets =
                 batch.header.baseOffset.rawValue...max(batch.header.baseOffset, batch.header.lastOffset).rawValue
             guard ranges.contains(where: { $0.offsets.overlaps(offsets) }), !batch.header.isControl else { continue }
-            do throws(DamageError) {
-                // The last records without a gap between them.
+            do throws(CorruptBatchError) {
+                // The current run of consecutive offsets.
                 var found = Int64(-1)...Int64(-1)
                 for record in try Self.records(of: batch) {
                     let offset = record.offset.rawValue
@@ -88,32 +88,32 @@ package struct AcquiredRecords: Sendable {
                     if found.upperBound + 1 == offset {
                         found = found.lowerBound...offset
                     } else {
-                        _ = rest.remove(found)
+                        _ = remaining.remove(found)
                         found = offset...offset
                     }
                 }
-                _ = rest.remove(found)
+                _ = remaining.remove(found)
             } catch {
-                content.damage += rest.remove(offsets).map { ($0, error.reason) }
+                content.corruptRanges += remaining.remove(offsets).map { ($0, error.reason) }
             }
         }
-        content.gaps = rest.ranges
+        content.gaps = remaining.ranges
         return content
     }
 
-    private struct DamageError: Error { var reason: String }
+    private struct CorruptBatchError: Error { var reason: String }
 
-    private static func records(of batch: RecordBatch) throws(DamageError) -> [Record] {
+    private static func records(of batch: RecordBatch) throws(CorruptBatchError) -> [Record] {
         guard batch.header.magic == BatchHeader.currentMagic else {
-            throw DamageError(reason: "a record batch has the unknown format \(batch.header.magic)")
+            throw CorruptBatchError(reason: "a record batch has the unknown format \(batch.header.magic)")
         }
-        guard batch.hasValidChecksum else { throw DamageError(reason: "the checksum of a record batch is wrong") }
+        guard batch.hasValidChecksum else { throw CorruptBatchError(reason: "the checksum of a record batch is wrong") }
         var found: [Record] = []
         do throws(RecordError) {
-            var reader = try RecordReader(batch, maxDecompressedBytes: FetchedRecordIterator.expansionLimit)
+            var reader = try RecordReader(batch, maxDecompressedBytes: FetchedRecordIterator.maxDecompressedBytes)
             while let record = try reader.next() { found.append(record) }
         } catch {
-            throw DamageError(reason: "\(error)")
+            throw CorruptBatchError(reason: "\(error)")
         }
         return found
     }

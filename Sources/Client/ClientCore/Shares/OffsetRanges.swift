@@ -1,10 +1,10 @@
-// Offsets of a partition as ranges. Most readers finish records in order, so that usually only the first range shrinks.
+// A set of offsets stored as ranges. Most consumers acknowledge records in order, so usually only the first range
+// shrinks.
 
 import Basics
 
-/// A set of offsets.
 struct OffsetRanges: Equatable {
-    /// In order, without overlaps.
+    /// Sorted and non-overlapping.
     private(set) var ranges: [ClosedRange<Int64>]
     private(set) var count: Int
 

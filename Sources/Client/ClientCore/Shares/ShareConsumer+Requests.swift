@@ -7,7 +7,7 @@ import KafkaConnection
 import KafkaProtocol
 
 extension ShareConsumer {
-    func schedule() {
+    func scheduleRequests() {
         guard !isScheduled, !isClosed else { return }
         isScheduled = true
         loop.runNext { self.sendDue() }
@@ -18,9 +18,9 @@ extension ShareConsumer {
         isScheduled = false
         guard !isClosed else { return }
         dropExpiredDeliveries()
-        var wanted: [NodeId: Set<SharedPartition>] = [:]
+        var wanted: [NodeId: Set<ShareTopicPartition>] = [:]
         var isLeaderMissing = false
-        for partition in assigned where closing == nil {
+        for partition in assigned where closeHandler == nil {
             guard let leader = client.metadata.leader(of: partition.name) else {
                 isLeaderMissing = true
                 continue
@@ -29,7 +29,7 @@ extension ShareConsumer {
             if sessions[leader] == nil { sessions[leader] = ShareSession(leader) }
         }
         if isLeaderMissing { refreshLeaders() }
-        // The broker with the oldest fetch is first: in the exact mode only one fetch may be in flight.
+        // Visit the least recently fetched broker first, because record-limit mode allows only one fetch in flight.
         let order = sessions.values.sorted { ($0.lastFetch, $0.node) < ($1.lastFetch, $1.node) }
         for session in order where session.inFlight == nil {
             if session.retryAt > loop.now {
@@ -38,24 +38,25 @@ extension ShareConsumer {
                 send(session, wanted: wanted[session.node] ?? [])
             }
         }
-        if let closing, sessions.values.allSatisfy({ $0.inFlight == nil && $0.epoch == 0 }) { closing(nil) }
+        if let closeHandler, sessions.values.allSatisfy({ $0.inFlight == nil && $0.epoch == 0 }) { closeHandler(nil) }
     }
 
-    private func send(_ session: ShareSession, wanted: Set<SharedPartition>) {
-        guard closing == nil else {
+    private func send(_ session: ShareSession, wanted: Set<ShareTopicPartition>) {
+        guard closeHandler == nil else {
             if session.epoch > 0 { acknowledge(session, isLast: true) }
             return
         }
-        let fetches = mayFetch && !wanted.isEmpty
+        let shouldFetch = mayFetch && !wanted.isEmpty
         let pending = session.pending.acknowledgements.keys
         // Piggybacking acknowledgements of an unwanted partition on a fetch would add that partition to the session.
-        let isForeign = pending.contains { !wanted.contains($0) }
+        let hasAcksForOtherPartitions = pending.contains { !wanted.contains($0) }
         let isDue = session.pendingSince.map { $0 + settings.acknowledgementDelay <= loop.now } ?? false
-        if session.epoch > 0, !pending.isEmpty, session.isUrgent || isForeign || (isDue && !fetches) {
+        if session.epoch > 0, !pending.isEmpty, session.isUrgent || hasAcksForOtherPartitions || (isDue && !shouldFetch)
+        {
             acknowledge(session)
         } else if let renewed = renewable(of: session), session.epoch > 0 {
             renew(renewed, session: session)
-        } else if fetches {
+        } else if shouldFetch {
             fetch(session, wanted: wanted)
         } else if let since = session.pendingSince {
             timer.set(since + settings.acknowledgementDelay)
@@ -72,7 +73,7 @@ extension ShareConsumer {
 
     // MARK: Requests
 
-    private func fetch(_ session: ShareSession, wanted: Set<SharedPartition>) {
+    private func fetch(_ session: ShareSession, wanted: Set<ShareTopicPartition>) {
         let sent = session.takePending()
         var topics = sent.acknowledgements
         for partition in wanted where !session.partitions.contains(partition) && topics[partition] == nil {
@@ -86,13 +87,13 @@ extension ShareConsumer {
             $0.groupId = settings.group
             $0.memberId = memberId
             $0.shareSessionEpoch = session.nextEpoch()
-            // In the exact mode the brokers get their fetches in turn, so no fetch may wait for long.
-            $0.maxWaitMs = Int32(clamping: (settings.isExact ? wait / nodes : wait).wholeMilliseconds)
+            // Record-limit mode fetches from one broker at a time, so divide the wait among the brokers.
+            $0.maxWaitMs = Int32(clamping: (settings.usesRecordLimitMode ? wait / nodes : wait).wholeMilliseconds)
             $0.minBytes = 1
             $0.maxBytes = Int32(clamping: settings.maxFetchBytes)
-            $0.maxRecords = Int32(clamping: max(1, settings.isExact ? capacity : capacity / nodes))
+            $0.maxRecords = Int32(clamping: max(1, settings.usesRecordLimitMode ? capacity : capacity / nodes))
             $0.batchSize = Int32(clamping: max(1, maxRecords))
-            $0.shareAcquireMode = settings.isExact ? 1 : 0
+            $0.shareAcquireMode = settings.usesRecordLimitMode ? 1 : 0
             $0.topics = topics.requestTopics()
             $0.forgottenTopicsData = Dictionary(grouping: forgotten, by: \.topicId).sorted { $0.key < $1.key }.map {
                 id, partitions in
@@ -122,7 +123,7 @@ extension ShareConsumer {
     }
 
     private func acknowledgeRequest(
-        _ acknowledgements: [SharedPartition: Acknowledgements], epoch: Int32, renews: Bool = false
+        _ acknowledgements: [ShareTopicPartition: Acknowledgements], epoch: Int32, renews: Bool = false
     ) -> ShareAcknowledgeRequest {
         ShareAcknowledgeRequest {
             $0.groupId = settings.group
@@ -133,7 +134,7 @@ extension ShareConsumer {
         }
     }
 
-    /// Sends a request of a session. If the connection fails, the session has ended: the broker releases its records.
+    /// Sends a share session request. A connection failure ends the session, and the broker releases its records.
     private func send<Request: RequestMessage>(
         _ request: Request, sent: ShareSession.AckPayload, session: ShareSession, timeout: Duration,
         completion: @escaping (Request.Response, ShareSession.AckPayload) -> Void
@@ -156,7 +157,7 @@ extension ShareConsumer {
                 session.inFlight = nil
                 session.isFetching = false
                 completion(response, sent)
-                schedule()
+                scheduleRequests()
             case .failure(let error):
                 end(session, error: .channel(error))
                 if error.isRetriable { refreshLeaders() } else { fail(.channel(error)) }
@@ -166,37 +167,37 @@ extension ShareConsumer {
 
     // MARK: Locks
 
-    /// Forgets records whose locks have ended, and sets the timer for the next lock that ends or must be renewed.
+    /// Drops deliveries whose locks have expired, and sets the timer for the next expiration or renewal.
     private func dropExpiredDeliveries() {
         for id in deliveries.keys.sorted() where deliveries[id].map({ $0.lockedUntil <= loop.now }) ?? false {
             dropDelivery(id)
         }
-        let ends = deliveries.values.lazy.map(\.lockedUntil).min()
-        let renewals = deliveries.values.lazy.compactMap { [self] in $0.renewalTime(settings.maxHold) }.filter {
+        let nextExpiration = deliveries.values.lazy.map(\.lockedUntil).min()
+        let renewals = deliveries.values.lazy.compactMap { [self] in $0.renewalTime(settings.maxLockDuration) }.filter {
             [self] in
             $0 > loop.now
         }
-        if let next = [ends, renewals.min()].compactMap({ $0 }).min() { timer.set(next) }
+        if let next = [nextExpiration, renewals.min()].compactMap({ $0 }).min() { timer.set(next) }
     }
 
-    /// Returns deliveries whose locks must be renewed, at most one for each partition: the broker renews all offsets of
-    /// a partition or none.
-    private func renewable(of session: ShareSession) -> [SharedPartition: LockedDelivery]? {
-        var found: [SharedPartition: LockedDelivery] = [:]
+    /// Returns the deliveries whose locks are due for renewal, at most one per partition, because a partition's
+    /// renewals succeed or fail together.
+    private func renewable(of session: ShareSession) -> [ShareTopicPartition: LockedDelivery]? {
+        var found: [ShareTopicPartition: LockedDelivery] = [:]
         for (_, delivery) in deliveries.sorted(by: { $0.key < $1.key }) where delivery.session === session {
-            guard let time = delivery.renewalTime(settings.maxHold), time <= loop.now else { continue }
+            guard let time = delivery.renewalTime(settings.maxLockDuration), time <= loop.now else { continue }
             if found[delivery.partition] == nil { found[delivery.partition] = delivery }
         }
         return found.isEmpty ? nil : found
     }
 
-    private func renew(_ renewed: [SharedPartition: LockedDelivery], session: ShareSession) {
+    private func renew(_ renewed: [ShareTopicPartition: LockedDelivery], session: ShareSession) {
         guard let broker = client.metadata.broker(session.node),
             case .channel(let channel) = channels.availability(to: broker.address),
-            channel.announced?.pick(ShareAcknowledgeRequest.self) ?? 2 >= 2
+            channel.peerVersions?.latestUsableVersion(ShareAcknowledgeRequest.self) ?? 2 >= 2
         else {
             for delivery in renewed.values { delivery.isRenewable = false }
-            return schedule()
+            return scheduleRequests()
         }
         let acknowledgements = renewed.mapValues { delivery in
             var renewals = Acknowledgements()

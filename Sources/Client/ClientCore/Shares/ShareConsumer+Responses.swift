@@ -8,7 +8,7 @@ import KafkaConnection
 import KafkaProtocol
 
 extension ShareConsumer {
-    /// Errors after which the same acknowledgement may succeed: the broker could not store it.
+    /// Errors meaning that the broker could not persist the acknowledgement, so a retry may succeed.
     private static let transientErrors: Set<ErrorCode> = [
         .coordinatorLoadInProgress, .coordinatorNotAvailable, .notCoordinator, .requestTimedOut, .notEnoughReplicas,
         .notEnoughReplicasAfterAppend, .networkException,
@@ -22,13 +22,13 @@ extension ShareConsumer {
     // MARK: Fetches
 
     func handleResponse(_ response: ShareFetchResponse, sent: ShareSession.AckPayload, session: ShareSession) {
-        guard !endsSession(session, code: response.errorCode, message: response.errorMessage, sent: sent) else {
+        guard !endSessionOnError(session, code: response.errorCode, message: response.errorMessage, sent: sent) else {
             return
         }
         if response.acquisitionLockTimeoutMs > 0 {
             lockTimeout = .milliseconds(Int64(response.acquisitionLockTimeoutMs))
         }
-        var results: [SharedPartition: ErrorCode] = [:]
+        var results: [ShareTopicPartition: ErrorCode] = [:]
         var hasFailed = false
         var isEmpty = true
         for topic in response.responses {
@@ -50,20 +50,22 @@ extension ShareConsumer {
             }
         }
         finish(sent, results: results, session: session, hasFailed: hasFailed)
-        if hasFailed { delay(session) }
-        // A broker that does not wait for records would get the next request at once.
+        if hasFailed { backOff(session) }
+        // Avoid a busy loop if the broker returns empty responses without waiting.
         if isEmpty { session.retryAt = max(session.retryAt, session.lastFetch + .milliseconds(20)) }
     }
 
-    /// Finds a partition of the session or of the acknowledgements by the id of its topic.
+    /// Looks up a partition by topic ID, in the session or among the sent acknowledgements.
     private func partition(
         _ id: Uuid, number: Int32, session: ShareSession, sent: ShareSession.AckPayload
-    ) -> SharedPartition? {
-        let matches = { (partition: SharedPartition) in partition.topicId == id && partition.name.partition == number }
+    ) -> ShareTopicPartition? {
+        let matches = { (partition: ShareTopicPartition) in
+            partition.topicId == id && partition.name.partition == number
+        }
         return session.partitions.first(where: matches) ?? sent.acknowledgements.keys.first(where: matches)
     }
 
-    private func handleError(_ partition: SharedPartition, code: ErrorCode, message: String?, hasNewLeader: Bool) {
+    private func handleError(_ partition: ShareTopicPartition, code: ErrorCode, message: String?, hasNewLeader: Bool) {
         let error = ClientError.refused(code, subject: "\(partition.name)", message: message)
         if Self.authorizationErrors.contains(code) { return fail(error) }
         if !hasNewLeader, code.refreshesMetadata || Self.leaderChangeErrors.contains(code) { refreshLeaders() }
@@ -71,7 +73,7 @@ extension ShareConsumer {
     }
 
     /// Delays the next request of the session by a backoff.
-    private func delay(_ session: ShareSession) {
+    private func backOff(_ session: ShareSession) {
         var random = RandomSourceGenerator(client.environment.random)
         session.retryAt = loop.now + session.backoff.next(&random)
     }
@@ -79,10 +81,10 @@ extension ShareConsumer {
     // MARK: Acknowledgements
 
     func handleResponse(_ response: ShareAcknowledgeResponse, sent: ShareSession.AckPayload, session: ShareSession) {
-        guard !endsSession(session, code: response.errorCode, message: response.errorMessage, sent: sent) else {
+        guard !endSessionOnError(session, code: response.errorCode, message: response.errorMessage, sent: sent) else {
             return
         }
-        var results: [SharedPartition: ErrorCode] = [:]
+        var results: [ShareTopicPartition: ErrorCode] = [:]
         for topic in response.responses {
             for data in topic.partitions {
                 guard
@@ -98,14 +100,14 @@ extension ShareConsumer {
     }
 
     func handleRenewal(
-        _ response: ShareAcknowledgeResponse, renewed: [SharedPartition: LockedDelivery], sentAt: Instant,
+        _ response: ShareAcknowledgeResponse, renewed: [ShareTopicPartition: LockedDelivery], sentAt: Instant,
         session: ShareSession
     ) {
         guard
-            !endsSession(
+            !endSessionOnError(
                 session, code: response.errorCode, message: response.errorMessage, sent: ShareSession.AckPayload())
         else { return }
-        var results: [SharedPartition: ErrorCode] = [:]
+        var results: [ShareTopicPartition: ErrorCode] = [:]
         for topic in response.responses {
             for data in topic.partitions {
                 let found = renewed.keys.first {
@@ -117,27 +119,28 @@ extension ShareConsumer {
         for (partition, delivery) in renewed {
             switch results[partition] {
             case ErrorCode.none?: delivery.lockedAt = sentAt
-            case let code? where Self.transientErrors.contains(code): delay(session)
+            case let code? where Self.transientErrors.contains(code): backOff(session)
             default: delivery.isRenewable = false
             }
         }
     }
 
-    /// Reports acknowledgements that the brokers have rejected, and repeats those that they could not store.
+    /// Reports rejected acknowledgements, and requeues those that failed with a transient error.
     private func finish(
-        _ sent: ShareSession.AckPayload, results: [SharedPartition: ErrorCode], session: ShareSession,
+        _ sent: ShareSession.AckPayload, results: [ShareTopicPartition: ErrorCode], session: ShareSession,
         hasFailed: Bool = false
     ) {
         var firstError: ClientError?
-        var isRepeated = false
+        var needsRetry = false
         for (partition, acknowledgements) in sent.acknowledgements.sorted(by: { $0.key < $1.key })
         where !acknowledgements.isEmpty {
-            // Kafka leaves out no partition with acknowledgements.
+            // Kafka always returns a result for a partition with acknowledgements, so treat a missing result as an
+            // error.
             let code = results[partition] ?? .invalidRecordState
             guard code.isError else { continue }
             if Self.transientErrors.contains(code), session.epoch > 0, session.backoff.failures < 10 {
-                isRepeated = true
-                for batch in acknowledgements.inOrder {
+                needsRetry = true
+                for batch in acknowledgements.coalesced {
                     session.pending.acknowledgements[partition, default: Acknowledgements()].add(
                         batch.offsets, type: batch.type)
                 }
@@ -145,37 +148,44 @@ extension ShareConsumer {
             }
             let error = ClientError.refused(code, subject: "acknowledgement of \(partition.name)", message: nil)
             firstError = firstError ?? error
-            reject(partition, acknowledgements: acknowledgements, error: error)
+            reportRejected(partition, acknowledgements: acknowledgements, error: error)
         }
-        guard isRepeated else {
+        guard needsRetry else {
             if !hasFailed { session.backoff.reset() }
             return sent.waiters.forEach { $0.finish(firstError) }
         }
         session.pendingSince = session.pendingSince ?? loop.now
         session.pending.waiters += sent.waiters
-        delay(session)
+        backOff(session)
     }
 
-    private func reject(_ partition: SharedPartition, acknowledgements: Acknowledgements, error: ClientError) {
-        let offsets = acknowledgements.inOrder.filter { $0.type != .gap }.map(\.offsets)
+    private func reportRejected(
+        _ partition: ShareTopicPartition, acknowledgements: Acknowledgements, error: ClientError
+    ) {
+        let offsets = acknowledgements.coalesced.filter { $0.type != .gap }.map(\.offsets)
         if !offsets.isEmpty { onEvent?(.rejected(partition.name, offsets, error)) }
     }
 
     // MARK: Session termination
 
-    private func endsSession(_ session: ShareSession, code: ErrorCode, message: String?, sent: ShareSession.AckPayload)
+    /// Ends the session and returns true if `code` is an error. Fails the consumer if the error is unrecoverable.
+    private func endSessionOnError(
+        _ session: ShareSession, code: ErrorCode, message: String?, sent: ShareSession.AckPayload
+    )
         -> Bool
     {
         guard code.isError else { return false }
         let error = ClientError.refused(code, subject: "share group '\(settings.group)'", message: message)
         session.inFlight = sent
         end(session, error: error)
-        let isKnown = [.shareSessionNotFound, .invalidShareSessionEpoch, .shareSessionLimitReached].contains(code)
-        if !isKnown, !code.isRetriable, !Self.leaderChangeErrors.contains(code) { fail(error) }
+        let isSessionError = [.shareSessionNotFound, .invalidShareSessionEpoch, .shareSessionLimitReached].contains(
+            code)
+        if !isSessionError, !code.isRetriable, !Self.leaderChangeErrors.contains(code) { fail(error) }
         return true
     }
 
-    /// The broker does not have the session any more, or cannot be reached. Other members may get its records.
+    /// Resets a session that the broker has dropped or whose broker is unreachable. Its records may be redelivered to
+    /// other members.
     func end(_ session: ShareSession, error: ClientError) {
         let lost = [session.inFlight ?? ShareSession.AckPayload(), session.takePending()]
         session.inFlight = nil
@@ -185,15 +195,16 @@ extension ShareConsumer {
         for id in deliveries.keys.sorted() where deliveries[id]?.session === session { dropDelivery(id) }
         for sent in lost {
             for (partition, acknowledgements) in sent.acknowledgements.sorted(by: { $0.key < $1.key }) {
-                reject(partition, acknowledgements: acknowledgements, error: error)
+                reportRejected(partition, acknowledgements: acknowledgements, error: error)
             }
             for waiter in sent.waiters { waiter.finish(error) }
         }
-        delay(session)
-        schedule()
+        backOff(session)
+        scheduleRequests()
     }
 
-    /// Ends the sessions whose connection has closed. A session with a request in flight ends when that fails.
+    /// Ends the idle sessions whose connection has closed. A session with a request in flight ends when that request
+    /// fails.
     func connectionFailed(_ error: ChannelError) {
         guard case .closed(let address, _) = error else { return }
         for session in sessions.values where session.epoch > 0 && session.inFlight == nil {

@@ -1,69 +1,70 @@
-// The session of a member with one broker. The broker locks the records for it, and releases them when the session
-// ends.
+// A member's share session with one broker. The broker releases the session's acquired records when the session ends.
 //
-// Each request has the next epoch, so at most one is in flight. Owner: the `ShareConsumer`, on the client's event loop.
+// Each request increments the session epoch, so at most one is in flight.
+//
+// Owner: the `ShareConsumer`, on the client's event loop.
 
 import Basics
 import KafkaConnection
 
-/// Waits until all acknowledgements that a commit has found have a response.
+/// Completes a commit once all acknowledgements that were outstanding at the time have a response.
 final class AcknowledgementWaiter {
-    private var openCount = 1
+    private var pendingCount = 1
     private var firstError: ClientError?
     private let completion: ResultHandler<Void>
 
     init(_ completion: @escaping ResultHandler<Void>) { self.completion = completion }
 
-    func begin() { openCount += 1 }
+    func begin() { pendingCount += 1 }
 
     func finish(_ error: ClientError? = nil) {
         firstError = firstError ?? error
-        openCount -= 1
-        if openCount == 0 { completion(firstError.map { .failure($0) } ?? .success(())) }
+        pendingCount -= 1
+        if pendingCount == 0 { completion(firstError.map { .failure($0) } ?? .success(())) }
     }
 }
 
 /// Tracks the locks of the records delivered from one partition in one response.
 final class LockedDelivery {
-    let partition: SharedPartition
+    let partition: ShareTopicPartition
     let lock: RecordLock
     let session: ShareSession
-    let since: Instant
+    let acquiredAt: Instant
     /// The offsets that the owner has not acknowledged.
     var unacked: OffsetRanges
-    /// The start of the locks, or their last renewal.
+    /// When the locks were acquired or last renewed.
     var lockedAt: Instant
     let lockTimeout: Duration
     /// False after the broker has rejected a renewal of the locks.
     var isRenewable = true
 
     init(
-        _ partition: SharedPartition, of session: ShareSession, unacked: OffsetRanges, since: Instant,
+        _ partition: ShareTopicPartition, of session: ShareSession, unacked: OffsetRanges, acquiredAt: Instant,
         lockTimeout: Duration
     ) {
         self.partition = partition
         self.session = session
         self.unacked = unacked
-        self.since = since
+        self.acquiredAt = acquiredAt
         self.lockTimeout = lockTimeout
-        lockedAt = since
+        lockedAt = acquiredAt
         lock = RecordLock()
     }
 
     var lockedUntil: Instant { lockedAt + lockTimeout }
 
-    /// The instant when half of the lock timeout has passed, and the lock must be renewed. Nil if the consumer does not
-    /// renew it: after `maxHold`, or when the broker has rejected a renewal.
-    func renewalTime(_ maxHold: Duration) -> Instant? {
+    /// Returns when to renew the locks: halfway through the lock timeout. Returns nil after `maxLockDuration`, or if
+    /// the broker has rejected a renewal.
+    func renewalTime(_ maxLockDuration: Duration) -> Instant? {
         let time = lockedAt + lockTimeout / 2
-        return isRenewable && time - since < maxHold ? time : nil
+        return isRenewable && time - acquiredAt < maxLockDuration ? time : nil
     }
 }
 
 final class ShareSession {
     /// The acknowledgements that one request carries, and the commits waiting for them.
     struct AckPayload {
-        var acknowledgements: [SharedPartition: Acknowledgements] = [:]
+        var acknowledgements: [ShareTopicPartition: Acknowledgements] = [:]
         var waiters: [AcknowledgementWaiter] = []
     }
 
@@ -71,7 +72,7 @@ final class ShareSession {
     /// The epoch of the next request. 0 opens a session.
     var epoch: Int32 = 0
     /// The partitions that the broker has in the session.
-    var partitions: Set<SharedPartition> = []
+    var partitions: Set<ShareTopicPartition> = []
     /// Acknowledgements that were not sent yet.
     var pending = AckPayload()
     /// When the oldest pending acknowledgement was added.
@@ -96,7 +97,7 @@ final class ShareSession {
         return pending
     }
 
-    /// Returns the epoch for a request, and advances it. After the greatest epoch comes 1, since 0 opens a session.
+    /// Returns the current epoch and increments it. Wraps around to 1, because 0 opens a session.
     func nextEpoch() -> Int32 {
         defer { epoch = epoch == .max ? 1 : epoch + 1 }
         return epoch

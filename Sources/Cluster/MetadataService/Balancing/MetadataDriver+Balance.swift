@@ -29,7 +29,7 @@ extension MetadataDriver {
 }
 
 extension DescribeConfigsResponse.DescribeConfigsResult {
-    /// Encodes the balancer's report as the DescribeConfigs result for the private resource type `balanceType`.
+    /// Encodes the balancer's report as the result of a `DiagnosticRpc.balance` query.
     package init(_ report: BalanceReport, name: String) {
         self = DiagnosticRpc.balance.result(name: name, entries: report.entries.map { ($0, DiagnosticRpc.row($1)) })
     }

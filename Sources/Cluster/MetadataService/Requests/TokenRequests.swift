@@ -47,7 +47,8 @@ extension MetadataDriver {
     ) {
         guard let tokenKey else { return completion(.success(TokenExpiry(errorCode: .delegationTokenAuthDisabled))) }
         let now = environment.clock.wallClock
-        let id = controller.image.delegationTokens.first { tokenKey.isSecret(secret.array, of: $0.tokenId) }?.tokenId
+        let id = controller.image.delegationTokens.first { tokenKey.verifySecret(secret.array, of: $0.tokenId) }?
+            .tokenId
         submitClientRequest(
             { $0.updateTokenExpiry(id, period: period, isExpireRequest: isExpireRequest, by: requester, at: now) },
             completion: completion)

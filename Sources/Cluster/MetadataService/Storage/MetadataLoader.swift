@@ -83,10 +83,8 @@ package struct MetadataLoader: Sendable {
                 snapshot: id), settings: QuorumSettings(node), seed: seed)
         return LoadedMetadata(
             store: store, loader: MetadataLoader(directory: directory, identity: identity, node: node, logger: logger),
-            log: log,
-            controller: Controller(image: replay.image, node: node, seed: seed), quorum: quorum,
-            bootstrapRecords: bootstrapRecords,
-            bytesAfterSnapshot: replayedBytes)
+            log: log, controller: Controller(image: replay.image, node: node, seed: seed), quorum: quorum,
+            bootstrapRecords: bootstrapRecords, bytesAfterSnapshot: replayedBytes)
     }
 
     /// Rebuilds the metadata up to the current log end offset.

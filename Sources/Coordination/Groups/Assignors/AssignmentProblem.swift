@@ -5,7 +5,7 @@
 
 package import Basics
 
-/// Partitions by topic ID. The numbers ascend, and no list is empty.
+/// Partitions by topic ID. Each list is sorted and nonempty.
 package typealias TopicAssignment = [Uuid: [Int32]]
 
 /// The input of an assignor.
@@ -13,7 +13,7 @@ package struct AssignmentProblem: Sendable {
     package struct Topic: Sendable {
         package var id: Uuid
         package var partitionCount: Int
-        /// For each partition the racks of its replicas, each once; empty if no member has a rack.
+        /// The distinct replica racks of each partition; empty if no member has a rack.
         package var racks: [[String]]
 
         package init(id: Uuid, partitionCount: Int, racks: [[String]] = []) {
@@ -27,7 +27,7 @@ package struct AssignmentProblem: Sendable {
         package var id: String
         package var instanceId: String?
         package var rack: String?
-        /// Positions in `topics`, ascending.
+        /// The subscribed topics, as sorted indexes into the problem's `topics`.
         package var topics: [Int]
         /// The member's current target assignment.
         package var current: TopicAssignment
@@ -58,7 +58,7 @@ package struct AssignmentProblem: Sendable {
         return members.allSatisfy { $0.topics == first.topics }
     }
 
-    /// For each topic the positions of its subscribers, ascending.
+    /// Returns the sorted member indexes of each topic's subscribers.
     func subscribers() -> [[Int]] {
         var subscribers = [[Int]](repeating: [], count: topics.count)
         for (position, member) in members.enumerated() {
@@ -73,7 +73,7 @@ package enum ServerAssignor: String, CaseIterable, Sendable {
     case uniform
     case range
 
-    /// Reads an item of `group.consumer.assignors`: the name of an assignor, or that of its class in Kafka.
+    /// Parses an entry of `group.consumer.assignors`: an assignor name or its Kafka class name.
     init?(setting: String) {
         let known = ServerAssignor.allCases.first { assignor in
             setting == assignor.rawValue || setting.lowercased().hasSuffix(".\(assignor.rawValue)assignor")
@@ -89,11 +89,11 @@ package enum ServerAssignor: String, CaseIterable, Sendable {
             case .uniform: UniformAssignment.solve(problem)
             case .range: RangeAssignment.solve(problem)
             }
-        assert(ServerAssignor.givesEachPartitionOnce(result), "a partition has one owner")
+        assert(ServerAssignor.hasUniqueOwners(result), "a partition has one owner")
         return result
     }
 
-    private static func givesEachPartitionOnce(_ assignments: [TopicAssignment]) -> Bool {
+    private static func hasUniqueOwners(_ assignments: [TopicAssignment]) -> Bool {
         var assigned: [Uuid: Set<Int32>] = [:]
         return assignments.allSatisfy { assignment in
             assignment.allSatisfy { topic, partitions in
@@ -105,7 +105,7 @@ package enum ServerAssignor: String, CaseIterable, Sendable {
 
 /// The owner of each partition while an assignment is made.
 struct PartitionOwners {
-    /// For each topic and partition the position of its owner, or `unassigned`.
+    /// The owner's member index, or `unassigned`, by topic and partition.
     var owners: [[Int]]
     /// The number of partitions of each member.
     var loads: [Int]

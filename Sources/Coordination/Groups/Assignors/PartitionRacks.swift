@@ -5,9 +5,9 @@
 // racks. Racks without members are left out, and a member whose rack has no replicas is treated as having no rack.
 
 struct PartitionRacks {
-    /// For each member the number of its rack, or `noRack`.
+    /// Each member's rack index, or `noRack`.
     let members: [Int]
-    /// By topic and partition the numbers of the racks that have a replica and a member, ascending.
+    /// The sorted indexes of the racks that have both a replica and a member, by topic and partition.
     let partitions: [[[Int]]]
     let count: Int
 
@@ -15,16 +15,16 @@ struct PartitionRacks {
 
     /// Nil if racks make no difference.
     init?(_ problem: AssignmentProblem) {
-        let named = Set(problem.members.lazy.compactMap(\.rack))
-        guard !named.isEmpty else { return nil }
-        let replicated = problem.topics.reduce(into: Set<String>()) { racks, topic in
+        let memberRacks = Set(problem.members.lazy.compactMap(\.rack))
+        guard !memberRacks.isEmpty else { return nil }
+        let replicaRacks = problem.topics.reduce(into: Set<String>()) { racks, topic in
             for partition in topic.racks { racks.formUnion(partition) }
         }
-        let isEverywhere = problem.topics.allSatisfy { topic in
-            topic.racks.count == topic.partitionCount && topic.racks.allSatisfy { $0.count == replicated.count }
+        let isReplicatedInAllRacks = problem.topics.allSatisfy { topic in
+            topic.racks.count == topic.partitionCount && topic.racks.allSatisfy { $0.count == replicaRacks.count }
         }
-        let shared = named.intersection(replicated).sorted()
-        guard !isEverywhere, !shared.isEmpty else { return nil }
+        let shared = memberRacks.intersection(replicaRacks).sorted()
+        guard !isReplicatedInAllRacks, !shared.isEmpty else { return nil }
         let numbers = Dictionary(uniqueKeysWithValues: zip(shared, shared.indices))
         members = problem.members.map { $0.rack.flatMap { numbers[$0] } ?? PartitionRacks.noRack }
         partitions = problem.topics.map { topic in

@@ -25,10 +25,10 @@ struct ProcessQueue {
     static func inJavaHashOrder(_ items: [Int], capacity: Int, by key: (Int) -> String) -> [Int] {
         var buckets: UInt32 = 1
         while buckets < capacity || 3 * Int(buckets) < 4 * items.count { buckets *= 2 }
-        let places = items.map { item in
+        let bucketIndexes = items.map { item in
             let hash = key(item).utf16.reduce(UInt32.zero) { $0 &* 31 &+ UInt32(truncatingIfNeeded: $1) }
             return (hash ^ hash >> 16) % buckets
         }
-        return items.indices.sorted { (places[$0], $0) < (places[$1], $1) }.map { items[$0] }
+        return items.indices.sorted { (bucketIndexes[$0], $0) < (bucketIndexes[$1], $1) }.map { items[$0] }
     }
 }

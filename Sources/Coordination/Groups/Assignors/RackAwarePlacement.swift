@@ -14,9 +14,9 @@ struct RackAwarePlacement {
         var currentOwner: Int
     }
 
-    /// For each partition the new owner in one of its racks, or `PartitionOwners.unassigned`.
+    /// Each partition's new rack-local owner, or `PartitionOwners.unassigned`.
     private(set) var owners: [Int]
-    /// The number of partitions that each member has got.
+    /// The number of partitions assigned to each member.
     private(set) var loads: [Int]
 
     private let partitions: [Partition]
@@ -24,12 +24,12 @@ struct RackAwarePlacement {
     /// The distinct sets of racks, and the position of each partition's set.
     private var rackSets: [[Int]] = []
     private var rackSetIndexes: [Int] = []
-    /// For each rack and set of racks, the partitions there that can still move.
+    /// The placed partitions that can still move, by current rack and rack set.
     private var movable: [[[Int]]] = []
     /// For each rack, its members with free slots, least loaded first.
     private var availableMembers: [MemberHeap] = []
     /// The number of free slots of each member.
-    private var free: [Int] = []
+    private var freeSlots: [Int] = []
     private var extras: Int
     private var usesExtras = false
 
@@ -53,13 +53,16 @@ struct RackAwarePlacement {
         }
         movable = [[[Int]]](repeating: [[Int]](repeating: [], count: rackSets.count), count: racks.count)
         let limits = retainLocalPartitions(quotas, isSticky: isSticky)
-        let held = partitions.reduce(into: [Int](repeating: 0, count: racks.members.count)) { held, partition in
-            if partition.currentOwner != PartitionOwners.unassigned { held[partition.currentOwner] += 1 }
+        let currentCounts = partitions.reduce(into: [Int](repeating: 0, count: racks.members.count)) {
+            currentCounts, partition in
+            if partition.currentOwner != PartitionOwners.unassigned { currentCounts[partition.currentOwner] += 1 }
         }
-        openSlots(racks.count, held: held) { loads, member in limits[member] - loads[member] }
+        openSlots(racks.count, currentCounts: currentCounts) { loads, member in limits[member] - loads[member] }
         fill()
         if self.extras > 0 {
-            openSlots(racks.count, held: held) { loads, member in loads[member] == quotas[member] ? 1 : 0 }
+            openSlots(racks.count, currentCounts: currentCounts) { loads, member in
+                loads[member] == quotas[member] ? 1 : 0
+            }
             usesExtras = true
             fill()
         }
@@ -91,42 +94,42 @@ struct RackAwarePlacement {
         return limits
     }
 
-    private mutating func openSlots(_ rackCount: Int, held: [Int], capacity: ([Int], Int) -> Int) {
-        free = loads.indices.map { capacity(loads, $0) }
+    private mutating func openSlots(_ rackCount: Int, currentCounts: [Int], capacity: ([Int], Int) -> Int) {
+        freeSlots = loads.indices.map { capacity(loads, $0) }
         var members = [[(Int, Int)]](repeating: [], count: rackCount)
-        for (member, rack) in memberRacks.enumerated() where rack != PartitionRacks.noRack && free[member] > 0 {
-            members[rack].append((max(held[member], loads[member]), member))
+        for (member, rack) in memberRacks.enumerated() where rack != PartitionRacks.noRack && freeSlots[member] > 0 {
+            members[rack].append((max(currentCounts[member], loads[member]), member))
         }
         availableMembers = members.map { MemberHeap($0) }
     }
 
     /// Tries to place every unassigned partition.
     private mutating func fill() {
-        var isClosed = [Bool](repeating: false, count: availableMembers.count)
+        var isVisited = [Bool](repeating: false, count: availableMembers.count)
         for index in partitions.indices where owners[index] == PartitionOwners.unassigned {
             if usesExtras && extras == 0 { return }
-            place(index, isClosed: &isClosed)
+            place(index, isVisited: &isVisited)
         }
     }
 
-    private mutating func place(_ index: Int, isClosed: inout [Bool]) {
-        var queue = rackSets[rackSetIndexes[index]].filter { !isClosed[$0] }
-        // For each rack, where the partition that would move there comes from; nil for the new partition itself.
+    private mutating func place(_ index: Int, isVisited: inout [Bool]) {
+        var queue = rackSets[rackSetIndexes[index]].filter { !isVisited[$0] }
+        // Each rack's predecessor on the augmenting path; nil if the new partition can go there directly.
         var origins = [(rack: Int, area: Int)?](repeating: nil, count: availableMembers.count)
-        for rack in queue { isClosed[rack] = true }
+        for rack in queue { isVisited[rack] = true }
         var next = 0
         while next < queue.count {
             let rack = queue[next]
             next += 1
             if let member = takeSlot(in: rack) {
                 shift(index, into: rack, member: member, origins: origins)
-                for rack in queue { isClosed[rack] = false }
+                for rack in queue { isVisited[rack] = false }
                 return
             }
-            for (area, partitions) in movable[rack].enumerated() where !partitions.isEmpty {
-                for other in rackSets[area] where !isClosed[other] {
-                    isClosed[other] = true
-                    origins[other] = (rack, area)
+            for (rackSetIndex, partitions) in movable[rack].enumerated() where !partitions.isEmpty {
+                for other in rackSets[rackSetIndex] where !isVisited[other] {
+                    isVisited[other] = true
+                    origins[other] = (rack, rackSetIndex)
                     queue.append(other)
                 }
             }
@@ -136,9 +139,9 @@ struct RackAwarePlacement {
     private mutating func takeSlot(in rack: Int) -> Int? {
         guard let (load, member) = availableMembers[rack].pop() else { return nil }
         loads[member] += 1
-        free[member] -= 1
+        freeSlots[member] -= 1
         if usesExtras { extras -= 1 }
-        if free[member] > 0 { availableMembers[rack].push(load + 1, member: member) }
+        if freeSlots[member] > 0 { availableMembers[rack].push(load + 1, member: member) }
         return member
     }
 

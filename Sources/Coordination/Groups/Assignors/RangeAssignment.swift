@@ -31,10 +31,10 @@ enum RangeAssignment {
                 copartitioned[CopartitionKey(subscribers: subscribers, partitionCount: count), default: []].append(
                     topic)
             }
-            let (share, more) = count.quotientAndRemainder(dividingBy: subscribers.count)
+            let (quota, remainder) = count.quotientAndRemainder(dividingBy: subscribers.count)
             var next = 0
             for (rank, member) in subscribers.sorted(by: { order[$0] < order[$1] }).enumerated() {
-                let end = next + share + (rank < more ? 1 : 0)
+                let end = next + quota + (rank < remainder ? 1 : 0)
                 for partition in next..<end { owners.assign(topic, partition: partition, to: member) }
                 next = end
             }
@@ -50,27 +50,28 @@ enum RangeAssignment {
     private static func improveRackLocality(_ topics: [Int], racks: PartitionRacks, owners: inout PartitionOwners) {
         let rangeOwners = owners.owners[topics[0]]
         var capacity = rangeOwners.reduce(into: [Int](repeating: 0, count: racks.members.count)) { $0[$1] += 1 }
-        let partitions = rangeOwners.enumerated().map { partition, holder in
+        let partitions = rangeOwners.enumerated().map { partition, rangeOwner in
             let common = racks.partitions[topics[0]][partition].filter { rack in
                 topics.allSatisfy { racks.partitions[$0][partition].contains(rack) }
             }
-            return RackAwarePlacement.Partition(racks: common, currentOwner: holder)
+            return RackAwarePlacement.Partition(racks: common, currentOwner: rangeOwner)
         }
-        var divided = RackAwarePlacement(partitions, racks: racks, quotas: capacity, extras: 0, isSticky: false).owners
-        for member in divided where member != PartitionOwners.unassigned { capacity[member] -= 1 }
+        var newOwners = RackAwarePlacement(partitions, racks: racks, quotas: capacity, extras: 0, isSticky: false)
+            .owners
+        for member in newOwners where member != PartitionOwners.unassigned { capacity[member] -= 1 }
         // A partition without a rack-local owner stays in its range if that member has capacity, and otherwise goes to
         // any member that has.
-        for (partition, holder) in rangeOwners.enumerated()
-        where divided[partition] == PartitionOwners.unassigned && capacity[holder] > 0 {
-            divided[partition] = holder
-            capacity[holder] -= 1
+        for (partition, rangeOwner) in rangeOwners.enumerated()
+        where newOwners[partition] == PartitionOwners.unassigned && capacity[rangeOwner] > 0 {
+            newOwners[partition] = rangeOwner
+            capacity[rangeOwner] -= 1
         }
-        var left = capacity.indices.flatMap { [Int](repeating: $0, count: capacity[$0]) }[...]
-        for partition in divided.indices where divided[partition] == PartitionOwners.unassigned {
-            divided[partition] = left.removeFirst()
+        var freeSlots = capacity.indices.flatMap { [Int](repeating: $0, count: capacity[$0]) }[...]
+        for partition in newOwners.indices where newOwners[partition] == PartitionOwners.unassigned {
+            newOwners[partition] = freeSlots.removeFirst()
         }
         for topic in topics {
-            for (partition, member) in divided.enumerated() { owners.assign(topic, partition: partition, to: member) }
+            for (partition, member) in newOwners.enumerated() { owners.assign(topic, partition: partition, to: member) }
         }
     }
 

@@ -41,11 +41,11 @@ package struct StickyAssignment {
         var tasks: Int
         var members: Int
 
-        var share: Int { members > 0 ? (tasks + members - 1) / members : 0 }
+        var perMember: Int { members > 0 ? (tasks + members - 1) / members : 0 }
 
-        /// Records that a member has got a task, and has `count` now.
+        /// Updates the quota after a member receives a task. `count` is the member's new task count.
         mutating func record(_ count: Int) {
-            if count == share {
+            if count == perMember {
                 tasks -= count
                 members -= 1
             }
@@ -60,7 +60,7 @@ package struct StickyAssignment {
     private var processTaskCounts: [Int] = []
     /// The processes that have each task so far.
     private var placed: [TaskId: [Int]] = [:]
-    private var formerActive: [TaskId: Int] = [:]
+    private var previousActive: [TaskId: Int] = [:]
     /// The members with a copy of each task's state: standbys before others, and the most advanced copy first.
     private var stateHolders: [TaskId: [Int]] = [:]
     private var activeQuota: Quota
@@ -75,8 +75,8 @@ package struct StickyAssignment {
         totalQuota = Quota(tasks: all.count + stateful.count * standbyCount, members: members.count)
         guard !members.isEmpty else { return }
         findProcesses(members)
-        findFormerTasks(members)
-        // Tasks of equal partitions stay together.
+        indexPreviousTasks(members)
+        // Keep tasks with the same partition number adjacent.
         func byPartition(_ tasks: [TaskId]) -> [TaskId] {
             tasks.sorted { ($0.partition, $0.subtopology) < ($1.partition, $1.subtopology) }
         }
@@ -89,22 +89,22 @@ package struct StickyAssignment {
         let byProcess = Dictionary(grouping: positions) { members[$0].process }
         let firsts = positions.filter { byProcess[members[$0].process]?.first == $0 }
         for first in ProcessQueue.inJavaHashOrder(firsts, capacity: members.count, by: { members[$0].process }) {
-            let own = ProcessQueue.inJavaHashOrder(byProcess[members[first].process] ?? [], capacity: 16) {
+            let processMembers = ProcessQueue.inJavaHashOrder(byProcess[members[first].process] ?? [], capacity: 16) {
                 members[$0].id
             }
-            for member in own { processOf[member] = processes.count }
-            processes.append(own)
+            for member in processMembers { processOf[member] = processes.count }
+            processes.append(processMembers)
         }
         processTaskCounts = processes.map { _ in 0 }
     }
 
-    private mutating func findFormerTasks(_ members: [Member]) {
+    private mutating func indexPreviousTasks(_ members: [Member]) {
         var ranked: [TaskId: [(isStandby: Int, offset: Int64, member: Int)]] = [:]
         for position in ProcessQueue.inJavaHashOrder(Array(members.indices), capacity: 16, by: { members[$0].id }) {
             let member = members[position]
             for task in Set(member.tasks.keys).union(member.offsets.keys) {
                 let role = member.tasks[task]
-                if role == .active { formerActive[task] = position }
+                if role == .active { previousActive[task] = position }
                 guard role != .active || member.offsets[task] != nil else { continue }
                 ranked[task, default: []].append(
                     (role == nil || role == .active ? 0 : 1, member.offsets[task] ?? 0, position))
@@ -117,16 +117,16 @@ package struct StickyAssignment {
 
     private mutating func assignActive(_ tasks: [TaskId]) {
         for task in tasks {
-            if let member = formerActive[task], targets[member].count < activeQuota.share {
+            if let member = previousActive[task], targets[member].count < activeQuota.perMember {
                 assign(task, role: .active, to: member)
             }
         }
         for task in tasks where placed[task] == nil {
-            if let member = bestStateHolder(of: task), targets[member].count < activeQuota.share {
+            if let member = bestStateHolder(of: task), targets[member].count < activeQuota.perMember {
                 assign(task, role: .active, to: member)
             }
         }
-        spread(tasks.filter { placed[$0] == nil }.sorted(), role: .active)
+        assignToLeastLoaded(tasks.filter { placed[$0] == nil }.sorted(), role: .active)
     }
 
     private mutating func assignStandbys(_ tasks: [TaskId], count: Int) {
@@ -134,10 +134,10 @@ package struct StickyAssignment {
         for task in tasks {
             var missing = count
             while missing > 0 {
-                let former = formerActive[task].flatMap { has(processOf[$0], task: task) ? nil : $0 }
+                let former = previousActive[task].flatMap { hosts(processOf[$0], task: task) ? nil : $0 }
                 guard
                     let member = [former, bestStateHolder(of: task)].compactMap(\.self).first(where: {
-                        targets[$0].count < totalQuota.share
+                        targets[$0].count < totalQuota.perMember
                     })
                 else { break }
                 assign(task, role: .standby, to: member)
@@ -145,20 +145,21 @@ package struct StickyAssignment {
             }
             rest += Array(repeating: task, count: max(0, missing))
         }
-        spread(rest.sorted(by: >), role: .standby)
+        assignToLeastLoaded(rest.sorted(by: >), role: .standby)
     }
 
-    /// Gives each task to the process with the least load that does not have it, and there to the member with the
-    /// fewest tasks.
-    private mutating func spread(_ tasks: [TaskId], role: TaskRole) {
+    /// Assigns each task to the least loaded member of the least loaded process that does not already host the task.
+    private mutating func assignToLeastLoaded(_ tasks: [TaskId], role: TaskRole) {
         var queue = ProcessQueue()
         for process in processes.indices { queue.push(process, load: load(of: process)) }
-        var heaps = processes.map { own in MemberHeap(own.enumerated().map { (targets[$0.element].count, $0.offset) }) }
+        var heaps = processes.map { processMembers in
+            MemberHeap(processMembers.enumerated().map { (targets[$0.element].count, $0.offset) })
+        }
         for task in tasks {
             var taken: [Int] = []
             while let process = queue.pop() {
                 taken.append(process)
-                guard !has(process, task: task), let least = heaps[process].pop() else { continue }
+                guard !hosts(process, task: task), let least = heaps[process].pop() else { continue }
                 assign(task, role: role, to: processes[process][least.member])
                 heaps[process].push(least.load + 1, member: least.member)
                 break
@@ -167,18 +168,18 @@ package struct StickyAssignment {
         }
     }
 
-    /// The first member with a copy of the state whose process does not have the task, unless a later one has less
-    /// load.
+    /// Returns the best-ranked member with the task's state whose process does not host the task yet. A lower-ranked
+    /// member wins if both it and its process are less loaded.
     private func bestStateHolder(of task: TaskId) -> Int? {
-        (stateHolders[task] ?? []).filter { !has(processOf[$0], task: task) }.reduce(nil) { best, member in
+        (stateHolders[task] ?? []).filter { !hosts(processOf[$0], task: task) }.reduce(nil) { best, member in
             guard let best else { return member }
-            let hasLess =
+            let isLessLoaded =
                 load(of: processOf[member]) < load(of: processOf[best]) && targets[member].count < targets[best].count
-            return hasLess ? member : best
+            return isLessLoaded ? member : best
         }
     }
 
-    private func has(_ process: Int, task: TaskId) -> Bool { placed[task]?.contains(process) ?? false }
+    private func hosts(_ process: Int, task: TaskId) -> Bool { placed[task]?.contains(process) ?? false }
 
     private func load(of process: Int) -> Double {
         Double(processTaskCounts[process]) / Double(processes[process].count)

@@ -46,8 +46,8 @@ extension UniformAssignment {
         _ topic: Int, subscribers: [Int], racks: PartitionRacks, share: Int, owners: inout PartitionOwners
     ) {
         var members = [[(Int, Int)]](repeating: [], count: racks.count)
-        for reader in subscribers where racks.members[reader] != PartitionRacks.noRack {
-            members[racks.members[reader]].append((owners.loads[reader], reader))
+        for subscriber in subscribers where racks.members[subscriber] != PartitionRacks.noRack {
+            members[racks.members[subscriber]].append((owners.loads[subscriber], subscriber))
         }
         var heaps = members.map { MemberHeap($0) }
         for (partition, owner) in owners.owners[topic].enumerated() where owner == PartitionOwners.unassigned {
@@ -63,7 +63,7 @@ extension UniformAssignment {
 
     /// Improves rack locality for heterogeneous subscriptions without changing the balance. A partition moves to a
     /// member that owns one fewer, or is swapped with another non-local partition. Returns whether any moved.
-    static func exchange(
+    static func swapForRackLocality(
         _ problem: AssignmentProblem, subscribers: [[Int]], racks: PartitionRacks, owners: inout PartitionOwners
     ) -> Bool {
         var nonLocal = [[(topic: Int, partition: Int)]](repeating: [], count: problem.members.count)
@@ -77,7 +77,7 @@ extension UniformAssignment {
         var moved = false
         for from in nonLocal.indices {
             for (topic, partition) in nonLocal[from] where !racks.partitions[topic][partition].isEmpty {
-                // It may have been exchanged meanwhile.
+                // An earlier swap may have moved this partition.
                 guard owners.owners[topic][partition] == from else { continue }
                 for to in subscribers[topic] where racks.isRackLocal(to, topic: topic, partition: partition) {
                     if owners.loads[to] >= owners.loads[from] {

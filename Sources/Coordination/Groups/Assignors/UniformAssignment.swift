@@ -1,23 +1,23 @@
-// The uniform assignor: all members get the same number of partitions, as far as their subscriptions allow it, and keep
-// their partitions as far as balance allows it.
+// The uniform assignor: gives all members the same number of partitions where subscriptions allow, and keeps existing
+// assignments where balance allows.
 //
-// With equal subscriptions the balance is exact, and as few partitions as possible move. Otherwise partitions move from
-// loaded to less loaded subscribers until no single move helps, or after `passLimit` passes. Then, unless racks matter,
-// partitions move in cycles, until the balance is the best possible and no partition has moved without need
-// (`PartitionBalance`). Racks are in `UniformAssignment+Racks`.
+// With homogeneous subscriptions, balance is exact and movement is minimal. Otherwise partitions move from more to less
+// loaded subscribers until no single move helps or `passLimit` is reached. Unless racks matter, `PartitionBalance` then
+// moves partitions along cycles until balance is optimal and no partition has moved unnecessarily. See
+// `UniformAssignment+Racks` for rack awareness.
 
 import Basics
 
 enum UniformAssignment {
-    /// The maximum number of passes over all topics, for different subscriptions. Most groups need two. Chains of
-    /// overlapping subscriptions need more; for these the balance after so many passes is good enough.
+    /// The maximum number of balancing passes for heterogeneous subscriptions. Most groups need two. Chains of
+    /// overlapping subscriptions need more, but are well enough balanced at this limit.
     static let passLimit = 64
 
     static func solve(_ problem: AssignmentProblem) -> [TopicAssignment] {
         guard !problem.members.isEmpty else { return [] }
         var owners = PartitionOwners(problem)
         retainCurrentAssignment(problem, owners: &owners)
-        let kept = owners.owners
+        let previousOwners = owners.owners
         let racks = PartitionRacks(problem)
         if problem.isHomogeneous {
             let rackLocal = racks.map { improveRackLocality(problem, racks: $0, owners: &owners) }
@@ -39,20 +39,24 @@ enum UniformAssignment {
                     balance(topic, subscribers: subscribers[topic], racks: racks, owners: &owners) || moved
                 }
                 if moved { continue }
-                guard let racks, exchange(problem, subscribers: subscribers, racks: racks, owners: &owners) else {
+                guard let racks, swapForRackLocality(problem, subscribers: subscribers, racks: racks, owners: &owners)
+                else {
                     break
                 }
             }
-            if racks == nil { assignBalanced(problem, kept: kept, subscribers: subscribers, owners: &owners) }
+            if racks == nil {
+                assignBalanced(problem, previousOwners: previousOwners, subscribers: subscribers, owners: &owners)
+            }
         }
         return owners.assignments(problem)
     }
 
     private static func assignBalanced(
-        _ problem: AssignmentProblem, kept: [[Int]], subscribers: [[Int]], owners: inout PartitionOwners
+        _ problem: AssignmentProblem, previousOwners: [[Int]], subscribers: [[Int]], owners: inout PartitionOwners
     ) {
         var balance = PartitionBalance(
-            owners: owners.owners, previousOwners: kept, subscribers: subscribers, memberCount: problem.members.count)
+            owners: owners.owners, previousOwners: previousOwners, subscribers: subscribers,
+            memberCount: problem.members.count)
         balance.rebalance()
         for (topic, partitions) in balance.owners.enumerated() {
             for (partition, owner) in partitions.enumerated() where owners.owners[topic][partition] != owner {
@@ -77,7 +81,7 @@ enum UniformAssignment {
         }
     }
 
-    /// The number of partitions of each member, for equal subscriptions, and the number of members that get one more.
+    /// Returns the per-member quota for homogeneous subscriptions, and how many members get one extra partition.
     static func quota(_ problem: AssignmentProblem) -> (quota: Int, extras: Int) {
         let total = problem.members[0].topics.reduce(0) { $0 + problem.topics[$1].partitionCount }
         let (quota, extras) = total.quotientAndRemainder(dividingBy: problem.members.count)
@@ -90,19 +94,19 @@ enum UniformAssignment {
     private static func balanceHomogeneous(
         _ problem: AssignmentProblem, rackLocal: RackLocalPartitions?, owners: inout PartitionOwners
     ) {
-        let read = problem.members[0].topics
+        let subscribedTopics = problem.members[0].topics
         var (quota, extras) = quota(problem)
         var limits = [Int](repeating: quota, count: problem.members.count)
-        let everybody = [Int](repeating: quota + 1, count: limits.count)
-        for loads in [rackLocal?.loads ?? owners.loads, owners.loads, everybody] {
+        let allOverQuota = [Int](repeating: quota + 1, count: limits.count)
+        for loads in [rackLocal?.loads ?? owners.loads, owners.loads, allOverQuota] {
             for member in limits.indices where extras > 0 && limits[member] == quota && loads[member] > quota {
                 limits[member] = quota + 1
                 extras -= 1
             }
         }
         var free: [(topic: Int, partition: Int)] = []
-        // The loop begins at the end, so that a member with too many partitions loses its last ones.
-        for topic in read.reversed() {
+        // Iterate backward so that a member over its quota loses its last partitions.
+        for topic in subscribedTopics.reversed() {
             for partition in owners.owners[topic].indices.reversed() {
                 let owner = owners.owners[topic][partition]
                 if owner != PartitionOwners.unassigned {
@@ -149,36 +153,40 @@ enum UniformAssignment {
     private static func balance(
         _ topic: Int, subscribers: [Int], racks: PartitionRacks?, owners: inout PartitionOwners
     ) -> Bool {
-        var held: [Int: [Int]] = [:]
-        for (partition, owner) in owners.owners[topic].enumerated() { held[owner, default: []].append(partition) }
+        var owned: [Int: [Int]] = [:]
+        for (partition, owner) in owners.owners[topic].enumerated() { owned[owner, default: []].append(partition) }
         let least = subscribers.reduce(Int.max) { min($0, owners.loads[$1]) }
-        guard subscribers.contains(where: { held[$0] != nil && owners.loads[$0] > least + 1 }) else { return false }
-        var light = MemberHeap(subscribers.map { (owners.loads[$0], $0) })
-        var heavy = MemberHeap(subscribers.filter { held[$0] != nil }.map { (-owners.loads[$0], $0) })
+        guard subscribers.contains(where: { owned[$0] != nil && owners.loads[$0] > least + 1 }) else { return false }
+        var leastLoaded = MemberHeap(subscribers.map { (owners.loads[$0], $0) })
+        var mostLoaded = MemberHeap(subscribers.filter { owned[$0] != nil }.map { (-owners.loads[$0], $0) })
         var moved = false
-        while let from = heavy.pop(), let to = light.pop() {
+        while let from = mostLoaded.pop(), let to = leastLoaded.pop() {
             // Heap entries go stale after a move and are corrected when they reach the top.
             if -from.load != owners.loads[from.member] || to.load != owners.loads[to.member] {
-                if held[from.member]?.isEmpty == false { heavy.push(-owners.loads[from.member], member: from.member) }
-                light.push(owners.loads[to.member], member: to.member)
+                if owned[from.member]?.isEmpty == false {
+                    mostLoaded.push(-owners.loads[from.member], member: from.member)
+                }
+                leastLoaded.push(owners.loads[to.member], member: to.member)
                 continue
             }
             guard owners.loads[from.member] > owners.loads[to.member] + 1 else { break }
-            let nearer = racks.flatMap {
-                $0.best(of: held[from.member] ?? [], topic: topic, from: from.member, to: to.member)
+            let preferredIndex = racks.flatMap {
+                $0.best(of: owned[from.member] ?? [], topic: topic, from: from.member, to: to.member)
             }
-            guard let partition = nearer.map({ held[from.member]?.remove(at: $0) }) ?? held[from.member]?.popLast()
+            guard
+                let partition = preferredIndex.map({ owned[from.member]?.remove(at: $0) })
+                    ?? owned[from.member]?.popLast()
             else {
-                light.push(to.load, member: to.member)
+                leastLoaded.push(to.load, member: to.member)
                 continue
             }
-            let hadNone = held[to.member, default: []].isEmpty
-            held[to.member, default: []].append(partition)
+            let hadNone = owned[to.member, default: []].isEmpty
+            owned[to.member, default: []].append(partition)
             owners.assign(topic, partition: partition, to: to.member)
             moved = true
-            if held[from.member]?.isEmpty == false { heavy.push(-owners.loads[from.member], member: from.member) }
-            if hadNone { heavy.push(-owners.loads[to.member], member: to.member) }
-            light.push(owners.loads[to.member], member: to.member)
+            if owned[from.member]?.isEmpty == false { mostLoaded.push(-owners.loads[from.member], member: from.member) }
+            if hadNone { mostLoaded.push(-owners.loads[to.member], member: to.member) }
+            leastLoaded.push(owners.loads[to.member], member: to.member)
         }
         return moved
     }

@@ -51,7 +51,7 @@ extension ClassicGroup {
         if memberId.isEmpty, pendingMembers.count >= ClassicGroup.maxPending { return false }
         switch state {
         case .empty: return true
-        case .preparingRebalance: return members[memberId]?.joining != nil || joiningCount < max
+        case .preparingRebalance: return members[memberId]?.parkedJoin != nil || joiningCount < max
         case .completingRebalance, .stable: return members[memberId] != nil || members.count < max
         }
     }
@@ -81,8 +81,8 @@ extension ClassicGroup {
         _ request: JoinGroupRequest, memberId: String, client: GroupClient, token: ReplyToken<JoinGroupResponse>,
         context: GroupContext, result: inout GroupResult
     ) {
-        var member = ClassicMember(request, id: memberId, client: client, order: newOrder())
-        member.joining = (token, client.version)
+        var member = ClassicMember(request, id: memberId, client: client, joinOrder: newOrder())
+        member.parkedJoin = (token, client.version)
         if state == .preparingRebalance, previousState == .empty { hasNewMember = true }
         if members.isEmpty { protocolType = request.protocolType }
         insert(member)
@@ -105,7 +105,7 @@ extension ClassicGroup {
         let isUnchanged = members[memberId].map { request.matches($0) } ?? false
         switch state {
         case .preparingRebalance: break
-        // The member has probably lost the response with the generation.
+        // The member probably missed the JoinGroup response for this generation.
         case .completingRebalance where isUnchanged:
             return result.respond(token, reply: joinResponse(memberId, asLeader: leader == memberId))
         case .stable where isUnchanged && leader != memberId:
@@ -113,7 +113,7 @@ extension ClassicGroup {
         case .completingRebalance, .stable: break
         case .empty: return result.respond(token, reply: .error(memberId, code: .unknownMemberId))
         }
-        recordChange(of: memberId, request: request, moment: context.moment)
+        recordSubscriptionChange(of: memberId, request: request, moment: context.moment)
         update(memberId, from: request)
         parkJoin(memberId, token: token, client: client, result: &result)
         rebalanceOrCompleteJoin(context, result: &result)
@@ -123,10 +123,10 @@ extension ClassicGroup {
     private mutating func parkJoin(
         _ memberId: String, token: ReplyToken<JoinGroupResponse>, client: GroupClient, result: inout GroupResult
     ) {
-        if let earlier = members[memberId]?.joining {
+        if let earlier = members[memberId]?.parkedJoin {
             result.respond(earlier.token, reply: .error(memberId, code: .rebalanceInProgress))
         }
-        update(memberId) { $0.joining = (token, client.version) }
+        update(memberId) { $0.parkedJoin = (token, client.version) }
     }
 
     // MARK: Static members
@@ -137,22 +137,22 @@ extension ClassicGroup {
         token: ReplyToken<JoinGroupResponse>, context: GroupContext, result: inout GroupResult
     ) {
         let formerLeader = leader
-        if let joining = old.joining {
+        if let joining = old.parkedJoin {
             result.respond(joining.token, reply: .error(old.id, code: .fencedInstanceId))
         }
-        if let syncing = old.syncing {
+        if let syncing = old.parkedSync {
             result.respond(syncing, reply: SyncGroupResponse { $0.errorCode = .fencedInstanceId })
         }
         var new = old
         new.id = memberId
-        new.joining = nil
-        new.syncing = nil
-        let wasToSync = pendingSync.contains(old.id)
+        new.parkedJoin = nil
+        new.parkedSync = nil
+        let wasPendingSync = pendingSync.contains(old.id)
         replace(old, with: new)
         history.recordHeartbeat(memberId, moment: context.moment)
         history.record(
             .memberJoined, member: memberId, reason: "it replaces the static member \(old.id)", moment: context.moment)
-        if wasToSync { pendingSync.insert(memberId) }
+        if wasPendingSync { pendingSync.insert(memberId) }
         expectHeartbeat(memberId, moment: context.moment)
         update(memberId, from: request)
         switch state {
@@ -180,8 +180,8 @@ extension ClassicGroup {
                 response.skipAssignment = true
             }
         } else {
-            // An old client assigns partitions whenever the response says that it leads. So the response has the old
-            // member ID as the leader.
+            // An older client computes an assignment whenever it is the leader. Report the previous member ID as leader
+            // to prevent that.
             response.leader = formerLeader ?? ""
         }
         result.respond(token, reply: response)
@@ -189,7 +189,7 @@ extension ClassicGroup {
 
     // MARK: Responses
 
-    /// The response with the current generation for this member.
+    /// Builds the member's JoinGroup response for the current generation.
     func joinResponse(_ memberId: String, asLeader: Bool) -> JoinGroupResponse {
         JoinGroupResponse {
             $0.memberId = memberId

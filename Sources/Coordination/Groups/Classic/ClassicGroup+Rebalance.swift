@@ -1,5 +1,4 @@
-// The rebalance of a classic group: which members the coordinator waits for, and for how long, and what happens to
-// members that do not join, do not sync, or send no heartbeats.
+// Classic group rebalancing: the join phase, the initial rebalance delay, and removal of members that time out.
 
 import Basics
 import CoordinatorKit
@@ -8,7 +7,7 @@ import KafkaProtocol
 extension ClassicGroup {
     // MARK: Joining
 
-    /// The next generation. Negative ones stand for no generation.
+    /// The next generation ID. Wraps around to 1, because a negative ID means "no generation".
     private var nextGeneration: Int32 { generation == .max ? 1 : max(generation, 0) + 1 }
 
     mutating func rebalanceOrCompleteJoin(_ context: GroupContext, result: inout GroupResult) {
@@ -24,10 +23,10 @@ extension ClassicGroup {
         if state == .completingRebalance { failSyncs(.rebalanceInProgress, context: context, result: &result) }
         pendingSync = []
         deadlines.set(.syncing, instant: nil)
-        let isFirst = state == .empty
+        let isInitialRebalance = state == .empty
         history.recordRebalanceStart("generation \(nextGeneration)", moment: context.moment)
-        enter(.preparingRebalance, moment: context.moment)
-        guard isFirst else {
+        transition(.preparingRebalance, moment: context.moment)
+        guard isInitialRebalance else {
             if hasAllJoined { return completeJoin(context, result: &result) }
             deadlines.set(.joining, instant: context.moment.now + rebalanceTimeout)
             return
@@ -40,7 +39,7 @@ extension ClassicGroup {
         deadlines.set(.joining, instant: context.moment.now + delay)
     }
 
-    /// Completes the join phase if all members have joined, unless the group is new and still waits for more members.
+    /// Completes the join phase if all members have joined, except during the initial rebalance delay.
     mutating func completeJoinIfAllJoined(_ context: GroupContext, result: inout GroupResult) {
         guard state == .preparingRebalance, previousState != .empty, hasAllJoined else { return }
         completeJoin(context, result: &result)
@@ -68,12 +67,12 @@ extension ClassicGroup {
     mutating func completeJoin(_ context: GroupContext, result: inout GroupResult) {
         deadlines.set(.joining, instant: nil)
         initialDelay = nil
-        for member in sortedMembers where member.joining == nil && !member.isStatic {
+        for member in sortedMembers where member.parkedJoin == nil && !member.isStatic {
             remove(member.id)
-            recordLeave(of: member.id, reason: "it did not join the rebalance in time", moment: context.moment)
+            recordFencing(of: member.id, reason: "it did not join the rebalance in time", moment: context.moment)
         }
         if !electJoinedLeader(), !members.isEmpty {
-            // Only static members are left, and none has joined: they stay until their session timeouts.
+            // Only static members remain, and none has rejoined. Keep them until their sessions expire.
             deadlines.set(.joining, instant: context.moment.now + rebalanceTimeout)
             return
         }
@@ -85,17 +84,17 @@ extension ClassicGroup {
         }
         subscribedTopics = knownSubscriptions()
         guard !members.isEmpty else {
-            enter(.empty, moment: context.moment)
+            transition(.empty, moment: context.moment)
             history.recordRebalanceEnd("generation \(generation) without members", moment: context.moment)
             return emit([:], result: &result)
         }
-        enter(.completingRebalance, moment: context.moment)
+        transition(.completingRebalance, moment: context.moment)
         for member in sortedMembers {
-            if let joining = member.joining {
+            if let joining = member.parkedJoin {
                 result.respond(joining.token, reply: joinResponse(member.id, asLeader: leader == member.id))
             }
             update(member.id) {
-                $0.joining = nil
+                $0.parkedJoin = nil
                 $0.isNew = false
             }
             expectHeartbeat(member.id, moment: context.moment)
@@ -104,11 +103,12 @@ extension ClassicGroup {
         deadlines.set(.syncing, instant: context.moment.now + rebalanceTimeout)
     }
 
-    /// Makes sure that the leader has joined, since it must assign. Returns false if no member has joined.
+    /// Elects a new leader if the current one has not rejoined, because the leader computes the assignment. Returns
+    /// false if no member has joined.
     private mutating func electJoinedLeader() -> Bool {
         guard let leader else { return false }
-        if members[leader]?.joining != nil { return true }
-        guard let next = sortedMembers.first(where: { $0.joining != nil }) else { return false }
+        if members[leader]?.parkedJoin != nil { return true }
+        guard let next = sortedMembers.first(where: { $0.parkedJoin != nil }) else { return false }
         self.leader = next.id
         return true
     }
@@ -121,9 +121,9 @@ extension ClassicGroup {
             if state == .preparingRebalance, hasAllJoined, !isInInitialDelay { completeJoin(context, result: &result) }
             return
         }
-        // A member with a parked request cannot send heartbeats. Its session starts again with the response.
-        if member.isWaiting, !member.isNew { return }
-        recordLeave(
+        // A member with a parked request cannot send heartbeats. Its session timer restarts when the response is sent.
+        if member.hasParkedRequest, !member.isNew { return }
+        recordFencing(
             of: memberId, reason: "it sent no heartbeat for its session timeout of \(member.sessionTimeout) ms",
             moment: context.moment)
         removeMember(member, result: &result)
@@ -132,8 +132,8 @@ extension ClassicGroup {
 
     /// Removes a member. Its parked requests get UNKNOWN_MEMBER_ID, so that it rejoins if it is alive.
     mutating func removeMember(_ member: ClassicMember, result: inout GroupResult) {
-        if let joining = member.joining { result.respond(joining.token, reply: .error("", code: .unknownMemberId)) }
-        if let syncing = member.syncing {
+        if let joining = member.parkedJoin { result.respond(joining.token, reply: .error("", code: .unknownMemberId)) }
+        if let syncing = member.parkedSync {
             result.respond(syncing, reply: SyncGroupResponse { $0.errorCode = .unknownMemberId })
         }
         remove(member.id)
@@ -149,6 +149,5 @@ extension ClassicGroup {
         }
     }
 
-    /// Whether the group is new and still waits for more members.
     private var isInInitialDelay: Bool { initialDelay != nil }
 }

@@ -1,4 +1,4 @@
-// SyncGroup, Heartbeat and LeaveGroup in a classic group, and the check of its offset commits.
+// SyncGroup, Heartbeat, LeaveGroup and offset commit validation for classic groups.
 
 package import Basics
 import Bytes
@@ -26,14 +26,14 @@ extension ClassicGroup {
         guard state == .completingRebalance else {
             return result.respond(token, reply: syncResponse(members[memberId]?.assignment ?? .empty))
         }
-        if let earlier = members[memberId]?.syncing {
+        if let earlier = members[memberId]?.parkedSync {
             result.respond(earlier, reply: SyncGroupResponse { $0.errorCode = .rebalanceInProgress })
         }
-        update(memberId) { $0.syncing = token }
+        update(memberId) { $0.parkedSync = token }
         if leader == memberId { assign(request, context: context, result: &result) }
     }
 
-    /// Whether a SyncGroup request of this member would bring the assignments.
+    /// Whether this member is the leader and the group is waiting for its assignments.
     func awaitsAssignments(of memberId: String) -> Bool { state == .completingRebalance && leader == memberId }
 
     /// The error for a SyncGroup request; nil if it is accepted.
@@ -67,43 +67,43 @@ extension ClassicGroup {
                 return ConsumerProtocol.encode([:], version: version, image: context.image)
             }
         }
-        let record = GroupRecord.classicGroup(GroupMetadataKey { $0.group = id }, value(assignments))
-        let maxSize = value(assignments).encodedSize(version: 3) + id.utf8.count + ClassicGroup.recordOverhead
+        let record = GroupRecord.classicGroup(GroupMetadataKey { $0.group = id }, recordValue(assignments))
+        let maxSize = recordValue(assignments).encodedSize(version: 3) + id.utf8.count + ClassicGroup.recordOverhead
         guard context.settings.fits([record], maxSize: maxSize) else {
             failSyncs(.unknownServerError, context: context, result: &result)
             return prepareRebalance(context, result: &result)
         }
         emit(assignments, result: &result)
         for member in sortedMembers {
-            guard let syncing = member.syncing else { continue }
+            guard let syncing = member.parkedSync else { continue }
             result.respond(syncing, reply: syncResponse(member.assignment))
-            update(member.id) { $0.syncing = nil }
+            update(member.id) { $0.parkedSync = nil }
             expectHeartbeat(member.id, moment: context.moment)
         }
-        enter(.stable, moment: context.moment)
+        transition(.stable, moment: context.moment)
         history.recordRebalanceEnd("generation \(generation) with \(members.count) members", moment: context.moment)
     }
 
     /// Responds to all parked SyncGroup requests with an error, and clears the assignments.
     mutating func failSyncs(_ code: ErrorCode, context: GroupContext, result: inout GroupResult) {
         for member in sortedMembers {
-            if let syncing = member.syncing {
+            if let syncing = member.parkedSync {
                 result.respond(syncing, reply: SyncGroupResponse { $0.errorCode = code })
                 expectHeartbeat(member.id, moment: context.moment)
             }
             update(member.id) {
-                $0.syncing = nil
+                $0.parkedSync = nil
                 $0.assignment = .empty
             }
         }
     }
 
-    /// Removes the members that have sent no SyncGroup in time.
+    /// Removes the members that did not send SyncGroup in time.
     mutating func handleSyncTimeout(_ context: GroupContext, result: inout GroupResult) {
         guard state == .completingRebalance || state == .stable, !pendingSync.isEmpty else { return }
         for memberId in pendingSync.sorted() {
             remove(memberId)
-            recordLeave(of: memberId, reason: "it sent no SyncGroup in time", moment: context.moment)
+            recordFencing(of: memberId, reason: "it sent no SyncGroup in time", moment: context.moment)
         }
         prepareRebalance(context, result: &result)
     }
@@ -129,7 +129,7 @@ extension ClassicGroup {
 
     // MARK: LeaveGroup
 
-    /// Removes members. Tools send only the instance ID of a static member.
+    /// Removes members. Admin clients identify a static member by instance ID only.
     package mutating func leave(
         _ identities: [LeaveGroupRequest.MemberIdentity], context: GroupContext, result: inout GroupResult
     ) -> [LeaveGroupResponse.MemberResponse] {
@@ -171,7 +171,7 @@ extension ClassicGroup {
 
     // MARK: Offsets
 
-    /// The error for a commit of this member; nil if it is accepted. A commit counts as a heartbeat.
+    /// Returns the error for this member's offset commit, or nil if it is valid. A commit also acts as a heartbeat.
     package mutating func validateCommit(
         _ memberId: String, instance: String?, generation received: Int32, isTransactional: Bool, context: GroupContext
     ) -> ErrorCode? {

@@ -1,9 +1,8 @@
-// A classic group: one member is the leader and assigns the partitions; the coordinator passes the assignments on. This
-// file has the state of a group and its members. The protocol is in `ClassicGroup+Join`, `ClassicGroup+Rebalance` and
-// `ClassicGroup+Sync`.
+// The state of a classic group, in which the leader member assigns partitions and the coordinator distributes the
+// assignments. The protocol is implemented in `ClassicGroup+Join`, `ClassicGroup+Rebalance` and `ClassicGroup+Sync`.
 //
-// The last record of the group has the members of a generation and their assignments. As in Kafka, the state between
-// two generations is in memory only: a member whose generation is lost rejoins.
+// The group's latest record holds one generation's members and assignments. As in Kafka, rebalance state is kept in
+// memory only, and members rejoin if it is lost.
 
 package import Basics
 import Bytes
@@ -11,7 +10,7 @@ package import CoordinatorKit
 package import KafkaProtocol
 import Records
 
-/// A group of the classic protocol.
+/// A group that uses the classic (JoinGroup and SyncGroup) protocol.
 package struct ClassicGroup: Sendable {
     package enum State: String, Sendable {
         case empty = "Empty"
@@ -21,7 +20,7 @@ package struct ClassicGroup: Sendable {
     }
 
     enum Deadline: Hashable, Sendable {
-        /// The session of a member, or the time for a new member to join with its ID.
+        /// A member's session timeout, or a pending member's deadline to join with its new ID.
         case member(String)
         /// The end of the join phase.
         case joining
@@ -39,7 +38,7 @@ package struct ClassicGroup: Sendable {
     package let id: String
     package internal(set) var state: State
     var previousState: State
-    /// When the group entered its state; nil after a record of an old version.
+    /// When the group entered its current state; nil if loaded from a record version without that timestamp.
     package internal(set) var stateSince: Timestamp?
     package internal(set) var generation: Int32 = 0 {
         didSet { precondition(generation > oldValue || oldValue == .max, "the generation of a group rises") }
@@ -58,7 +57,7 @@ package struct ClassicGroup: Sendable {
         didSet { precondition(joiningCount >= 0, "only a member that waits stops to wait") }
     }
     /// The number of members that support each protocol.
-    private var supported: [String: Int] = [:]
+    private var protocolCounts: [String: Int] = [:]
     /// The topics that the members subscribe to; nil if unknown.
     package internal(set) var subscribedTopics: Set<String>?
     var deadlines = DeadlineQueue<Deadline>()
@@ -67,7 +66,7 @@ package struct ClassicGroup: Sendable {
     var hasNewMember = false
     private var nextOrder: UInt64 = 0
     package internal(set) var history = GroupHistory()
-    /// Whether the group's configuration pauses it, when last checked.
+    /// The group's pause setting as of the last check.
     var isPaused = false
 
     /// Creates a group without members and without a protocol.
@@ -89,7 +88,7 @@ package struct ClassicGroup: Sendable {
         protocolName = value.protocol
         leader = value.leader
         for member in value.members {
-            insert(ClassicMember(member, protocolName: value.protocol, order: newOrder()))
+            insert(ClassicMember(member, protocolName: value.protocol, joinOrder: newOrder()))
         }
         subscribedTopics = knownSubscriptions()
     }
@@ -101,7 +100,7 @@ package struct ClassicGroup: Sendable {
     var hasAllJoined: Bool { joiningCount == members.count && pendingMembers.isEmpty }
 
     /// The members in the order in which they joined.
-    package var sortedMembers: [ClassicMember] { members.values.sorted { $0.order < $1.order } }
+    package var sortedMembers: [ClassicMember] { members.values.sorted { $0.joinOrder < $1.joinOrder } }
 
     mutating func newOrder() -> UInt64 {
         nextOrder += 1
@@ -116,40 +115,40 @@ package struct ClassicGroup: Sendable {
     mutating func insert(_ member: ClassicMember) {
         if let name = member.instanceId { staticMembers[name] = member.id }
         if leader == nil { leader = member.id }
-        count(member.protocols, change: 1)
-        if member.joining != nil { joiningCount += 1 }
+        adjustProtocolCounts(member.protocols, change: 1)
+        if member.parkedJoin != nil { joiningCount += 1 }
         members[member.id] = member
         pendingMembers.remove(member.id)
     }
 
-    /// Removes a member, or a member ID that was not used yet. The caller has responded to its parked requests.
+    /// Removes a member or pending member. The caller must already have responded to its parked requests.
     mutating func remove(_ memberId: String) {
         if let member = members.removeValue(forKey: memberId) {
-            count(member.protocols, change: -1)
-            if member.joining != nil { joiningCount -= 1 }
+            adjustProtocolCounts(member.protocols, change: -1)
+            if member.parkedJoin != nil { joiningCount -= 1 }
             if let name = member.instanceId, staticMembers[name] == memberId { staticMembers[name] = nil }
         }
-        if leader == memberId { leader = members.values.min { $0.order < $1.order }?.id }
+        if leader == memberId { leader = members.values.min { $0.joinOrder < $1.joinOrder }?.id }
         pendingMembers.remove(memberId)
         pendingSync.remove(memberId)
         deadlines.set(.member(memberId), instant: nil)
         history.forget(memberId)
     }
 
-    /// Replaces the static member `old` by `new`.
+    /// Replaces static member `old` with `new`, which inherits group leadership.
     mutating func replace(_ old: ClassicMember, with new: ClassicMember) {
-        let led = leader == old.id
+        let wasLeader = leader == old.id
         remove(old.id)
         insert(new)
-        if led { leader = new.id }
+        if wasLeader { leader = new.id }
     }
 
     /// Changes a member in place.
     mutating func update(_ memberId: String, change: (inout ClassicMember) -> Void) {
         guard var member = members.removeValue(forKey: memberId) else { return }
-        if member.joining != nil { joiningCount -= 1 }
+        if member.parkedJoin != nil { joiningCount -= 1 }
         change(&member)
-        if member.joining != nil { joiningCount += 1 }
+        if member.parkedJoin != nil { joiningCount += 1 }
         members[memberId] = member
     }
 
@@ -162,18 +161,18 @@ package struct ClassicGroup: Sendable {
         }
     }
 
-    /// Sets the protocols of a member, the preferred one first.
+    /// Sets a member's protocols, in order of preference.
     mutating func setProtocols(_ memberId: String, protocols: [MemberProtocol]) {
-        count(members[memberId]?.protocols ?? [], change: -1)
-        count(protocols, change: 1)
+        adjustProtocolCounts(members[memberId]?.protocols ?? [], change: -1)
+        adjustProtocolCounts(protocols, change: 1)
         update(memberId) { $0.protocols = protocols }
     }
 
-    private mutating func count(_ protocols: [MemberProtocol], change: Int) {
-        for entry in protocols { supported.adjustCount(entry.name, change: change) }
+    private mutating func adjustProtocolCounts(_ protocols: [MemberProtocol], change: Int) {
+        for entry in protocols { protocolCounts.adjustCount(entry.name, change: change) }
     }
 
-    /// Starts the session of a member: it ends after `timeout` without a heartbeat.
+    /// Restarts the member's session timer.
     mutating func expectHeartbeat(_ memberId: String, within timeout: Duration, moment: Moment) {
         deadlines.set(.member(memberId), instant: moment.now + timeout)
     }
@@ -183,7 +182,7 @@ package struct ClassicGroup: Sendable {
         expectHeartbeat(memberId, within: .milliseconds(Int64(member.sessionTimeout)), moment: moment)
     }
 
-    /// Why a request of this member is rejected; nil if it is a member.
+    /// Validates a request's member and instance IDs. Returns nil for a current member.
     func memberError(_ memberId: String, instance: String?) -> ErrorCode? {
         if let instance {
             guard let known = staticMembers[instance] else { return .unknownMemberId }
@@ -198,21 +197,21 @@ package struct ClassicGroup: Sendable {
     func supports(_ type: String, protocols: [JoinGroupRequest.JoinGroupRequestProtocol]) -> Bool {
         if isEmpty { return !type.isEmpty && !protocols.isEmpty }
         // During the initial rebalance delay all members may have left.
-        return protocolType == type && protocols.contains { supported[$0.name] ?? 0 == members.count }
+        return protocolType == type && protocols.contains { protocolCounts[$0.name] ?? 0 == members.count }
     }
 
     /// The protocol with the most votes among those that all members support. The first member's preference breaks
     /// ties.
     func electedProtocol() -> String? {
-        let candidates = Set(supported.filter { $0.value == members.count }.keys)
+        let candidates = Set(protocolCounts.filter { $0.value == members.count }.keys)
         let sorted = sortedMembers
         var votes: [String: Int] = [:]
         for member in sorted {
             if let vote = member.vote(candidates) { votes[vote, default: 0] += 1 }
         }
-        let most = votes.values.max() ?? 0
-        return sorted.first?.protocols.first { votes[$0.name] == most }?.name
-            ?? votes.filter { $0.value == most }.keys.min()
+        let maxVotes = votes.values.max() ?? 0
+        return sorted.first?.protocols.first { votes[$0.name] == maxVotes }?.name
+            ?? votes.filter { $0.value == maxVotes }.keys.min()
     }
 
     var usesConsumerProtocol: Bool { protocolType == "consumer" }
@@ -230,14 +229,14 @@ package struct ClassicGroup: Sendable {
         return topics
     }
 
-    /// Whether the group may use the offsets of `topic`. With unknown subscriptions, a group of consumers may use all.
+    /// Whether the group may be using offsets for `topic`. If consumers' subscriptions are unknown, assumes that it is.
     package func isSubscribed(to topic: String) -> Bool {
         subscribedTopics.map { $0.contains(topic) } ?? usesConsumerProtocol
     }
 
     // MARK: State
 
-    mutating func enter(_ next: State, moment: Moment) {
+    mutating func transition(_ next: State, moment: Moment) {
         previousState = state
         state = next
         stateSince = moment.wallClock
@@ -270,14 +269,14 @@ package struct ClassicGroup: Sendable {
 
     // MARK: Records
 
-    /// Writes the group with these assignments, and sets them.
+    /// Applies these assignments and writes the group's record.
     mutating func emit(_ assignments: [String: ByteSlice], result: inout GroupResult) {
-        let value = value(assignments)
+        let value = recordValue(assignments)
         for (id, assignment) in assignments { update(id) { $0.assignment = assignment } }
         result.records.append(.classicGroup(GroupMetadataKey { $0.group = id }, value))
     }
 
-    func value(_ assignments: [String: ByteSlice]) -> GroupMetadataValue {
+    func recordValue(_ assignments: [String: ByteSlice]) -> GroupMetadataValue {
         GroupMetadataValue {
             $0.protocolType = protocolType ?? ""
             $0.generation = generation

@@ -24,20 +24,20 @@ package struct ClassicMember: Sendable {
     package var clientHost: String
     package var rebalanceTimeout: Int32
     package var sessionTimeout: Int32
-    /// The supported protocols, the preferred one first, each name once.
+    /// The supported protocols in order of preference, without duplicate names.
     package var protocols: [MemberProtocol]
     package var assignment = ByteSlice.empty
     /// The position in the order in which the members joined.
-    var order: UInt64
-    /// Whether the member has no generation yet, so that it cannot send heartbeats.
+    var joinOrder: UInt64
+    /// True until the member's first join completes. It cannot send heartbeats before then.
     var isNew = false
     /// The parked JoinGroup request, and its version.
-    var joining: (token: ReplyToken<JoinGroupResponse>, version: Int16)?
+    var parkedJoin: (token: ReplyToken<JoinGroupResponse>, version: Int16)?
     /// The parked SyncGroup request.
-    var syncing: ReplyToken<SyncGroupResponse>?
+    var parkedSync: ReplyToken<SyncGroupResponse>?
 
     /// Creates a member from the group's record.
-    init(_ record: GroupMetadataValue.MemberMetadata, protocolName: String?, order: UInt64) {
+    init(_ record: GroupMetadataValue.MemberMetadata, protocolName: String?, joinOrder: UInt64) {
         id = record.memberId
         instanceId = record.groupInstanceId
         clientId = record.clientId
@@ -46,11 +46,11 @@ package struct ClassicMember: Sendable {
         sessionTimeout = record.sessionTimeout
         protocols = [MemberProtocol(name: protocolName ?? "", metadata: ByteSlice(record.subscription.array))]
         assignment = ByteSlice(record.assignment.array)
-        self.order = order
+        self.joinOrder = joinOrder
     }
 
     /// Creates a member from its JoinGroup request.
-    init(_ request: JoinGroupRequest, id: String, client: GroupClient, order: UInt64) {
+    init(_ request: JoinGroupRequest, id: String, client: GroupClient, joinOrder: UInt64) {
         self.id = id
         instanceId = request.groupInstanceId
         clientId = client.id
@@ -58,14 +58,14 @@ package struct ClassicMember: Sendable {
         rebalanceTimeout = request.effectiveRebalanceTimeout
         sessionTimeout = request.sessionTimeoutMs
         protocols = request.namedProtocols
-        self.order = order
+        self.joinOrder = joinOrder
         isNew = true
     }
 
     package var isStatic: Bool { instanceId != nil }
 
     /// Whether the member has a parked request, so that it cannot send heartbeats.
-    var isWaiting: Bool { joining != nil || syncing != nil }
+    var hasParkedRequest: Bool { parkedJoin != nil || parkedSync != nil }
 
     /// The member's metadata for the protocol `name`.
     package func metadata(_ name: String?) -> ByteSlice {
@@ -75,7 +75,7 @@ package struct ClassicMember: Sendable {
     /// The protocol among `candidates` that the member prefers.
     func vote(_ candidates: Set<String>) -> String? { protocols.first { candidates.contains($0.name) }?.name }
 
-    /// The member in the group's record.
+    /// Returns the member's entry for the group metadata record.
     func record(_ protocolName: String?, assignment: ByteSlice) -> GroupMetadataValue.MemberMetadata {
         GroupMetadataValue.MemberMetadata {
             $0.memberId = id

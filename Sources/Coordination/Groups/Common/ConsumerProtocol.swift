@@ -39,7 +39,7 @@ enum ConsumerProtocol {
         return try? Data(checking: &reader, version: min(version, Data.versions.upperBound))
     }
 
-    /// Encodes an assignment in `version`, without deleted topics.
+    /// Encodes an assignment in `version`, omitting deleted topics.
     static func encode(_ target: TopicAssignment, version: Int16, image: ClusterImage) -> ByteSlice {
         let named = target.compactMap { id, partitions in
             image.topics[id].map { (name: $0.name, partitions: partitions) }
@@ -58,7 +58,7 @@ enum ConsumerProtocol {
         return writer.finishSlice()
     }
 
-    /// Replaces topic names by IDs, without unknown topics.
+    /// Resolves topic names to IDs, omitting unknown topics.
     static func partitions(_ named: [(String, [Int32])], image: ClusterImage) -> TopicAssignment {
         var partitions: TopicAssignment = [:]
         for (name, numbers) in named {

@@ -4,7 +4,7 @@
 import Basics
 package import KafkaProtocol
 
-/// Why a request of a member is rejected.
+/// The reason a member's request was rejected.
 package struct GroupError: Error, Hashable, Sendable {
     package var code: ErrorCode
     package var message: String?
@@ -18,10 +18,10 @@ package struct GroupError: Error, Hashable, Sendable {
         GroupError(.unknownMemberId, message: "Member \(memberId) is not a member of group \(groupId).")
     }
 
-    /// Returns an error for the first blank field. `texts` pairs request values with field names; nil values are
+    /// Returns an error for the first blank field. `fields` pairs request values with field names; nil values are
     /// skipped.
-    static func firstEmpty(_ texts: [(text: String?, field: String)]) -> GroupError? {
-        texts.first { $0.text?.utf8.allSatisfy { $0 <= 32 } ?? false }.map {
+    static func firstEmpty(_ fields: [(text: String?, field: String)]) -> GroupError? {
+        fields.first { $0.text?.utf8.allSatisfy { $0 <= 32 } ?? false }.map {
             GroupError(.invalidRequest, message: "\($0.field) can't be empty.")
         }
     }

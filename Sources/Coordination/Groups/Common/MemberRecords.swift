@@ -47,15 +47,17 @@ extension ConsumerGroupDescribeResponse.TopicPartitions: DescribedTopic {}
 extension ShareGroupDescribeResponse.TopicPartitions: DescribedTopic {}
 
 extension [Uuid: [Int32]] {
-    /// The target assignment in a record.
-    init(listed: [some AssignedTopic]) {
+    /// Builds an assignment from a record's topic list.
+    init(topicList: [some AssignedTopic]) {
         var target: TopicAssignment = [:]
-        for topic in listed where !topic.partitions.isEmpty { target[topic.topicId, default: []] += topic.partitions }
+        for topic in topicList where !topic.partitions.isEmpty {
+            target[topic.topicId, default: []] += topic.partitions
+        }
         self = target.mapValues { $0.sorted() }
     }
 
-    /// The assignment in the form of a record or a response, sorted by topic.
-    func listed<Topic: AssignedTopic>() -> [Topic] {
+    /// Returns the topic list for a record or response, sorted by topic ID.
+    func topicList<Topic: AssignedTopic>() -> [Topic] {
         sorted { $0.key < $1.key }.map { id, partitions in
             Topic {
                 $0.topicId = id
@@ -64,7 +66,7 @@ extension [Uuid: [Int32]] {
         }
     }
 
-    /// The assignment in the form of a description, without deleted topics.
+    /// Returns the topic list for a describe response, omitting deleted topics.
     func described<Topic: DescribedTopic>(_ image: ClusterImage) -> [Topic] {
         sorted { $0.key < $1.key }.compactMap { id, partitions in
             image.topics[id].map { topic in

@@ -1,23 +1,22 @@
-// The timeouts of a consumer group's members. They are in memory only: a coordinator that loads the group starts them
-// again.
+// Member timeouts for server-assigned groups. They are not persisted, and restart when a coordinator loads the group.
 //
-// `next` is never later than the earliest deadline. It may be earlier, since an exact one would need a search with
-// every heartbeat. `due` then returns nothing and corrects it.
+// `next` is a lower bound on the earliest deadline, because keeping it exact would require a scan on every heartbeat.
+// If it is too early, `due` returns nothing and recomputes it.
 
 package import Basics
 
 /// Deadlines by member and kind.
 package struct MemberTimers: Sendable, Equatable {
     enum Kind: Int8, Sendable {
-        /// The member has sent no heartbeat.
+        /// The deadline for the next heartbeat.
         case session
-        /// The member has not revoked its partitions.
+        /// The deadline for revoking partitions.
         case rebalance
-        /// A classic member has not joined again.
+        /// The deadline for a classic member to rejoin.
         case join
-        /// A classic member has sent no SyncGroup.
+        /// The deadline for a classic member to send SyncGroup.
         case sync
-        /// A classic member has not joined with its new member ID.
+        /// The deadline for a classic member to join with its newly issued member ID.
         case firstJoin
     }
 
@@ -31,7 +30,7 @@ package struct MemberTimers: Sendable, Equatable {
     }
 
     private var deadlines: [Key: Instant] = [:]
-    /// The epoch that a member must leave before its rebalance timeout.
+    /// Each member's epoch when its rebalance timer started. The member must advance past it before the timer fires.
     private var epochs: [String: Int32] = [:]
     package private(set) var next: Instant?
 
@@ -53,7 +52,7 @@ package struct MemberTimers: Sendable, Equatable {
         set(.rebalance, memberId: memberId, deadline: deadline)
     }
 
-    func epochToLeave(_ memberId: String) -> Int32? { epochs[memberId] }
+    func rebalanceEpoch(_ memberId: String) -> Int32? { epochs[memberId] }
 
     func has(_ kind: Kind, memberId: String) -> Bool { deadlines[Key(memberId: memberId, kind: kind)] != nil }
 

@@ -1,7 +1,7 @@
 // Sorted arrays as small sets. They need less memory than `Set`, and the stored records use the same order.
 
 extension Array where Element: Comparable {
-    /// Whether an ascending array has `element`.
+    /// Binary search. The array must be sorted in ascending order.
     func sortedContains(_ element: Element) -> Bool {
         var range = self[...]
         while !range.isEmpty {

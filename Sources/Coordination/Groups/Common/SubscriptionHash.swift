@@ -1,14 +1,14 @@
-// The hash of a group's topics (KIP-1101). It changes when a subscribed topic is created, deleted, gets partitions, or
-// has its replicas in other racks: then the partitions must be assigned again.
+// The metadata hash of a group's subscribed topics (KIP-1101). It changes, triggering a new assignment, when a topic is
+// created or deleted, gains partitions, or has replicas move to other racks.
 //
-// The hash is equal to Kafka's, so that a group does not rebalance when it moves between the two. The hash of a topic
-// is over these bytes:
+// The hash matches Kafka's, so a group does not rebalance when it migrates between the two. A topic hash covers these
+// bytes:
 //
 //   0 | id (high, low) | name (UTF-16 units, then their number) | partitions (int32)
 //   and for each partition: number (int32) | for each replica's rack, sorted: length (int32) | rack, as the name
 //
-// All integers are little-endian. The hash of a group is over the hashes of its topics in the order of their names; it
-// is 0 without topics.
+// All integers are little-endian. The group hash covers the topic hashes in name order, and is 0 if there are no
+// topics.
 
 import Basics
 package import ClusterImage

@@ -1,9 +1,9 @@
-// Members of the classic protocol in a consumer group (KIP-848, online migration). They use JoinGroup, SyncGroup,
-// Heartbeat and LeaveGroup, and do not see that the coordinator assigns the partitions.
+// Classic-protocol members in a consumer group (KIP-848 online migration). They use JoinGroup, SyncGroup, Heartbeat and
+// LeaveGroup, unaware that the coordinator assigns the partitions.
 //
-// The member's epoch is its generation. A JoinGroup makes one step of reconciliation and reports the partitions that
-// the member still owns. A SyncGroup returns its current assignment. A Heartbeat gets REBALANCE_IN_PROGRESS when
-// another step is due. No member waits for others, and no member is the leader.
+// The member epoch serves as the generation ID. JoinGroup reports the member's owned partitions and runs one
+// reconciliation step. SyncGroup returns the current assignment. Heartbeat returns REBALANCE_IN_PROGRESS when another
+// step is due. There is no leader and no group-wide barrier.
 
 import Basics
 import Bytes
@@ -13,8 +13,8 @@ package import KafkaProtocol
 extension ConsumerGroup {
     // MARK: Join
 
-    /// Handles a JoinGroup request. Returns the members if the group becomes a classic one, because a classic member
-    /// replaces the last static member of the consumer protocol; otherwise nil.
+    /// Handles a JoinGroup request. If it replaces the last consumer-protocol member (a static one) and downgrades the
+    /// group, returns the members for the new classic group.
     package mutating func joinGroup(
         _ request: JoinGroupRequest, client: GroupClient, token: ReplyToken<JoinGroupResponse>, context: GroupContext,
         result: inout GroupResult
@@ -55,15 +55,15 @@ extension ConsumerGroup {
         let isJoining = request.groupInstanceId == nil || isUnknown
         let (before, replaced) = try member(
             memberId, instance: request.groupInstanceId,
-            epoch: isJoining ? ConsumerGroupMember.joining : ConsumerGroupMember.leaving, owned: [:],
+            epoch: isJoining ? ConsumerGroupMember.joinEpoch : ConsumerGroupMember.leaveEpoch, owned: [:],
             usesClassicProtocol: true)
         // A static member that joins with its current ID replaces itself.
         let known = request.groupInstanceId.flatMap { staticMembers[$0] }
-        let downgrades = known.map { mayBecomeClassic(replacing: $0, settings: context.settings) } ?? false
+        let downgrades = known.map { canDowngrade(replacing: $0, settings: context.settings) } ?? false
         let member = before.updated(by: request, subscription: subscription, client: client)
         update(member, before: before, replacing: replaced, client: client, context: context, result: &result)
         if downgrades {
-            return becomeClassic(
+            return downgradeToClassic(
                 memberId, subscription: subscription, request: request, token: token, context: context, result: &result)
         }
         updateTarget(context, result: &result)
@@ -97,7 +97,7 @@ extension ConsumerGroup {
         return reservedMemberIds.remove(memberId) != nil
     }
 
-    private mutating func becomeClassic(
+    private mutating func downgradeToClassic(
         _ memberId: String, subscription: ConsumerProtocolSubscription, request: JoinGroupRequest,
         token: ReplyToken<JoinGroupResponse>, context: GroupContext, result: inout GroupResult
     ) -> ClassicMembers? {
@@ -128,13 +128,13 @@ extension ConsumerGroup {
         result.respond(token, reply: response)
     }
 
-    /// Whether all classic members support one of the protocols.
+    /// Whether the request offers a protocol that all classic members support.
     private func supports(_ request: JoinGroupRequest) -> Bool {
         guard request.protocolType == ConsumerProtocol.type, !request.protocols.isEmpty else { return false }
         return members.isEmpty || request.protocols.contains { classicProtocolCounts[$0.name] ?? 0 == classicCount }
     }
 
-    /// The subscription, which is the same in all protocols of a member.
+    /// Decodes the subscription from the first protocol. All of a member's protocols carry the same one.
     private func subscription(of request: JoinGroupRequest) -> ConsumerProtocolSubscription? {
         request.protocols.first.flatMap { ConsumerProtocol.subscription($0.metadata) }
     }
@@ -198,8 +198,8 @@ extension ConsumerGroup {
             recordHeartbeat(member.id, context: context)
             if isRefreshDue(context) { refreshTopics(bumpsEpoch: false, context: context, result: &result) }
             updateTarget(context, result: &result)
-            let canGetMore = member.state == .unreleased && !hasUnreleasedPartitions(member)
-            guard member.epoch < targetEpoch || member.state == .unrevoked || canGetMore else { return .none }
+            let canAcquirePartitions = member.state == .unreleased && !hasUnreleasedPartitions(member)
+            guard member.epoch < targetEpoch || member.state == .unrevoked || canAcquirePartitions else { return .none }
             expectJoin(of: member, context: context)
             return .rebalanceInProgress
         } catch {
@@ -239,7 +239,7 @@ extension ConsumerGroup {
 
     // MARK: Leave
 
-    /// Removes members at the request of a member or a tool. They may use either protocol.
+    /// Handles LeaveGroup from a member or admin client. The removed members may use either protocol.
     package mutating func leaveGroup(
         _ identities: [LeaveGroupRequest.MemberIdentity], context: GroupContext, result: inout GroupResult
     ) -> (results: [LeaveGroupResponse.MemberResponse], classic: ClassicMembers?) {
@@ -262,7 +262,7 @@ extension ConsumerGroup {
             return members[identity.memberId] == nil ? (nil, .unknownMemberId) : (identity.memberId, .none)
         }
         guard let memberId = staticMembers[instance] else { return (nil, .unknownMemberId) }
-        // Tools send only the instance ID.
+        // Admin clients send only the instance ID.
         if !identity.memberId.isEmpty, identity.memberId != memberId { return (nil, .fencedInstanceId) }
         return (memberId, .none)
     }

@@ -1,4 +1,4 @@
-// The description of a consumer group.
+// A consumer group's entries in ListGroups and ConsumerGroupDescribe responses.
 
 import Basics
 import ClusterImage
@@ -13,7 +13,7 @@ extension ConsumerGroup {
         return members.values.allSatisfy { $0.isReconciled(to: targetEpoch) } ? "Stable" : "Reconciling"
     }
 
-    package var listed: ListGroupsResponse.ListedGroup { .init(id, type: "consumer", state: stateName) }
+    package var listing: ListGroupsResponse.ListedGroup { .init(id, type: "consumer", state: stateName) }
 
     /// Returns the description for ConsumerGroupDescribe, without partitions of deleted topics.
     package func described(_ context: GroupContext) -> ConsumerGroupDescribeResponse.DescribedGroup {

@@ -1,9 +1,9 @@
-// ConsumerGroupHeartbeat: a member joins, changes its subscription, reports its partitions, leaves, and gets its
-// assignment.
+// Handles ConsumerGroupHeartbeat, which members use to join, update subscriptions, report owned partitions, receive
+// assignments and leave.
 //
-// A heartbeat has three steps, and each sees the records of the one before: it updates the member and the group epoch,
-// then the target assignment, then the current assignment of the member. The response has an assignment if the member
-// joins, if its request had all fields (as after an error), or if the assignment has changed.
+// A heartbeat updates the member and group epoch, then the target assignment, then the member's current assignment.
+// Each step sees the previous step's records. The response includes the assignment on join, for a full request (sent
+// after an error, for example), or when the assignment changed.
 
 import Basics
 import ClusterImage
@@ -11,7 +11,7 @@ package import CoordinatorKit
 package import KafkaProtocol
 
 extension ConsumerGroup {
-    /// Handles a ConsumerGroupHeartbeat request. Returns the members if the group becomes a classic one; otherwise nil.
+    /// Handles a ConsumerGroupHeartbeat request. Returns the remaining members if the group was downgraded to classic.
     package mutating func heartbeat(
         _ request: ConsumerGroupHeartbeatRequest, client: GroupClient,
         token: ReplyToken<ConsumerGroupHeartbeatResponse>,
@@ -61,7 +61,7 @@ extension ConsumerGroup {
         recordHeartbeat(memberId, context: context)
         timers.set(
             .session, memberId: memberId, deadline: context.moment.now + context.settings.consumer.sessionTimeout)
-        // These timeouts are for classic members; it may have been one until now.
+        // Cancel the classic-protocol timeouts in case the member just switched protocols.
         timers.cancel(.join, memberId: memberId)
         timers.cancel(.sync, memberId: memberId)
         return response(to: request, memberId: memberId, sendsAssignment: hasChanged, context: context)
@@ -72,23 +72,26 @@ extension ConsumerGroup {
     ) -> ConsumerGroupHeartbeatResponse {
         let member = members[memberId]
         let hasSubscription = request.subscribedTopicNames != nil || request.subscribedTopicRegex != nil
-        let hasAllFields = request.rebalanceTimeoutMs != -1 && hasSubscription && request.topicPartitions != nil
+        let isFullRequest = request.rebalanceTimeoutMs != -1 && hasSubscription && request.topicPartitions != nil
         return ConsumerGroupHeartbeatResponse {
             $0.memberId = memberId
             $0.memberEpoch = member?.epoch ?? 0
             $0.heartbeatIntervalMs = Int32(clamping: context.settings.consumer.heartbeatInterval.wholeMilliseconds)
-            guard request.memberEpoch == ConsumerGroupMember.joining || hasAllFields || sendsAssignment else { return }
-            $0.assignment = .init { $0.topicPartitions = (member?.assignedPartitions ?? [:]).listed() }
+            guard request.memberEpoch == ConsumerGroupMember.joinEpoch || isFullRequest || sendsAssignment else {
+                return
+            }
+            $0.assignment = .init { $0.topicPartitions = (member?.assignedPartitions ?? [:]).topicList() }
         }
     }
 
-    // MARK: The member
+    // MARK: Member updates
 
-    /// Returns the member before the request, and the static member that it replaces.
+    /// Looks up or creates the member. Returns its state before this request, and the static member it replaces, if
+    /// any.
     func member(
         _ memberId: String, instance: String?, epoch: Int32, owned: [Uuid: Set<Int32>]?, usesClassicProtocol: Bool
     ) throws(GroupError) -> (before: ConsumerGroupMember, replaced: ConsumerGroupMember?) {
-        let isJoining = epoch == ConsumerGroupMember.joining
+        let isJoining = epoch == ConsumerGroupMember.joinEpoch
         guard let instance else {
             guard let known = members[memberId] else {
                 guard isJoining else { throw .unknownMember(memberId, groupId: id) }
@@ -100,8 +103,8 @@ extension ConsumerGroup {
         let known = staticMembers[instance].flatMap { members[$0] }
         if isJoining {
             guard let known else { return (members[memberId] ?? ConsumerGroupMember(id: memberId), nil) }
-            // A member of the consumer protocol can get an instance ID only after its owner has left.
-            if !usesClassicProtocol, !known.usesClassicProtocol, known.epoch != ConsumerGroupMember.leavingTemporarily {
+            // A consumer-protocol member can take over an instance ID only after its owner has left.
+            if !usesClassicProtocol, !known.usesClassicProtocol, known.epoch != ConsumerGroupMember.staticLeaveEpoch {
                 throw .unreleasedInstance(memberId, instance: instance, owner: known.id)
             }
             return (ConsumerGroupMember(known, id: memberId), known)
@@ -111,7 +114,7 @@ extension ConsumerGroup {
         return (found, nil)
     }
 
-    /// Returns the static member with this instance ID. Throws if it has another member ID.
+    /// Returns the static member with this instance ID. Throws if it is unknown or has a different member ID.
     func staticMember(_ instance: String, memberId: String) throws(GroupError) -> ConsumerGroupMember {
         guard let known = staticMembers[instance].flatMap({ members[$0] }) else { throw .unknownInstance(instance) }
         guard known.id == memberId else { throw .fencedInstance(memberId, instance: instance, by: known.id) }
@@ -129,15 +132,15 @@ extension ConsumerGroup {
         if member != before || members[member.id] == nil { emitMember(member, result: &result) }
         let hasNewTopics = patternChanged(
             from: before.pattern, to: member.pattern, subject: client.subject, context: context, result: &result)
-        let bumps =
+        let bumpsEpoch =
             member.topics != before.topics || member.rackId != before.rackId || hasNewTopics
             || preferredAssignor(context.settings) != assignor
-        if bumps || isRefreshDue(context) {
-            refreshTopics(bumpsEpoch: bumps, context: context, result: &result)
+        if bumpsEpoch || isRefreshDue(context) {
+            refreshTopics(bumpsEpoch: bumpsEpoch, context: context, result: &result)
         }
     }
 
-    /// Replaces a static member by the same one with a new member ID. It keeps its assignments.
+    /// Moves a static member's metadata and assignments to its new member ID.
     private mutating func replace(
         _ old: ConsumerGroupMember, with new: ConsumerGroupMember, result: inout GroupResult
     ) {
@@ -172,8 +175,8 @@ extension ConsumerGroup {
         return next.assigned.mapValues { Set($0.keys) } != member.assigned.mapValues { Set($0.keys) }
     }
 
-    /// A member can get only partitions that no other member owns or has yet to revoke. Partitions that it had before
-    /// are not checked: a corrupt log may have assigned them twice.
+    /// Asserts that no other member owns, or is still revoking, a newly assigned partition. Existing assignments are
+    /// not checked, because a corrupt log may contain duplicates.
     private func checkOwners(of next: ConsumerGroupMember, before member: ConsumerGroupMember) {
         for (topic, partitions) in next.assigned {
             for partition in partitions.keys where member.assigned[topic]?[partition] == nil {
@@ -206,7 +209,7 @@ extension ConsumerGroup {
 }
 
 extension ConsumerGroupMember {
-    /// Returns the member with the fields of a heartbeat; a missing field has not changed.
+    /// Returns the member updated from a heartbeat. Omitted fields are unchanged.
     fileprivate func updated(by request: ConsumerGroupHeartbeatRequest, client: GroupClient) -> ConsumerGroupMember {
         var member = self
         member.instanceId = request.instanceId ?? instanceId
@@ -223,7 +226,7 @@ extension ConsumerGroupMember {
 }
 
 extension ConsumerGroupHeartbeatRequest {
-    /// The partitions that the member reports as its own; nil if it reports none.
+    /// The member's reported partitions; nil if the request omits the field.
     fileprivate var ownedPartitions: [Uuid: Set<Int32>]? {
         topicPartitions.map { topics in
             var owned: [Uuid: Set<Int32>] = [:]

@@ -1,8 +1,8 @@
-// Members that leave, and timeouts of members. A static member may leave temporarily: it keeps its partitions until it
-// returns or its session ends.
+// Member departures and timeouts. A static member may leave temporarily, keeping its partitions until it rejoins or its
+// session expires.
 //
-// When a member is removed, its partitions are free and the group epoch increases, so that other members get them. When
-// the last member of the consumer protocol leaves and classic ones stay, the group becomes a classic one if
+// Removing a member releases its partitions and bumps the group epoch so that they are reassigned. When the last
+// consumer-protocol member leaves and classic members remain, the group is downgraded if
 // `group.consumer.migration.policy` allows it.
 
 package import Basics
@@ -26,7 +26,7 @@ extension ConsumerGroup {
             $0.memberEpoch = request.memberEpoch
         }
         result.respond(token, reply: response)
-        let isTemporary = request.memberEpoch == ConsumerGroupMember.leavingTemporarily && request.instanceId != nil
+        let isTemporary = request.memberEpoch == ConsumerGroupMember.staticLeaveEpoch && request.instanceId != nil
         history.record(
             .memberLeft, member: memberId, reason: isTemporary ? "it left temporarily" : "it left",
             moment: context.moment)
@@ -39,21 +39,22 @@ extension ConsumerGroup {
 
     private mutating func leaveTemporarily(_ memberId: String, result: inout GroupResult) {
         guard var member = members[memberId] else { return }
-        member.epoch = ConsumerGroupMember.leavingTemporarily
+        member.epoch = ConsumerGroupMember.staticLeaveEpoch
         member.revoking = [:]
-        // The member will return with another member ID. Its partitions then count as assigned in its first epoch.
+        // The member will rejoin with a new member ID. Reset the assignment epochs so that it owns these partitions
+        // from its first epoch.
         member.assigned = member.assigned.mapValues { $0.mapValues { _ in 0 } }
         emitCurrent(member, result: &result)
         timers.cancel(.rebalance, memberId: memberId)
     }
 
-    /// Removes members. Returns the remaining ones if the group becomes a classic one; otherwise nil.
+    /// Removes members. Returns the remaining members if the group was downgraded to classic.
     mutating func remove(
         _ memberIds: Set<String>, context: GroupContext, result: inout GroupResult
     ) -> ClassicMembers? {
         let leaving = memberIds.filter { members[$0] != nil }.sorted()
         if leaving.isEmpty { return nil }
-        if mayBecomeClassic(without: leaving, settings: context.settings) {
+        if canDowngrade(without: leaving, settings: context.settings) {
             if let classic = classicMembers(without: leaving, needsRebalance: true, context: context) {
                 delete(&result)
                 return classic
@@ -81,16 +82,16 @@ extension ConsumerGroup {
     /// The next time to call `tick`; nil if no timeout is pending.
     package var nextDeadline: Instant? {
         guard matching == nil else { return Instant(nanoseconds: .min) }
-        guard let pauseCheck else { return timers.next }
-        return timers.next.map { min($0, pauseCheck) } ?? pauseCheck
+        guard let nextPauseCheck else { return timers.next }
+        return timers.next.map { min($0, nextPauseCheck) } ?? nextPauseCheck
     }
 
     /// Whether a timeout has passed. Heartbeats may have postponed it since `nextDeadline` was read.
     mutating func isDue(_ now: Instant) -> Bool {
-        matching != nil || pauseCheck.map { $0 <= now } ?? false || timers.isDue(now)
+        matching != nil || nextPauseCheck.map { $0 <= now } ?? false || timers.isDue(now)
     }
 
-    /// Starts the timeouts of all members after the group was loaded. The next heartbeat checks topics and expressions.
+    /// Starts all member timeouts after loading. The next heartbeat refreshes topic metadata and regex subscriptions.
     package mutating func loaded(_ context: GroupContext) {
         let context = context.forGroup(id)
         refreshAt = nil
@@ -118,16 +119,16 @@ extension ConsumerGroup {
         return .milliseconds(Int64(classic.sessionTimeoutMs))
     }
 
-    /// Handles all expired timeouts. Returns the members if the group becomes a classic one; otherwise nil.
+    /// Handles all expired timeouts. Returns the remaining members if the group was downgraded to classic.
     package mutating func tick(_ context: GroupContext, result: inout GroupResult) -> ClassicMembers? {
         let context = context.forGroup(id)
-        if let pauseCheck, pauseCheck <= context.moment.now { applyPause(context, result: &result) }
+        if let nextPauseCheck, nextPauseCheck <= context.moment.now { applyPause(context, result: &result) }
         for due in timers.due(context.moment.now) {
             if due.kind == .firstJoin { reservedMemberIds.remove(due.memberId) }
             guard let member = members[due.memberId] else { continue }
-            // The member has left the epoch in time.
-            if due.kind == .rebalance, timers.epochToLeave(member.id) != member.epoch { continue }
-            recordLeave(of: member, kind: due.kind, context: context)
+            // The member advanced to a new epoch before the timeout.
+            if due.kind == .rebalance, timers.rebalanceEpoch(member.id) != member.epoch { continue }
+            recordFencing(of: member, kind: due.kind, context: context)
             if let classic = remove([member.id], context: context, result: &result) { return classic }
         }
         matchPatterns(context, result: &result)

@@ -1,10 +1,9 @@
-// Conversions between classic and consumer groups with members (KIP-848, online migration): a classic group becomes a
-// consumer group when a member of the consumer protocol joins, and a classic one again when the last such member
-// leaves.
+// Online migration between classic and consumer groups (KIP-848). A classic group is upgraded when a consumer-protocol
+// member joins, and downgraded when the last such member leaves.
 //
-// `ClassicMembers` describes the members of a classic group, so that neither kind of group depends on the other.
-// Generations become epochs, and epochs generations. A conversion is one decision: the tombstones of one group come
-// before the records of the other.
+// `ClassicMembers` is the intermediate form, so that neither group type depends on the other. Generation IDs map to
+// epochs and back. A conversion is a single decision that writes the old group's tombstones, then the new group's
+// records.
 
 import Basics
 package import Bytes
@@ -21,7 +20,7 @@ package struct ClassicMembers: Sendable, Equatable {
         package var clientHost: String
         package var rebalanceTimeoutMs: Int32
         package var sessionTimeoutMs: Int32
-        /// The supported protocols, the preferred one first.
+        /// The supported protocols in order of preference.
         package var protocols: [MemberProtocol]
         package var assignment: ByteSlice
 
@@ -89,9 +88,9 @@ package struct ClassicMembers: Sendable, Equatable {
 extension ConsumerGroup {
     // MARK: Classic group to consumer group
 
-    /// Handles the heartbeat with which a member of the consumer protocol joins a classic group with members. Returns
-    /// the consumer group that replaces the classic one, and adds all records to `result`; returns nil if the request
-    /// is rejected. The caller responds to the parked requests of the classic group with REBALANCE_IN_PROGRESS.
+    /// Upgrades a nonempty classic group when a consumer-protocol member joins. Returns the replacement group and adds
+    /// its records to `result`, or returns nil if the heartbeat is rejected. The caller fails the classic group's
+    /// parked requests with REBALANCE_IN_PROGRESS.
     package static func upgrading(
         _ groupId: String, classic: ClassicMembers, request: ConsumerGroupHeartbeatRequest, client: GroupClient,
         token: ReplyToken<ConsumerGroupHeartbeatResponse>, context: GroupContext,
@@ -99,27 +98,27 @@ extension ConsumerGroup {
         result: inout GroupResult
     ) -> ConsumerGroup? {
         let settings = context.settings.forGroup(groupId, in: context.image)
-        // The records are written only if the member can join: they are collected separately.
-        var trial = GroupResult()
+        // Stage the records separately, because they are written only if the join succeeds.
+        var staged = GroupResult()
         do throws(GroupError) {
             if let error = requestError(for: request, version: client.version, settings: settings) { throw error }
-            guard request.memberEpoch == ConsumerGroupMember.joining else {
+            guard request.memberEpoch == ConsumerGroupMember.joinEpoch else {
                 throw .wrongGroupType(groupId, than: "consumer")
             }
             try checkUpgrade(groupId, classic: classic, settings: settings)
-            var group = try converted(groupId, classic: classic, context: context, result: &trial)
+            var group = try converted(groupId, classic: classic, context: context, result: &staged)
             group.history = history
             group.history.record(
                 .migrated, reason: "from the classic protocol to the consumer protocol", moment: context.moment)
-            _ = group.heartbeat(request, client: client, token: token, context: context, result: &trial)
-            guard let response = trial.reply(to: token), !response.errorCode.isError
+            _ = group.heartbeat(request, client: client, token: token, context: context, result: &staged)
+            guard let response = staged.reply(to: token), !response.errorCode.isError
             else {
-                result.replies += trial.replies
+                result.replies += staged.replies
                 return nil
             }
             result.records.append(.classicGroup(GroupMetadataKey { $0.group = groupId }, nil))
-            result.records += trial.records
-            result.replies += trial.replies
+            result.records += staged.records
+            result.replies += staged.replies
             return group
         } catch {
             result.respond(token, reply: error.heartbeatResponse)
@@ -144,7 +143,8 @@ extension ConsumerGroup {
             .groupIdNotFound, message: "Cannot upgrade classic group \(groupId) to consumer group because \(problem).")
     }
 
-    /// Converts a classic group to a consumer group. All members are stable in the epoch of their generation.
+    /// Converts a classic group to a consumer group. All members start out stable, with the generation ID as their
+    /// epoch.
     private static func converted(
         _ groupId: String, classic: ClassicMembers, context: GroupContext, result: inout GroupResult
     ) throws(GroupError) -> ConsumerGroup {
@@ -154,7 +154,7 @@ extension ConsumerGroup {
             members.append(try converted(groupId, member: member, classic: classic, context: context))
         }
         for member in members { group.emitMember(member, result: &result) }
-        // During a rebalance some partitions have no owner. A wrong hash then leads to a new target assignment
+        // During a rebalance, some partitions have no owner. Store a mismatched hash to force a new target assignment
         // immediately.
         let isFullyAssigned = group.subscribedTopics.keys.allSatisfy { name in
             guard let topic = context.image.topic(named: name) else { return true }
@@ -221,31 +221,30 @@ extension ConsumerGroup {
 
     // MARK: Consumer group to classic group
 
-    /// Whether the group becomes a classic one when these members leave: the others are all classic, and the migration
-    /// policy allows it.
-    func mayBecomeClassic(without leaving: [String], settings: GroupSettings) -> Bool {
-        let staying = members.count - leaving.count
+    /// Whether to downgrade when these members leave: only classic members remain, and the migration policy allows it.
+    func canDowngrade(without leaving: [String], settings: GroupSettings) -> Bool {
+        let remaining = members.count - leaving.count
         let classicLeaving = leaving.count { members[$0]?.usesClassicProtocol ?? false }
-        guard classicLeaving < leaving.count, staying > 0, classicCount - classicLeaving == staying else {
+        guard classicLeaving < leaving.count, remaining > 0, classicCount - classicLeaving == remaining else {
             return false
         }
-        return [.bidirectional, .downgrade].contains(settings.migrationPolicy) && staying <= settings.maxSize
+        return [.bidirectional, .downgrade].contains(settings.migrationPolicy) && remaining <= settings.maxSize
     }
 
-    /// Whether the group becomes a classic one when a classic member replaces the static member with this ID.
-    func mayBecomeClassic(replacing memberId: String, settings: GroupSettings) -> Bool {
+    /// Whether to downgrade when a classic member replaces this static member.
+    func canDowngrade(replacing memberId: String, settings: GroupSettings) -> Bool {
         guard members[memberId]?.usesClassicProtocol == false, classicCount == members.count - 1 else { return false }
         return [.bidirectional, .downgrade].contains(settings.migrationPolicy) && members.count <= settings.maxSize
     }
 
-    /// Returns the remaining classic members, or nil if their metadata cannot be decoded. Their assignments are the
-    /// partitions that they own or have yet to revoke, not their targets: the group may become a consumer group again
-    /// before all have joined, and then they still own these.
+    /// Returns the remaining classic members, or nil if their metadata cannot be decoded. Each assignment lists the
+    /// member's owned partitions, including those pending revocation, rather than its target. This keeps ownership
+    /// accurate if the group is upgraded again before all members rejoin.
     func classicMembers(without leaving: [String], needsRebalance: Bool, context: GroupContext) -> ClassicMembers? {
-        let staying = sortedMembers.filter { !leaving.contains($0.id) }
-        guard let protocolName = electedProtocol(staying) else { return nil }
+        let remaining = sortedMembers.filter { !leaving.contains($0.id) }
+        guard let protocolName = electedProtocol(remaining) else { return nil }
         var converted: [ClassicMembers.Member] = []
-        for member in staying {
+        for member in remaining {
             guard let classic = member.classic,
                 let metadata = classic.supportedProtocols.first(where: { $0.name == protocolName })?.metadata,
                 let version = ConsumerProtocol.version(of: metadata)
@@ -265,8 +264,8 @@ extension ConsumerGroup {
     }
 
     /// The protocol with the most votes among those that all members support. Ties break by name.
-    private func electedProtocol(_ staying: [ConsumerGroupMember]) -> String? {
-        let known = staying.map { ($0.classic?.supportedProtocols ?? []).map(\.name) }
+    private func electedProtocol(_ remaining: [ConsumerGroupMember]) -> String? {
+        let known = remaining.map { ($0.classic?.supportedProtocols ?? []).map(\.name) }
         guard let first = known.first else { return nil }
         let common = Set(first.filter { name in known.allSatisfy { $0.contains(name) } })
         var votes: [String: Int] = [:]

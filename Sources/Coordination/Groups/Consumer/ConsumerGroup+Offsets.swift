@@ -15,13 +15,13 @@ package enum CommitPermission: Hashable, Sendable {
 }
 
 extension ConsumerGroup {
-    /// Whether the sender of a commit with this member ID may commit offsets. `version` is that of the OffsetCommit
-    /// request; a transactional commit has none.
+    /// Validates the sender of an offset commit. `version` is the OffsetCommit API version, ignored for transactional
+    /// commits.
     package func validateCommit(
         _ memberId: String, instance: String?, epoch received: Int32, isTransactional: Bool, version: Int16,
         isPaused: Bool = false
     ) -> CommitPermission {
-        // Tools, and consumers that assign partitions themselves, send no epoch.
+        // Admin clients and consumers with manual assignment send no epoch.
         if received < 0, members.isEmpty { return .granted }
         // An admin commit is safe while the group is paused and owns no partitions, because no member can overwrite it.
         if received < 0, memberId.isEmpty, instance == nil, isPaused, ownsNothing { return .granted }
@@ -32,16 +32,16 @@ extension ConsumerGroup {
             return .rejected(.fencedInstanceId)
         }
         guard let member = members[memberId] else { return .rejected(.unknownMemberId) }
-        // Older versions have a generation where this one has the member epoch.
+        // Versions before 9 carry a generation ID instead of a member epoch.
         if !isTransactional, version < 9, !member.usesClassicProtocol { return .rejected(.unsupportedVersion) }
         if received == member.epoch { return .granted }
         let code: ErrorCode = member.usesClassicProtocol ? .illegalGeneration : .staleMemberEpoch
         return received > member.epoch ? .rejected(code) : .perPartition(code)
     }
 
-    /// Whether a member that has lost its instance ID to `owner` could get it back by joining again (KIP-345). It would
-    /// try that if it got UNKNOWN_MEMBER_ID. A member of the consumer protocol can get an instance ID only after its
-    /// owner has left.
+    /// Whether a member that lost its instance ID to `owner` could reclaim it by rejoining (KIP-345), as it would try
+    /// to after UNKNOWN_MEMBER_ID. A consumer-protocol member can take over an instance ID only after its owner has
+    /// left.
     private func canReplace(_ instance: String, from owner: String, memberId: String) -> Bool {
         let usesClassicProtocol = memberId.hasPrefix(ConsumerGroup.classicIdPrefix(instance))
         return usesClassicProtocol || members[owner]?.usesClassicProtocol ?? true
@@ -53,11 +53,11 @@ extension ConsumerGroup {
     /// Whether a commit in an older epoch is still valid for this partition.
     package func mayCommit(_ topic: Uuid, partition: Int32, by memberId: String, epoch received: Int32) -> Bool {
         guard let member = members[memberId], received <= member.epoch else { return false }
-        let assignedIn = member.assigned[topic]?[partition] ?? member.revoking[topic]?[partition]
-        return assignedIn.map { $0 <= received } ?? false
+        let assignmentEpoch = member.assigned[topic]?[partition] ?? member.revoking[topic]?[partition]
+        return assignmentEpoch.map { $0 <= received } ?? false
     }
 
-    /// Why a sender with this member ID and epoch may not fetch offsets; nil if it may.
+    /// Returns the error for an OffsetFetch with this member ID and epoch, or nil if it is valid.
     package func validateFetch(_ memberId: String?, epoch received: Int32) -> ErrorCode? {
         guard let memberId else { return received < 0 ? nil : .unknownMemberId }
         guard let member = members[memberId] else { return .unknownMemberId }

@@ -12,38 +12,38 @@ import ClusterImage
 import CoordinatorKit
 import Patterns
 
-/// The state of matching the expressions of a group.
+/// The progress of resolving a group's regex subscriptions.
 struct PatternMatching: Sendable {
-    /// The topic names, ascending, and the offset of the metadata image that they are from.
+    /// The sorted topic names, taken from the metadata image at offset `version`.
     var topics: [String]
     var version: Int64
     /// Nil without an authorizer.
     var subject: AccessSubject?
-    /// The expressions to match, descending, and the results so far.
-    var waiting: [String]
-    var open: PatternScan?
-    var found: [(pattern: String, topics: Set<String>)] = []
+    /// The regexes still to be matched, in descending order.
+    var pending: [String]
+    var currentScan: PatternScan?
+    var results: [(pattern: String, topics: Set<String>)] = []
 }
 
-/// An expression that is being matched.
+/// The progress of matching one regex against all topic names.
 struct PatternScan: Sendable {
     var text: String
     var pattern: NamePattern
     /// The number of topic names tested so far.
     var count = 0
     var topics: Set<String> = []
-    /// The bytes that the record has left for names.
+    /// The space left for topic names in the result record.
     var remainingBytes: Int
 }
 
 extension ConsumerGroup {
     /// The regex engine's step budget per tick, a few milliseconds of work. At least one name is always tested.
     static let stepsPerTick = 2_000_000
-    /// The minimum time between two matchings of a group, in milliseconds.
+    /// The minimum interval between a group's regex refreshes, in milliseconds.
     static let minMatchingInterval: Int64 = 10_000
 
-    /// Handles a changed expression of a member, and starts matching if necessary. Returns whether the topics of the
-    /// member have changed.
+    /// Handles a change to a member's regex and starts matching if necessary. Returns whether the member's subscribed
+    /// topics changed.
     mutating func patternChanged(
         from old: String, to new: String, subject: AccessSubject?, context: GroupContext, result: inout GroupResult
     ) -> Bool {
@@ -54,7 +54,7 @@ extension ConsumerGroup {
             if new.isEmpty {
                 hasNewTopics = true
             } else if patternCounts[new] == 1 {
-                // The topics are not known yet. The epoch increases when they are.
+                // The regex is not resolved yet. The epoch is bumped once it is.
                 mustMatch = true
             } else {
                 hasNewTopics = patterns[new] != nil
@@ -77,17 +77,17 @@ extension ConsumerGroup {
         guard mustMatch || isDue || patternCounts.count != patterns.count || version < newTopicsVersion else { return }
         matching = PatternMatching(
             topics: context.image.topicIds.keys.sorted(), version: context.image.endOffset.rawValue, subject: subject,
-            waiting: patternCounts.keys.sorted(by: >))
+            pending: patternCounts.keys.sorted(by: >))
     }
 
-    /// Continues matching. After the last expression, all results are written.
+    /// Runs one tick's worth of matching, and writes all results after the last regex.
     mutating func matchPatterns(_ context: GroupContext, result: inout GroupResult) {
         guard var progress = matching else { return }
         var steps = ConsumerGroup.stepsPerTick
-        while steps > 0, progress.openNext(context.settings, steps: &steps) {
+        while steps > 0, progress.startNextScan(context.settings, steps: &steps) {
             progress.matchNames(context.image.acls, steps: &steps)
         }
-        guard progress.open == nil, progress.waiting.isEmpty else {
+        guard progress.currentScan == nil, progress.pending.isEmpty else {
             matching = progress
             return
         }
@@ -96,52 +96,53 @@ extension ConsumerGroup {
     }
 
     private mutating func write(_ matched: PatternMatching, context: GroupContext, result: inout GroupResult) {
-        var bumps = false
-        // Results for expressions without members are dropped.
-        for (text, topics) in matched.found where patternCounts[text] != nil {
-            if patterns[text]?.topics ?? [] != topics { bumps = true }
+        var bumpsEpoch = false
+        // Skip regexes that no member uses anymore.
+        for (text, topics) in matched.results where patternCounts[text] != nil {
+            if patterns[text]?.topics ?? [] != topics { bumpsEpoch = true }
             let resolved = ResolvedPattern(
                 topics: topics, version: matched.version, timestamp: context.moment.wallClock.milliseconds)
             emitPattern(text, resolved: resolved, result: &result)
         }
         let hash = SubscriptionHash.of(subscribedTopics.keys, in: context.image)
-        guard bumps || hash != metadataHash else { return }
+        guard bumpsEpoch || hash != metadataHash else { return }
         emitEpoch(nextEpoch, hash: hash, result: &result)
         refreshAt = context.moment.now + ConsumerGroup.topicRefreshInterval
     }
 }
 
 extension PatternMatching {
-    /// Opens the next expression if none is open. Returns false after the last one.
-    fileprivate mutating func openNext(_ settings: GroupSettings, steps: inout Int) -> Bool {
-        while open == nil, let text = waiting.popLast() {
-            // The expression was valid when the member joined. Another release may not support it; then its result
-            // stays.
+    /// Starts scanning the next regex unless a scan is in progress. Returns false when none remain.
+    fileprivate mutating func startNextScan(_ settings: GroupSettings, steps: inout Int) -> Bool {
+        while currentScan == nil, let text = pending.popLast() {
+            // The regex was valid when the member joined, but this release may not support it. If so, keep its previous
+            // result.
             guard let pattern = try? NamePattern(text) else { continue }
             steps -= pattern.compilationSteps
-            open = PatternScan(text: text, pattern: pattern, remainingBytes: settings.maxRecordBytes - text.utf8.count)
+            currentScan = PatternScan(
+                text: text, pattern: pattern, remainingBytes: settings.maxRecordBytes - text.utf8.count)
         }
-        return open != nil
+        return currentScan != nil
     }
 
-    /// Matches the open expression with the next names until `steps` are used, and closes it after the last one. It
-    /// gets at most as many topics as fit into a record.
-    fileprivate mutating func matchNames(_ rules: AclIndex, steps: inout Int) {
-        guard var scan = open.take() else { return }
+    /// Advances the current scan until it finishes or `steps` runs out. The result is truncated to the topics that fit
+    /// in one record.
+    fileprivate mutating func matchNames(_ acls: AclIndex, steps: inout Int) {
+        guard var scan = currentScan.take() else { return }
         while scan.count < topics.count, scan.remainingBytes >= 0 {
             guard steps > 0 else {
-                open = scan
+                currentScan = scan
                 return
             }
             let name = topics[scan.count]
             scan.count += 1
             steps -= scan.pattern.steps(for: name)
             guard scan.pattern.matches(name),
-                subject?.isAuthorized(.describe, resource: Resource(.topic, name: name), by: rules) ?? true
+                subject?.isAuthorized(.describe, resource: Resource(.topic, name: name), by: acls) ?? true
             else { continue }
             scan.remainingBytes -= name.utf8.count + 2
             if scan.remainingBytes >= 0 { scan.topics.insert(name) }
         }
-        found.append((scan.text, scan.topics))
+        results.append((scan.text, scan.topics))
     }
 }

@@ -1,5 +1,5 @@
-// The records of a consumer group. Their order within a decision is Kafka's, and part of it matters: a member's current
-// assignment is deleted before its target assignment, and that before the member.
+// Writes a consumer group's records, in the same order as Kafka. Tombstone order matters: first the current assignment,
+// then the target assignment, then the member.
 
 import Basics
 import CoordinatorKit
@@ -17,11 +17,11 @@ extension ConsumerGroup {
     }
 
     mutating func emitCurrent(_ member: ConsumerGroupMember, result: inout GroupResult) {
-        emit(.memberCurrent(.init(id, memberId: member.id), member.current), result: &result)
+        emit(.memberCurrent(.init(id, memberId: member.id), member.currentAssignmentRecord), result: &result)
     }
 
     mutating func emitTarget(_ memberId: String, target: TopicAssignment, result: inout GroupResult) {
-        let value = ConsumerGroupTargetAssignmentMemberValue { $0.topicPartitions = target.listed() }
+        let value = ConsumerGroupTargetAssignmentMemberValue { $0.topicPartitions = target.topicList() }
         emit(.memberTarget(.init(id, memberId: memberId), value), result: &result)
     }
 
@@ -34,7 +34,8 @@ extension ConsumerGroup {
     }
 
     mutating func emitEpoch(_ epoch: Int32, hash: Int64, result: inout GroupResult) {
-        // A group begins in epoch 1, and one that was a classic group then takes over its generation, whatever that is.
+        // A new group starts at epoch 1, but an upgraded group then adopts the classic generation ID, which can be any
+        // value.
         precondition(epoch > self.epoch || self.epoch == .max || self.epoch == 1, "the epoch of a group only rises")
         let value = ConsumerGroupMetadataValue {
             $0.epoch = epoch

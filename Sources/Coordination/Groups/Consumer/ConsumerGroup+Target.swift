@@ -28,14 +28,14 @@ extension ConsumerGroup {
         emitPartitionMetadataRemoval(&result)
     }
 
-    /// Handles a new metadata image with these changes. Returns whether the next heartbeat must look at the topics.
+    /// Handles topic changes in a new metadata image. Returns whether the next heartbeat must refresh topic metadata.
     @discardableResult
     package mutating func topicsChanged(_ changes: TopicChanges, image: ClusterImage) -> Bool {
         let isAffected = changes.names.contains { subscribedTopics[$0] != nil }
         if isAffected { refreshAt = nil }
-        if changes.hasNew { newTopicsVersion = image.endOffset.rawValue }
-        // The expressions of members may match a new topic.
-        return isAffected || changes.hasNew
+        if changes.hasNewTopics { newTopicsVersion = image.endOffset.rawValue }
+        // A regex subscription may match a new topic.
+        return isAffected || changes.hasNewTopics
     }
 
     /// The assignor that most members request, or the default. Ties break by the order in `group.consumer.assignors`.
@@ -98,7 +98,7 @@ extension ConsumerGroup {
 }
 
 extension ClusterImage {
-    /// Returns for each partition the racks of its replicas, each once.
+    /// Returns the distinct replica racks of each partition.
     fileprivate func racks(of topic: TopicImage) -> [[String]] {
         (0..<Int32(clamping: topic.partitions.count)).map { index in
             let replicas = topic.partitions[index]?.replicas ?? []
@@ -113,18 +113,18 @@ extension ClusterImage {
 package struct TopicChanges: Sendable, Equatable {
     /// Names of topics that are new, changed or deleted, or have a replica on a broker whose rack has changed.
     package var names: Set<String> = []
-    /// Whether there are new names.
-    package var hasNew = false
+    /// Whether any topic name is absent from the old image.
+    package var hasNewTopics = false
 
     package init() {}
 
-    /// `changes` are those from `old` to `new`.
+    /// `changes` must be the delta from `old` to `new`.
     package init(from old: ClusterImage, to new: ClusterImage, changes: ImageChanges) {
         for id in changes.topics {
             if let name = old.topics[id]?.name { names.insert(name) }
             guard let name = new.topics[id]?.name else { continue }
             names.insert(name)
-            hasNew = hasNew || old.topicIds[name] == nil
+            hasNewTopics = hasNewTopics || old.topicIds[name] == nil
         }
         let moved = Set(new.brokers.keys.filter { new.brokers[$0]?.rack != old.brokers[$0]?.rack })
         guard !moved.isEmpty else { return }

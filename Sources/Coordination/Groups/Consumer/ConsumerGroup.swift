@@ -1,21 +1,21 @@
-// A consumer group (KIP-848): the coordinator computes a target assignment, and moves each member from its current
-// assignment to the target. This file has the state of a group and how records change it. The other parts are in
-// `+Heartbeat`, `+Target`, `ConsumerGroupReconciliation`, `+Leaving`, `+Patterns`, `+Describe`, `+Classic` and
-// `+Migration`.
+// The state and record replay of a consumer group (KIP-848). The coordinator computes a target assignment and
+// reconciles each member's current assignment with it; see the extensions and `ConsumerGroupReconciliation`.
 //
-// Only `replay` changes the durable state. A decision emits a record, which is replayed immediately, so that the rest
-// of the decision sees it. All errors are found before the first record. Timers are in memory only.
+// Only `replay` changes durable state. Each emitted record is replayed immediately, so the rest of the decision sees
+// it. All validation happens before the first record. Timers are not persisted.
 //
-// There are three epochs. The group epoch increases with each change of members, subscriptions or topics. The epoch of
-// the target assignment is the group epoch for which it was made. The member epoch is the epoch of the target
-// assignment that the member has reached. They begin at 1, with an empty target, as in Kafka since 4.3: 0 is the epoch
-// of a member that joins.
+// There are three epochs:
+// - The group epoch increases whenever members, subscriptions or topics change.
+// - The target epoch is the group epoch for which the target assignment was computed.
+// - The member epoch is the target epoch that the member has reached.
+//
+// As in Kafka 4.3 and later, a group starts at epoch 1 with an empty target. Epoch 0 identifies a joining member.
 
 package import Basics
 import CoordinatorKit
 import KafkaProtocol
 
-/// A consumer group, which may have members of the classic protocol, too.
+/// A consumer group, which may also contain classic-protocol members.
 package struct ConsumerGroup: Sendable {
     /// The topics that match a regular expression.
     package struct ResolvedPattern: Sendable, Equatable {
@@ -37,7 +37,7 @@ package struct ConsumerGroup: Sendable {
     package private(set) var members: SharedDictionary<String, ConsumerGroupMember> = [:]
     package private(set) var targets: SharedDictionary<String, TopicAssignment> = [:]
     package private(set) var patterns: [String: ResolvedPattern] = [:]
-    /// Whether the log has a record of an old version that is to be deleted.
+    /// Whether the log has a legacy partition metadata record that needs a tombstone.
     private(set) var hasPartitionMetadata = false
     /// Whether the last record is the tombstone of the group.
     package private(set) var isDeleted = false
@@ -49,33 +49,33 @@ package struct ConsumerGroup: Sendable {
     private(set) var staticMembers: SharedDictionary<String, String> = [:]
     /// The member that owns each partition or has yet to revoke it.
     private(set) var owners: [Uuid: [Int32: String]] = [:]
-    /// For each topic the number of members that subscribe to it by name, and of expressions that match it.
+    /// For each topic, the number of members subscribed by name plus the number of matching regexes.
     private(set) var subscribedTopics: [String: Int] = [:]
-    /// The number of members with each expression.
+    /// The number of members that use each regex.
     private(set) var patternCounts: [String: Int] = [:]
     private(set) var assignorCounts: [String: Int] = [:]
     private(set) var classicProtocolCounts: [String: Int] = [:]
     private(set) var classicCount = 0
 
-    // In memory only.
-    /// Classic members that have not joined since the conversion to a consumer group, and the partitions that had an
-    /// owner then. Such a member may still own partitions that its last generation took from it (KIP-429). So until all
-    /// have joined, a partition without an owner is not free.
+    // Classic members that have not rejoined since the upgrade. They may still hold partitions revoked in their last
+    // generation (KIP-429), so an unowned partition is not free until all have rejoined. This and the following
+    // properties are not persisted.
     private var membersToRejoin: Set<String> = []
-    private var claimed: [Uuid: Set<Int32>] = [:]
-    /// Member IDs that classic members have got and not joined with yet (KIP-394).
+    /// The partitions that had a known owner at the time of the upgrade.
+    private var ownedAtUpgrade: [Uuid: Set<Int32>] = [:]
+    /// Member IDs issued to classic members that have not yet joined with them (KIP-394).
     var reservedMemberIds: Set<String> = []
     package var timers = MemberTimers()
     /// When the topics are checked even if no change was reported; nil if the next heartbeat checks them.
     var refreshAt: Instant?
-    /// Set while expressions are being matched.
+    /// Set while regex subscriptions are being resolved.
     var matching: PatternMatching?
-    /// The offset of the metadata image with the newest topics.
+    /// The offset of the latest metadata image that added topics.
     var newTopicsVersion: Int64 = 0
     package internal(set) var history = GroupHistory()
-    /// Whether the group's configuration pauses it, when last checked, and when to check again.
+    /// The group's pause setting as of the last check. `nextPauseCheck` is the time of the next check.
     var isPaused = false
-    var pauseCheck: Instant?
+    var nextPauseCheck: Instant?
 
     package init(id: String) { self.id = id }
 
@@ -90,7 +90,7 @@ package struct ConsumerGroup: Sendable {
             && classicCount == other.classicCount
     }
 
-    /// Whether the group is subscribed to `topic`, by name or by expression.
+    /// Whether the group is subscribed to `topic`, by name or by regex.
     package func isSubscribed(to topic: String) -> Bool { subscribedTopics[topic] != nil }
 
     package var isEmpty: Bool { members.isEmpty }
@@ -100,17 +100,17 @@ package struct ConsumerGroup: Sendable {
 
     // MARK: Owners
 
-    /// The member that owns a partition or may still own it; nil if `memberId` can get it.
+    /// The member that owns, or may still own, a partition; nil if it can be assigned to `memberId`.
     func currentOwner(_ topic: Uuid, partition: Int32, besides memberId: String) -> String? {
         if let owner = owners[topic]?[partition] { return owner }
-        guard !membersToRejoin.isEmpty, claimed[topic]?.contains(partition) != true else { return nil }
+        guard !membersToRejoin.isEmpty, ownedAtUpgrade[topic]?.contains(partition) != true else { return nil }
         return membersToRejoin.filter { $0 != memberId }.min()
     }
 
-    /// Waits for these members to join: any of them may still own partitions without an owner.
+    /// Withholds unowned partitions until these members rejoin, because any of them may still hold one.
     mutating func expectRejoin(of memberIds: some Sequence<String>) {
         membersToRejoin = Set(memberIds)
-        claimed = membersToRejoin.isEmpty ? [:] : owners.mapValues { Set($0.keys) }
+        ownedAtUpgrade = membersToRejoin.isEmpty ? [:] : owners.mapValues { Set($0.keys) }
     }
 
     /// Whether an unchanged heartbeat is a no-op: the target assignment is current, there are no regex subscriptions,
@@ -120,7 +120,7 @@ package struct ConsumerGroup: Sendable {
     /// Records that a member has reported its partitions or was removed.
     mutating func memberReported(_ memberId: String) {
         guard membersToRejoin.remove(memberId) != nil, membersToRejoin.isEmpty else { return }
-        claimed = [:]
+        ownedAtUpgrade = [:]
     }
 
     // MARK: Replay
@@ -142,7 +142,7 @@ package struct ConsumerGroup: Sendable {
             targetEpoch = value?.assignmentEpoch ?? -1
             targetTimestamp = value?.assignmentTimestamp ?? 0
         case .memberTarget(let key, let value):
-            targets[key.memberId] = value.map { TopicAssignment(listed: $0.topicPartitions) }
+            targets[key.memberId] = value.map { TopicAssignment(topicList: $0.topicPartitions) }
         case .memberCurrent(let key, let value): replay(key, value: value)
         case .pattern(let key, let value): replay(key, value: value)
         default: break
@@ -212,9 +212,9 @@ package struct ConsumerGroup: Sendable {
 }
 
 extension [String: Int] {
-    /// Changes a count, and removes it at 0.
+    /// Adjusts a count, removing the entry when it reaches 0.
     mutating func adjustCount(_ key: String, change: Int) {
-        let adjustCount = self[key, default: 0] + change
-        self[key] = adjustCount == 0 ? nil : adjustCount
+        let newCount = self[key, default: 0] + change
+        self[key] = newCount == 0 ? nil : newCount
     }
 }

@@ -1,7 +1,7 @@
-// A member of a consumer group: its metadata (one record), and its current assignment (another record).
+// A consumer group member, stored as two records: its metadata and its current assignment.
 //
-// Each partition has the epoch in which it was assigned to the member (KIP-1251). Partitions that the member has yet to
-// revoke are in `revoking`; they are free for others when they are in neither list.
+// Each partition carries the epoch in which it was assigned (KIP-1251). A partition can go to another member only once
+// it is in neither `assigned` nor `revoking`.
 
 package import Basics
 package import KafkaProtocol
@@ -34,22 +34,22 @@ package struct ConsumerGroupMember: Sendable, Equatable {
     package var clientHost = ""
     /// Names of the subscribed topics, ascending.
     package var topics: [String] = []
-    /// A regular expression for further topics; empty if there is none.
+    /// The subscription regex; empty if there is none.
     package var pattern = ""
     package var assignor: String?
-    /// The metadata of a member of the classic protocol; nil for the consumer protocol.
+    /// Set only for a classic-protocol member.
     package var classic: ConsumerGroupMemberMetadataValue.ClassicMemberMetadata?
     package var assigned: OwnedPartitions = [:]
     package var revoking: OwnedPartitions = [:]
 
     /// Member epochs with a special meaning in requests.
-    package static let joining: Int32 = 0
-    package static let leaving: Int32 = -1
-    package static let leavingTemporarily: Int32 = -2
+    package static let joinEpoch: Int32 = 0
+    package static let leaveEpoch: Int32 = -1
+    package static let staticLeaveEpoch: Int32 = -2
 
     package init(id: String) { self.id = id }
 
-    /// Copies a static member that has returned with another member ID.
+    /// Copies a static member that rejoined with a new member ID.
     init(_ member: ConsumerGroupMember, id: String) {
         self.init(id: id)
         apply(member.metadataRecord)
@@ -70,11 +70,11 @@ package struct ConsumerGroupMember: Sendable, Equatable {
         return all.mapValues { $0.keys.sorted() }
     }
 
-    /// Whether the member has its target assignment of `epoch`.
+    /// Whether the member has converged on the target assignment for `epoch`.
     func isReconciled(to epoch: Int32) -> Bool { state == .stable && self.epoch == epoch }
 
-    /// Sets the epoch, and keeps the previous one.
-    mutating func enter(_ epoch: Int32) {
+    /// Sets the epoch and saves the old one in `previousEpoch`.
+    mutating func updateEpoch(_ epoch: Int32) {
         previousEpoch = self.epoch
         self.epoch = epoch
     }
@@ -103,13 +103,12 @@ package struct ConsumerGroupMember: Sendable, Equatable {
 
     /// Applies the tombstone of the current assignment.
     mutating func clearAssignment() {
-        epoch = ConsumerGroupMember.leaving
-        previousEpoch = ConsumerGroupMember.leaving
+        epoch = ConsumerGroupMember.leaveEpoch
+        previousEpoch = ConsumerGroupMember.leaveEpoch
         assigned = [:]
         revoking = [:]
     }
 
-    /// The record of the member's metadata.
     var metadataRecord: ConsumerGroupMemberMetadataValue {
         ConsumerGroupMemberMetadataValue {
             $0.instanceId = instanceId
@@ -124,8 +123,7 @@ package struct ConsumerGroupMember: Sendable, Equatable {
         }
     }
 
-    /// The record of the current assignment.
-    var current: ConsumerGroupCurrentMemberAssignmentValue {
+    var currentAssignmentRecord: ConsumerGroupCurrentMemberAssignmentValue {
         ConsumerGroupCurrentMemberAssignmentValue {
             $0.memberEpoch = epoch
             $0.previousMemberEpoch = previousEpoch

@@ -1,11 +1,10 @@
-// Reconciliation: how a member gets from its current assignment to its target assignment, one step per heartbeat
-// (KIP-848).
+// Reconciliation moves a member from its current assignment to its target assignment, one step per heartbeat (KIP-848).
 //
-//     stable ─ new target ─▶ unrevoked ─ it has revoked ─▶ unreleased ─ others have, too ─▶ stable
+//     stable ─ new target ─▶ unrevoked ─ member revokes ─▶ unreleased ─ other members revoke ─▶ stable
 //
-// A partition is assigned to a member only when it has no owner, and a member owns a partition until it has reported
-// that it revoked it. So a partition never has two owners. A member keeps its epoch while it revokes, since its commits
-// for those partitions must be valid. It enters the epoch of the target with the first step after that.
+// A partition never has two owners: it is assigned only when unowned, and stays owned until the member acknowledges its
+// revocation. A member keeps its epoch while revoking, so that its commits for those partitions remain valid. It
+// advances to the target epoch in the next step.
 
 import Basics
 
@@ -14,11 +13,11 @@ struct ConsumerGroupReconciliation {
     let member: ConsumerGroupMember
     let targetEpoch: Int32
     let target: TopicAssignment
-    /// The topics that the member subscribes to now. The target may be from before a change of the subscription.
+    /// The member's current subscription. The target assignment may predate it.
     let subscribed: Set<Uuid>
     /// Whether the member owns partitions of deleted topics, or of topics that it does not subscribe to any more.
     let hasUnsubscribed: Bool
-    /// The partitions that the member reports as its own; nil if it reports none.
+    /// The member's reported partitions; nil if the request omits the field.
     let owned: [Uuid: Set<Int32>]?
     /// Returns the owner of a partition; nil if it is free.
     let owner: (Uuid, Int32) -> String?
@@ -41,7 +40,7 @@ struct ConsumerGroupReconciliation {
         }
     }
 
-    /// Whether the member may still own any of these partitions. Without a report it owns all of them.
+    /// Whether the member may still own any of these partitions. Assumes that it does if the request omits them.
     private func owns(_ partitions: OwnedPartitions) -> Bool {
         guard let owned else { return true }
         return owned.contains { topic, numbers in
@@ -50,7 +49,7 @@ struct ConsumerGroupReconciliation {
         }
     }
 
-    /// Revokes the partitions of topics without a subscription, without waiting for the next target.
+    /// Revokes partitions of unsubscribed topics without waiting for the next target assignment.
     private func withoutUnsubscribed() -> ConsumerGroupMember {
         var next = member
         for (topic, partitions) in member.assigned where !subscribed.contains(topic) {
@@ -58,7 +57,7 @@ struct ConsumerGroupReconciliation {
             next.revoking[topic, default: [:]].merge(partitions) { _, new in new }
         }
         if next.assigned == member.assigned { return member }
-        next.enter(member.epoch)
+        next.updateEpoch(member.epoch)
         if owns(next.revoking) {
             next.state = .unrevoked
         } else {
@@ -74,9 +73,9 @@ struct ConsumerGroupReconciliation {
         var kept: OwnedPartitions = [:]
         var toRevoke: OwnedPartitions = [:]
         for (topic, partitions) in start.assigned {
-            let wanted = subscribed.contains(topic) ? Set(target[topic] ?? []) : []
-            let staying = partitions.filter { wanted.contains($0.key) }
-            let leaving = partitions.filter { !wanted.contains($0.key) }
+            let targetPartitions = subscribed.contains(topic) ? Set(target[topic] ?? []) : []
+            let staying = partitions.filter { targetPartitions.contains($0.key) }
+            let leaving = partitions.filter { !targetPartitions.contains($0.key) }
             if !staying.isEmpty { kept[topic] = staying }
             if !leaving.isEmpty { toRevoke[topic] = leaving }
         }
@@ -85,23 +84,23 @@ struct ConsumerGroupReconciliation {
         if !toRevoke.isEmpty, owns(toRevoke) {
             next.state = .unrevoked
             next.revoking = toRevoke
-            next.enter(start.epoch)
+            next.updateEpoch(start.epoch)
             return next
         }
-        var waits = false
+        var hasUnreleased = false
         for (topic, partitions) in target where subscribed.contains(topic) {
             for partition in partitions where kept[topic]?[partition] == nil {
-                // A partition that the member itself is revoking returns to it at once.
+                // A partition that this same member is revoking can be reassigned to it immediately.
                 if let owner = owner(topic, partition), owner != member.id {
-                    waits = true
+                    hasUnreleased = true
                 } else {
                     next.assigned[topic, default: [:]][partition] = targetEpoch
                 }
             }
         }
-        next.state = waits ? .unreleased : .stable
+        next.state = hasUnreleased ? .unreleased : .stable
         next.revoking = [:]
-        next.enter(targetEpoch)
+        next.updateEpoch(targetEpoch)
         return next
     }
 }

@@ -1,4 +1,4 @@
-// The 64-bit XXH3 hash, which Kafka uses for the topics of a group.
+// The 64-bit XXH3 hash, which Kafka uses for a group's topic metadata hash.
 
 import CXxHash
 

@@ -9,7 +9,7 @@ extension ShareGroup {
     /// Kafka's name for the group's state.
     package var stateName: String { isDeleted ? "Dead" : members.isEmpty ? "Empty" : "Stable" }
 
-    package var listed: ListGroupsResponse.ListedGroup { .init(id, type: "share", state: stateName) }
+    package var listing: ListGroupsResponse.ListedGroup { .init(id, type: "share", state: stateName) }
 
     /// Returns the description for ShareGroupDescribe, without partitions of deleted topics.
     func described(_ context: GroupContext) -> ShareGroupDescribeResponse.DescribedGroup {

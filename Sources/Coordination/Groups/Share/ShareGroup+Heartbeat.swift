@@ -15,12 +15,12 @@ package struct ShareInitialization: Hashable, Sendable {
     /// The state epoch, which is the group epoch.
     package var epoch: Int32
     /// The start offset of each partition; nil means that the group's settings determine it.
-    package var starts: [Uuid: [Int32: Int64?]]
+    package var startOffsets: [Uuid: [Int32: Int64?]]
 
-    package init(groupId: String, epoch: Int32, starts: [Uuid: [Int32: Int64?]]) {
+    package init(groupId: String, epoch: Int32, startOffsets: [Uuid: [Int32: Int64?]]) {
         self.groupId = groupId
         self.epoch = epoch
-        self.starts = starts
+        self.startOffsets = startOffsets
     }
 }
 
@@ -34,7 +34,7 @@ extension ShareGroup {
     ) throws(GroupError) -> (ShareGroupHeartbeatResponse, ShareInitialization?) {
         let context = context.forGroup(id)
         let known = members[request.memberId]
-        guard request.memberEpoch != ShareGroupMember.leaving else {
+        guard request.memberEpoch != ShareGroupMember.leaveEpoch else {
             guard known != nil else { throw .unknownMember(request.memberId, groupId: id) }
             history.record(.memberLeft, member: request.memberId, reason: "it left", moment: context.moment)
             remove(request.memberId, context: context, result: &result)
@@ -47,7 +47,7 @@ extension ShareGroup {
         guard known != nil || members.count < context.settings.share.maxSize else {
             throw .full("share", maxSize: context.settings.share.maxSize)
         }
-        guard known != nil || request.memberEpoch == ShareGroupMember.joining else {
+        guard known != nil || request.memberEpoch == ShareGroupMember.joinEpoch else {
             throw .unknownMember(request.memberId, groupId: id)
         }
         let before = known ?? ShareGroupMember(id: request.memberId)
@@ -63,7 +63,7 @@ extension ShareGroup {
         timers.set(
             .session, memberId: request.memberId, deadline: context.moment.now + context.settings.share.sessionTimeout)
         let sendsAssignment =
-            request.memberEpoch == ShareGroupMember.joining || request.subscribedTopicNames != nil || hasChanged
+            request.memberEpoch == ShareGroupMember.joinEpoch || request.subscribedTopicNames != nil || hasChanged
         return (response(to: request.memberId, sendsAssignment: sendsAssignment, context: context), initialization)
     }
 
@@ -79,15 +79,15 @@ extension ShareGroup {
             let next = isWaiting ? min(interval, ShareGroup.shortInterval) : interval
             $0.heartbeatIntervalMs = Int32(clamping: next.wholeMilliseconds)
             guard sendsAssignment else { return }
-            $0.assignment = .init { $0.topicPartitions = (member?.assigned ?? [:]).listed() }
+            $0.assignment = .init { $0.topicPartitions = (member?.assigned ?? [:]).topicList() }
         }
     }
 
-    // MARK: The member
+    // MARK: Member updates
 
     private static func checkEpoch(_ epoch: Int32, of member: ShareGroupMember) throws(GroupError) {
         // The response with the current epoch may have been lost.
-        guard epoch != ShareGroupMember.joining, epoch != member.epoch,
+        guard epoch != ShareGroupMember.joinEpoch, epoch != member.epoch,
             epoch > member.epoch || epoch != member.previousEpoch
         else { return }
         let order = epoch > member.epoch ? "greater" : "smaller"
@@ -98,7 +98,7 @@ extension ShareGroup {
         )
     }
 
-    /// Writes the member if it is new or has changed. Returns whether its topics have.
+    /// Writes the member if it is new or changed. Returns whether its subscription changed.
     private mutating func update(
         _ member: ShareGroupMember, before: ShareGroupMember, context: GroupContext, result: inout GroupResult
     ) -> Bool {
@@ -123,7 +123,7 @@ extension ShareGroup {
         if members.isEmpty { emitEmptyTarget(&result) }
     }
 
-    /// Removes members whose session has ended.
+    /// Removes members whose sessions have expired.
     mutating func tick(_ context: GroupContext, result: inout GroupResult) {
         let timeout = context.forGroup(id).settings.share.sessionTimeout.wholeMilliseconds
         for key in timers.due(context.moment.now) where members[key.memberId] != nil {
@@ -133,18 +133,18 @@ extension ShareGroup {
         }
     }
 
-    // MARK: Requests
+    // MARK: Validation
 
-    /// Returns the error of a request that is invalid for any group; nil if it is valid.
+    /// Runs the checks that do not depend on group state. Returns nil if the request is valid.
     static func requestError(for request: ShareGroupHeartbeatRequest, settings: GroupSettings) -> GroupError? {
-        let texts: [(String?, String)] = [
+        let fields: [(String?, String)] = [
             (request.memberId, "MemberId"), (request.groupId, "GroupId"), (request.rackId, "RackId"),
         ]
-        if let error = GroupError.firstEmpty(texts) { return error }
-        if request.memberEpoch == ShareGroupMember.joining, request.subscribedTopicNames?.isEmpty ?? true {
+        if let error = GroupError.firstEmpty(fields) { return error }
+        if request.memberEpoch == ShareGroupMember.joinEpoch, request.subscribedTopicNames?.isEmpty ?? true {
             return GroupError(.invalidRequest, message: "SubscribedTopicNames must be set in first request.")
         }
-        if request.memberEpoch < ShareGroupMember.leaving {
+        if request.memberEpoch < ShareGroupMember.leaveEpoch {
             return GroupError(.invalidRequest, message: "MemberEpoch is invalid.")
         }
         let names = (request.subscribedTopicNames ?? []).reduce(0) { $0 + $1.utf8.count + 4 }
@@ -156,7 +156,7 @@ extension ShareGroup {
 }
 
 extension ShareGroupMember {
-    /// Returns the member with the fields of a heartbeat; a missing field has not changed.
+    /// Returns the member updated from a heartbeat. Omitted fields are unchanged.
     fileprivate func updated(by request: ShareGroupHeartbeatRequest, client: GroupClient) -> ShareGroupMember {
         var member = self
         member.rackId = request.rackId ?? rackId

@@ -12,15 +12,15 @@ extension ShareGroup {
     }
 
     mutating func emitMember(_ member: ShareGroupMember, result: inout GroupResult) {
-        emit(.shareMember(.init(id, memberId: member.id), member.metadata), result: &result)
+        emit(.shareMember(.init(id, memberId: member.id), member.metadataRecord), result: &result)
     }
 
     mutating func emitCurrent(_ member: ShareGroupMember, result: inout GroupResult) {
-        emit(.shareMemberCurrent(.init(id, memberId: member.id), member.current), result: &result)
+        emit(.shareMemberCurrent(.init(id, memberId: member.id), member.currentAssignmentRecord), result: &result)
     }
 
     mutating func emitTarget(_ memberId: String, target: TopicAssignment, result: inout GroupResult) {
-        let value = ShareGroupTargetAssignmentMemberValue { $0.topicPartitions = target.listed() }
+        let value = ShareGroupTargetAssignmentMemberValue { $0.topicPartitions = target.topicList() }
         emit(.shareMemberTarget(.init(id, memberId: memberId), value), result: &result)
     }
 

@@ -9,13 +9,13 @@ import Configuration
 import CoordinatorKit
 
 extension ShareGroup {
-    /// Handles a new metadata image with these changes. Forgets the states of deleted topics.
+    /// Handles topic changes in a new metadata image.
     mutating func topicsChanged(_ changes: TopicChanges, image: ClusterImage, result: inout GroupResult) {
         if changes.names.contains(where: { subscribedTopics[$0] != nil }) { refreshAt = nil }
         if !changes.names.isEmpty { removeDeletedTopics(image, result: &result) }
     }
 
-    /// Forgets the states of deleted topics. The share coordinator deletes them itself.
+    /// Stops tracking deleted topics. The share coordinator deletes their state on its own.
     mutating func removeDeletedTopics(_ image: ClusterImage, result: inout GroupResult) {
         guard !partitions.isEmpty else { return }
         var rest = partitions
@@ -23,14 +23,14 @@ extension ShareGroup {
         emitPartitions(rest, result: &result)
     }
 
-    /// Bumps the epoch if something has changed that the assignment depends on.
+    /// Bumps the epoch if any input to the assignment has changed.
     mutating func refresh(hasNewTopics: Bool, context: GroupContext, result: inout GroupResult) {
-        let bumps = hasNewTopics || targetEpoch >= epoch && mustCompareTargets && hasUnassignedPartitions
+        let bumpsEpoch = hasNewTopics || targetEpoch >= epoch && mustCompareTargets && hasUnassignedPartitions
         if targetEpoch >= epoch { mustCompareTargets = false }
-        guard bumps || refreshAt.map({ $0 <= context.moment.now }) ?? true else { return }
+        guard bumpsEpoch || refreshAt.map({ $0 <= context.moment.now }) ?? true else { return }
         let hash = SubscriptionHash.of(subscribedTopics.keys, in: context.image)
-        if bumps || hash != metadataHash {
-            if !bumps {
+        if bumpsEpoch || hash != metadataHash {
+            if !bumpsEpoch {
                 history.record(.topicsChanged, reason: "subscribed topics have changed", moment: context.moment)
             }
             emitEpoch(nextEpoch, hash: hash, result: &result)
@@ -64,7 +64,7 @@ extension ShareGroup {
         // With a single active consumer, standby members are assigned all partitions, so partition leaders can fail
         // over to them immediately.
         let assignments =
-            context.image.hasSingleActive(id)
+            context.image.hasSingleActiveConsumer(id)
             ? members.map { member in numbers.filter { member.topics.contains($0.key) } }
             : SimpleAssignment.assign(numbers, to: members)
         for (member, target) in zip(members, assignments) where targets[member.id] != target {
@@ -78,7 +78,7 @@ extension ShareGroup {
     mutating func assign(_ memberId: String, hasNewTopics: Bool, result: inout GroupResult) -> Bool {
         guard var member = members[memberId], hasNewTopics || member.epoch != targetEpoch else { return false }
         let before = member
-        // The last target may have topics that the member no longer reads.
+        // The target may include topics that the member has since unsubscribed from.
         member.assigned = (targets[memberId] ?? [:]).filter { id, _ in
             partitions.initialized[id].map { member.topics.sortedContains($0.name) } ?? false
         }
@@ -102,16 +102,16 @@ extension ShareGroup {
             }
         }
         var next = partitions
-        var starts: [Uuid: [Int32: Int64?]] = [:]
+        var startOffsets: [Uuid: [Int32: Int64?]] = [:]
         for name in subscribedTopics.keys.sorted() {
             guard let topic = context.image.topic(named: name) else { continue }
             let begun = next.markInitializing(topic, besides: Set((attempts[topic.id] ?? [:]).keys))
             guard !begun.isEmpty else { continue }
-            starts[topic.id] = begun
+            startOffsets[topic.id] = begun
             beginAttempt(topic.id, partitions: begun.keys, epoch: epoch, moment: context.moment)
         }
         emitPartitions(next, result: &result)
-        return starts.isEmpty ? nil : ShareInitialization(groupId: id, epoch: epoch, starts: starts)
+        return startOffsets.isEmpty ? nil : ShareInitialization(groupId: id, epoch: epoch, startOffsets: startOffsets)
     }
 
     private func isInProgress(_ attempt: StateAttempt, context: GroupContext) -> Bool {
@@ -130,47 +130,48 @@ extension ShareGroup {
         }
     }
 
-    /// Completes an initialization. `done` holds the partitions that succeeded; the next heartbeat retries the rest.
+    /// Completes an initialization. `succeeded` holds the partitions that succeeded; the next heartbeat retries the
+    /// rest.
     ///
     /// Returns false if the attempt is unknown because the coordinator has reloaded its log or started another attempt.
     /// The state may then be initialized again and must not be used before that.
     mutating func endInitialization(
-        _ initialization: ShareInitialization, done: [Uuid: Set<Int32>], context: GroupContext,
+        _ initialization: ShareInitialization, succeeded: [Uuid: Set<Int32>], context: GroupContext,
         result: inout GroupResult
     ) -> Bool {
-        var done = done
+        var succeeded = succeeded
         var isKnown = true
-        for (id, starts) in initialization.starts {
-            for partition in starts.keys {
+        for (id, startOffsets) in initialization.startOffsets {
+            for partition in startOffsets.keys {
                 if attempts[id]?[partition]?.epoch == initialization.epoch {
                     attempts[id]?[partition] = nil
                 } else {
-                    done[id]?.remove(partition)
+                    succeeded[id]?.remove(partition)
                     isKnown = false
                 }
             }
             if attempts[id]?.isEmpty ?? false { attempts[id] = nil }
         }
         var next = partitions
-        next.markInitialized(done)
+        next.markInitialized(succeeded)
         guard next != partitions else { return isKnown }
         emitPartitions(next, result: &result)
         guard !members.isEmpty else { return isKnown }
-        // With a target assignment made here, the next heartbeat returns the partitions.
+        // Compute the target now, so that the next heartbeat returns the new partitions.
         refresh(hasNewTopics: false, context: context.forGroup(id), result: &result)
         updateTarget(context.forGroup(id), result: &result)
         return isKnown
     }
 
     /// Raises the epoch above that of share state left by an earlier group with the same ID.
-    mutating func raiseEpoch(above former: Int32, result: inout GroupResult) {
-        guard former >= epoch, former < .max else { return }
-        emitEpoch(former + 1, hash: metadataHash, result: &result)
+    mutating func raiseEpoch(above conflictingEpoch: Int32, result: inout GroupResult) {
+        guard conflictingEpoch >= epoch, conflictingEpoch < .max else { return }
+        emitEpoch(conflictingEpoch + 1, hash: metadataHash, result: &result)
     }
 }
 
 extension ClusterImage {
-    func hasSingleActive(_ groupId: String) -> Bool {
+    func hasSingleActiveConsumer(_ groupId: String) -> Bool {
         configuration(.group, name: groupId)[QueueConfiguration.singleActiveKey].map(isTrue) ?? false
     }
 }

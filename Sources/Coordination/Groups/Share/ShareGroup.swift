@@ -1,10 +1,9 @@
-// A share group (KIP-932): several members can have the same partition, and share its records. The group assigns the
-// partitions; the leader of a partition decides which member gets which record. This file has the state and how records
-// change it.
+// The state and record replay of a share group (KIP-932), in which several members can consume the same partition. The
+// group assigns partitions, and each partition leader distributes the records among the members.
 //
-// Only `replay` changes the durable state, as in `ConsumerGroup`, whose epochs this group has, too. A member gets its
-// target assignment immediately, since no other member has to revoke anything first. Partitions are assigned when the
-// share coordinator has a state of them.
+// Epochs work as in `ConsumerGroup`, and only `replay` changes durable state. A member receives its target assignment
+// immediately, because nothing has to be revoked first. A partition is assigned only after the share coordinator has
+// initialized its state.
 
 package import Basics
 import ClusterImage
@@ -24,12 +23,11 @@ package struct ShareGroup: Sendable {
     package private(set) var targets: SharedDictionary<String, TopicAssignment> = [:]
     private(set) var partitions = ShareGroupPartitions()
     package private(set) var isDeleted = false
-    /// For each topic the number of members that subscribe to it. Derived from the members.
+    /// The number of subscribers per topic, derived from `members`.
     private(set) var subscribedTopics: [String: Int] = [:]
 
-    // In memory only.
-    /// Whether there is a record since the last comparison of the target assignments with the partitions that have a
-    /// state.
+    // Whether a record was applied since the last check for initialized but unassigned partitions. This and the
+    // following properties are not persisted.
     var mustCompareTargets = true
     var timers = MemberTimers()
     /// Partitions whose state is being initialized or deleted.
@@ -44,7 +42,7 @@ package struct ShareGroup: Sendable {
     package var nextDeadline: Instant? { timers.next }
     var sortedMembers: [ShareGroupMember] { members.values.sorted { $0.id < $1.id } }
 
-    /// The topics that members subscribe to, and those with states.
+    /// The topics that have subscribers or share-partition state.
     var topicNames: Set<String> {
         Set(subscribedTopics.keys).union(partitions.initialized.values.map(\.name)).union(
             partitions.initializing.values.map(\.name)
@@ -85,7 +83,7 @@ package struct ShareGroup: Sendable {
             targetEpoch = value?.assignmentEpoch ?? -1
             targetTimestamp = value?.assignmentTimestamp ?? 0
         case .shareMemberTarget(let key, let value):
-            targets[key.memberId] = value.map { TopicAssignment(listed: $0.topicPartitions) }
+            targets[key.memberId] = value.map { TopicAssignment(topicList: $0.topicPartitions) }
         case .shareMemberCurrent(let key, let value):
             guard value != nil || members[key.memberId] != nil else { return }
             var member = members[key.memberId] ?? ShareGroupMember(id: key.memberId)
@@ -103,7 +101,7 @@ package struct ShareGroup: Sendable {
         for topic in member?.topics ?? [] { subscribedTopics.adjustCount(topic, change: 1) }
     }
 
-    /// A coordinator has read the group from its log. Topics may have been deleted while nobody coordinated the group.
+    /// Starts session timers after loading, and drops topics that were deleted while the group had no coordinator.
     mutating func loaded(_ context: GroupContext, result: inout GroupResult) {
         let timeout = context.forGroup(id).settings.share.sessionTimeout
         for memberId in members.keys {

@@ -5,8 +5,8 @@ import KafkaProtocol
 
 package struct ShareGroupMember: Hashable, Sendable {
     /// Member epochs with a special meaning in requests.
-    static let joining: Int32 = 0
-    static let leaving: Int32 = -1
+    static let joinEpoch: Int32 = 0
+    static let leaveEpoch: Int32 = -1
 
     package let id: String
     package internal(set) var epoch: Int32 = 0
@@ -37,7 +37,7 @@ package struct ShareGroupMember: Hashable, Sendable {
         assigned = assigned.mapValues { $0.sorted() }
     }
 
-    var metadata: ShareGroupMemberMetadataValue {
+    var metadataRecord: ShareGroupMemberMetadataValue {
         ShareGroupMemberMetadataValue {
             $0.rackId = rackId
             $0.clientId = clientId
@@ -46,11 +46,11 @@ package struct ShareGroupMember: Hashable, Sendable {
         }
     }
 
-    var current: ShareGroupCurrentMemberAssignmentValue {
+    var currentAssignmentRecord: ShareGroupCurrentMemberAssignmentValue {
         ShareGroupCurrentMemberAssignmentValue {
             $0.memberEpoch = epoch
             $0.previousMemberEpoch = previousEpoch
-            $0.assignedPartitions = assigned.listed()
+            $0.assignedPartitions = assigned.topicList()
         }
     }
 }

@@ -19,26 +19,26 @@ struct ShareGroupPartitions: Hashable, Sendable {
 
     var initializing: [Uuid: Topic] = [:]
     var initialized: [Uuid: Topic] = [:]
-    /// Names of topics whose states are being deleted.
+    /// The names of topics whose state is being deleted.
     var deleting: [Uuid: String] = [:]
 
     var isEmpty: Bool { initializing.isEmpty && initialized.isEmpty && deleting.isEmpty }
     var topicIds: Set<Uuid> { Set(initializing.keys).union(initialized.keys).union(deleting.keys) }
 
-    /// Partitions that have a state, or may have one.
+    /// All initialized and initializing partitions.
     var all: [Uuid: Set<Int32>] {
         initializing.mapValues(\.partitions).merging(initialized.mapValues(\.partitions)) { $0.union($1) }
     }
 
-    /// Whether partitions of the topic have a state, or may have one.
-    func knows(_ topicId: Uuid) -> Bool { initialized[topicId] != nil || initializing[topicId] != nil }
+    /// Whether any of the topic's partitions is initialized or initializing.
+    func containsTopic(_ topicId: Uuid) -> Bool { initialized[topicId] != nil || initializing[topicId] != nil }
 
     // MARK: Changes
 
     /// Marks the uninitialized partitions of `topic` as initializing, except those in `excluded` (deferred, or covered
     /// by another attempt). Returns their start offsets; nil means that the group's settings apply.
     mutating func markInitializing(_ topic: TopicImage, besides excluded: Set<Int32>) -> [Int32: Int64?] {
-        let isKnown = knows(topic.id)
+        let isKnown = containsTopic(topic.id)
         let before = initializing[topic.id]
         let missing = Set(topic.partitions.keys).subtracting(initialized[topic.id]?.partitions ?? []).subtracting(
             excluded)

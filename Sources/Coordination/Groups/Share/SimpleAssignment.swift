@@ -1,8 +1,8 @@
-// The assignor `simple` of share groups: every partition has a member, every member has work, and the members of a
-// partition share its records.
+// The `simple` assignor for share groups. Every partition gets at least one member, and every member at least one
+// partition.
 //
-// The numbers of partitions of two members differ by at most one; then members keep what they have. With more members
-// than partitions each partition has as many members as it takes to give all of them one.
+// Members' partition counts differ by at most one, and existing assignments are kept where that allows. With more
+// members than partitions, each partition is shared by enough members that none is idle.
 
 package import Basics
 
@@ -19,7 +19,7 @@ package enum SimpleAssignment {
         }
     }
 
-    /// Returns an assignment for each member. With different subscriptions each topic is assigned by itself.
+    /// Returns an assignment for each member. With heterogeneous subscriptions, each topic is assigned separately.
     package static func assign(_ partitions: [Uuid: [Int32]], to members: [Member]) -> [TopicAssignment] {
         var assignments = [TopicAssignment](repeating: [:], count: members.count)
         let topics = partitions.keys.sorted()
@@ -30,7 +30,7 @@ package enum SimpleAssignment {
                 .flatMap { topic in (partitions[topic] ?? []).sorted().map { Slot(topic: topic, partition: $0) } }
             guard !subscribers.isEmpty, !slots.isEmpty else { continue }
             var round = Round(slots, members: subscribers.count)
-            round.keep(subscribers.map { members[$0].current })
+            round.retainCurrent(subscribers.map { members[$0].current })
             round.fill()
             for (subscriber, owned) in zip(subscribers, round.owned) {
                 for slot in owned.sorted() {
@@ -46,26 +46,26 @@ package enum SimpleAssignment {
         var partition: Int32
     }
 
-    /// Shares some partitions among members that subscribe to all of them.
+    /// Distributes a set of partitions among members that subscribe to all of them.
     private struct Round {
         private let slots: [Slot]
-        /// The number of members of each partition.
-        private var holders: [Int]
+        /// The number of members assigned to each partition.
+        private var memberCounts: [Int]
         /// The maximum number of members that a partition may have.
-        private let maxHolders: Int
+        private let maxMembersPerPartition: Int
         private(set) var owned: [Set<Int>]
         /// How many more partitions each member can get.
         private var capacity: [Int]
 
         init(_ slots: [Slot], members: Int) {
             self.slots = slots
-            holders = [Int](repeating: 0, count: slots.count)
-            maxHolders = (members + slots.count - 1) / slots.count
+            memberCounts = [Int](repeating: 0, count: slots.count)
+            maxMembersPerPartition = (members + slots.count - 1) / slots.count
             owned = [Set<Int>](repeating: [], count: members)
             capacity = [Int](repeating: 0, count: members)
         }
 
-        mutating func keep(_ current: [TopicAssignment]) {
+        mutating func retainCurrent(_ current: [TopicAssignment]) {
             let positions = Dictionary(uniqueKeysWithValues: slots.enumerated().map { ($1, $0) })
             let known = current.map { assignment in
                 assignment.flatMap { topic, partitions in
@@ -75,20 +75,20 @@ package enum SimpleAssignment {
             }
             // If the quotas are unequal, members that already own more partitions get the larger ones.
             let order = known.indices.sorted { (known[$1].count, $0) < (known[$0].count, $1) }
-            let total = maxHolders * slots.count
+            let total = maxMembersPerPartition * slots.count
             for (rank, member) in order.enumerated() {
                 capacity[member] = total / order.count + (rank < total % order.count ? 1 : 0)
-                for slot in known[member] where capacity[member] > 0 && holders[slot] < maxHolders {
-                    give(slot, to: member)
+                for slot in known[member] where capacity[member] > 0 && memberCounts[slot] < maxMembersPerPartition {
+                    assignSlot(slot, to: member)
                 }
             }
         }
 
         mutating func fill() {
-            // Partitions without a member come first, so that none is left over.
-            for slot in slots.indices where holders[slot] == 0 { findMember(for: slot) }
+            // Place unassigned partitions first, so that each gets at least one member.
+            for slot in slots.indices where memberCounts[slot] == 0 { findMember(for: slot) }
             for slot in slots.indices {
-                while holders[slot] < maxHolders, findMember(for: slot) {}
+                while memberCounts[slot] < maxMembersPerPartition, findMember(for: slot) {}
             }
         }
 
@@ -96,14 +96,14 @@ package enum SimpleAssignment {
         private mutating func findMember(for slot: Int) -> Bool {
             let free = capacity.indices.filter { capacity[$0] > 0 && !owned[$0].contains(slot) }
             guard let member = free.max(by: { (capacity[$0], $1) < (capacity[$1], $0) }) else { return false }
-            give(slot, to: member)
+            assignSlot(slot, to: member)
             return true
         }
 
-        private mutating func give(_ slot: Int, to member: Int) {
+        private mutating func assignSlot(_ slot: Int, to member: Int) {
             let isNew = owned[member].insert(slot).inserted
             guard isNew else { return }
-            holders[slot] += 1
+            memberCounts[slot] += 1
             capacity[member] -= 1
         }
     }

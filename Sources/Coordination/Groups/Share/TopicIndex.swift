@@ -2,7 +2,7 @@
 
 struct TopicIndex: Sendable {
     private var groups: [String: Set<String>] = [:]
-    /// The same pairs as in `groups`, by group.
+    /// The reverse index: topics by group.
     private var topics: [String: Set<String>] = [:]
 
     mutating func set(_ names: Set<String>, of groupId: String) {
@@ -16,7 +16,7 @@ struct TopicIndex: Sendable {
         topics[groupId] = names.isEmpty ? nil : names
     }
 
-    /// The groups of all these topics, in order.
+    /// Returns the sorted IDs of the groups that use any of these topics.
     func groups(of names: Set<String>) -> [String] {
         groups.isEmpty ? [] : names.reduce(into: Set<String>()) { $0.formUnion(groups[$1] ?? []) }.sorted()
     }

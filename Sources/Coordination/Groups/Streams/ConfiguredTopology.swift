@@ -34,27 +34,27 @@ struct StreamsStatus: Error, Equatable, Sendable {
 
 struct ConfiguredTopology: Sendable {
     /// The maximum total of input partitions, which ensures that a member's tasks fit in one record.
-    static let maxReadPartitions = 50_000
+    static let maxInputPartitions = 50_000
 
     /// Why the group has no tasks; nil if it is ready.
     private(set) var problem: StreamsStatus?
-    /// The partitions that each topic has or shall have. Empty unless the group is ready or only lacks internal topics.
+    /// Each topic's actual or required partition count. Empty unless the group is ready or lacks only internal topics.
     private(set) var partitions: [String: Int] = [:]
     /// The number of tasks of each subtopology. Empty unless the group is ready.
     private(set) var taskCounts: [String: Int] = [:]
     /// The internal topics to create, sorted.
     private(set) var missingTopics: [Topology.TopicInfo] = []
-    /// Changes when one of the topics does.
+    /// The metadata hash of the required topics, used to detect changes.
     let hash: Int64
 
-    /// Throws if no topics could make the topology work.
+    /// Throws if the topology is invalid regardless of which topics exist.
     init(_ topology: Topology, image: ClusterImage) throws(GroupError) {
         try topology.validateSubtopologies()
         hash = SubscriptionHash.of(topology.requiredTopics, in: image)
         let sources = Set(topology.subtopologies.flatMap(\.sourceTopics))
         // Assume one partition for a missing topic, so that a cyclic topology is still detected and never stored.
         for name in sources { partitions[name] = image.topic(named: name)?.partitions.count ?? 1 }
-        try countRepartitions(topology)
+        try resolveRepartitionCounts(topology)
         do throws(StreamsStatus) {
             let missing = sources.filter { image.topic(named: $0) == nil }.sorted()
             guard missing.isEmpty else {
@@ -78,29 +78,29 @@ struct ConfiguredTopology: Sendable {
         }
     }
 
-    private mutating func countRepartitions(_ topology: Topology) throws(GroupError) {
+    private mutating func resolveRepartitionCounts(_ topology: Topology) throws(GroupError) {
         let read = topology.subtopologies.flatMap(\.repartitionSourceTopics)
         for topic in read where topic.partitions > 0 { partitions[topic.name] = Int(topic.partitions) }
         var writers = topology.subtopologies.filter { subtopology in
             subtopology.repartitionSinkTopics.contains { partitions[$0] == nil }
         }
         while !writers.isEmpty {
-            var waiting: [Topology.Subtopology] = []
+            var unresolved: [Topology.Subtopology] = []
             for subtopology in writers {
                 guard let count = largestCount(subtopology) else {
                     if subtopology.repartitionSinkTopics.contains(where: { partitions[$0] == nil }) {
-                        waiting.append(subtopology)
+                        unresolved.append(subtopology)
                     }
                     continue
                 }
                 for name in subtopology.repartitionSinkTopics where partitions[name] == nil { partitions[name] = count }
             }
-            guard waiting.count < writers.count else {
+            guard unresolved.count < writers.count else {
                 throw .invalidTopology(
                     "Failed to compute number of partitions for all repartition topics. There may be loops in the topology that "
                         + "cannot be resolved.")
             }
-            writers = waiting
+            writers = unresolved
         }
         guard read.allSatisfy({ partitions[$0.name] != nil }) else {
             throw .invalidTopology(
@@ -109,25 +109,27 @@ struct ConfiguredTopology: Sendable {
         }
     }
 
-    /// The maximum number of partitions among the topics that a subtopology reads; nil if no number is known yet.
+    /// The largest partition count among a subtopology's input topics; nil if none is known yet.
     private func largestCount(_ subtopology: Topology.Subtopology) -> Int? {
-        subtopology.readTopics.compactMap { partitions[$0] }.max()
+        subtopology.inputTopics.compactMap { partitions[$0] }.max()
     }
 
-    /// Gives the repartition topics of a copartition group one number of partitions.
+    /// Gives all repartition topics in a copartition group the same partition count.
     private mutating func enforceCopartitioning(
         _ group: Topology.CopartitionGroup, of subtopology: Topology.Subtopology
     ) throws(StreamsStatus) {
         let sources = group.sourceTopics.map { subtopology.sourceTopics[Int($0)] }
         let repartitions = group.repartitionSourceTopics.map { subtopology.repartitionSourceTopics[Int($0)] }
-        let deciding = sources.isEmpty ? repartitions.filter { $0.partitions > 0 }.map(\.name) : sources
-        guard Set(deciding.map { partitions[$0] }).count <= 1 else {
-            let counts = deciding.sortedUnique().map { "\($0)=\(partitions[$0] ?? 0)" }.joined(separator: ", ")
+        let fixedTopics = sources.isEmpty ? repartitions.filter { $0.partitions > 0 }.map(\.name) : sources
+        guard Set(fixedTopics.map { partitions[$0] }).count <= 1 else {
+            let counts = fixedTopics.sortedUnique().map { "\($0)=\(partitions[$0] ?? 0)" }.joined(separator: ", ")
             throw StreamsStatus(
                 .incorrectlyPartitionedTopics,
                 detail: "Following topics do not have the same number of partitions: [{\(counts)}]")
         }
-        guard let count = (deciding.isEmpty ? repartitions.map(\.name) : deciding).compactMap({ partitions[$0] }).max()
+        guard
+            let count = (fixedTopics.isEmpty ? repartitions.map(\.name) : fixedTopics).compactMap({ partitions[$0] })
+                .max()
         else {
             return
         }
@@ -143,14 +145,14 @@ struct ConfiguredTopology: Sendable {
         }
     }
 
-    /// Returns the number of tasks of each subtopology, and gives the changelog topics their partitions.
+    /// Returns each subtopology's task count, and sets the partition counts of the changelog topics.
     private mutating func countTasks(_ topology: Topology) throws(StreamsStatus) -> [String: Int] {
-        let read = topology.subtopologies.flatMap(\.readTopics).reduce(0) { $0 + (partitions[$1] ?? 0) }
-        guard read <= ConfiguredTopology.maxReadPartitions else {
+        let read = topology.subtopologies.flatMap(\.inputTopics).reduce(0) { $0 + (partitions[$1] ?? 0) }
+        guard read <= ConfiguredTopology.maxInputPartitions else {
             throw StreamsStatus(
                 .incorrectlyPartitionedTopics,
                 detail:
-                    "The tasks would read \(read) partitions. At most \(ConfiguredTopology.maxReadPartitions) are possible: use topics "
+                    "The tasks would read \(read) partitions. At most \(ConfiguredTopology.maxInputPartitions) are possible: use topics "
                     + "with fewer partitions, or divide the application.")
         }
         var tasks: [String: Int] = [:]

@@ -8,9 +8,9 @@ import KafkaProtocol
 /// Metrics for a non-empty streams group.
 package struct StreamsSample: Sendable {
     package var group: String
-    /// The number of tasks that members have, by role.
+    /// The number of assigned tasks by role.
     package var tasks: [TaskRole: Int] = [:]
-    /// Why the group has no tasks, in a few words, and since when.
+    /// A short reason why the group is not ready, and when that began.
     package var problem: (reason: String, since: Instant)?
 }
 
@@ -25,7 +25,7 @@ extension StreamsGroup {
         return members.values.allSatisfy { $0.isReconciled(to: targetEpoch) } ? "Stable" : "Reconciling"
     }
 
-    var listed: ListGroupsResponse.ListedGroup { .init(id, type: "streams", state: stateName) }
+    var listing: ListGroupsResponse.ListedGroup { .init(id, type: "streams", state: stateName) }
 
     var sample: StreamsSample {
         var sample = StreamsSample(group: id)
@@ -100,7 +100,7 @@ extension StreamsGroup {
         }
     }
 
-    private func describe(_ part: Topology.Subtopology) -> Described.Subtopology {
+    private func describe(_ subtopology: Topology.Subtopology) -> Described.Subtopology {
         func describe(_ topics: [Topology.TopicInfo]) -> [Described.TopicInfo] {
             topics.sorted { $0.name < $1.name }.map { topic in
                 Described.TopicInfo {
@@ -117,20 +117,20 @@ extension StreamsGroup {
             }
         }
         return Described.Subtopology {
-            $0.subtopologyId = part.subtopologyId
-            $0.sourceTopics = part.sourceTopics.sorted()
-            $0.repartitionSinkTopics = part.repartitionSinkTopics.sorted()
-            $0.stateChangelogTopics = describe(part.stateChangelogTopics)
-            $0.repartitionSourceTopics = describe(part.repartitionSourceTopics)
+            $0.subtopologyId = subtopology.subtopologyId
+            $0.sourceTopics = subtopology.sourceTopics.sorted()
+            $0.repartitionSinkTopics = subtopology.repartitionSinkTopics.sorted()
+            $0.stateChangelogTopics = describe(subtopology.stateChangelogTopics)
+            $0.repartitionSourceTopics = describe(subtopology.repartitionSourceTopics)
         }
     }
 
     private func describe(_ member: StreamsMember) -> Described.Member {
         func assignment(_ tasks: Tasks) -> Described.Assignment {
             Described.Assignment {
-                $0.activeTasks = tasks.listed(.active)
-                $0.standbyTasks = tasks.listed(.standby)
-                $0.warmupTasks = tasks.listed(.warmup)
+                $0.activeTasks = tasks.taskList(.active)
+                $0.standbyTasks = tasks.taskList(.standby)
+                $0.warmupTasks = tasks.taskList(.warmup)
             }
         }
         func offsets(_ reported: [TaskId: Int64]?) -> [Described.TaskOffset] {

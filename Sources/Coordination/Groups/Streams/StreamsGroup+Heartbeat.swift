@@ -1,7 +1,7 @@
-// StreamsGroupHeartbeat: a member joins, reports its tasks, and gets its assignment.
+// Handles StreamsGroupHeartbeat, which members use to join, report their tasks and receive assignments.
 //
-// After all checks a heartbeat has three steps, and each sees the records of the one before: it updates the member and
-// the group epoch, then the target assignment, then the current assignment of the member.
+// After validation, a heartbeat updates the member and group epoch, then the target assignment, then the member's
+// current assignment. Each step sees the previous step's records.
 
 import Basics
 import CoordinatorKit
@@ -28,27 +28,27 @@ extension StreamsGroup {
         if let owned { try StreamsGroup.checkTasks(owned, of: member, configured: configured) }
         // No error is possible from here on.
         let isFirst = topology == nil
-        if request.memberEpoch == ConsumerGroupMember.joining {
+        if request.memberEpoch == ConsumerGroupMember.joinEpoch {
             admit(before, replacing: replaced, client: client, context: context, result: &result)
         }
         if hasChanged { emit(.member(member.id, member.metadata), result: &result) }
         if isFirst { emit(.topology(effective), result: &result) }
         recordTaskOffsets(of: request, configured: configured)
         if request.shutdownApplication { requestShutdown(by: member.id, context: context) }
-        recordTopics(configured, context: context)
-        updateEpoch(raises: hasChanged, context: context, result: &result)
+        setConfiguredTopology(configured, context: context)
+        updateEpoch(forceBump: hasChanged, context: context, result: &result)
         let delay = updateTarget(context, result: &result)
         let hasNewTasks = reconcile(member.id, owned: owned, context: context, result: &result)
         recordHeartbeat(member.id, context: context)
-        let isMemberUpdated = hasNewTasks || hasChanged || request.memberEpoch == ConsumerGroupMember.joining
+        let isMemberUpdated = hasNewTasks || hasChanged || request.memberEpoch == ConsumerGroupMember.joinEpoch
         let changesEndpoints = isMemberUpdated && (member.metadata.userEndpoint ?? before.metadata.userEndpoint) != nil
         if changesEndpoints, !isFirst { endpointEpoch = (endpointEpoch &+ 1) & .max }
         let (problem, topics) = topicProblem(for: client, context: context)
         let statuses = statuses(
             of: member, delay: delay, problem: problem, version: client.version, settings: context.settings.streams)
-        // A member that reports other tasks than it should have may have lost the response with them.
+        // Resend the assignment if the reported tasks differ from it, because the member may have missed a response.
         let sendsTasks =
-            hasNewTasks || request.memberEpoch == ConsumerGroupMember.joining
+            hasNewTasks || request.memberEpoch == ConsumerGroupMember.joinEpoch
             || owned != nil && owned != members[member.id]?.assigned
         var response = response(
             to: member.id, statuses: statuses, sendsTasks: sendsTasks, settings: context.settings.streams)
@@ -78,7 +78,7 @@ extension StreamsGroup {
         removeMember(replaced.id, result: &result)
         emit(.member(member.id, member.metadata), result: &result)
         emitTarget(member.id, target: target, result: &result)
-        emit(.memberCurrent(member.id, member.current), result: &result)
+        emit(.memberCurrent(member.id, member.currentAssignmentRecord), result: &result)
     }
 
     mutating func requestShutdown(by memberId: String, context: GroupContext) {
@@ -93,7 +93,7 @@ extension StreamsGroup {
     private mutating func recordTaskOffsets(of request: StreamsGroupHeartbeatRequest, configured: ConfiguredTopology) {
         guard request.taskOffsets != nil || request.taskEndOffsets != nil else { return }
         let known = Set((topology?.subtopologies ?? []).map(\.subtopologyId))
-        func kept(_ sent: [StreamsGroupHeartbeatRequest.TaskOffset]) -> [TaskId: Int64] {
+        func validOffsets(_ sent: [StreamsGroupHeartbeatRequest.TaskOffset]) -> [TaskId: Int64] {
             let entries =
                 configured.problem == nil
                 ? sent.filter { (0..<(configured.taskCounts[$0.subtopologyId] ?? 0)).contains(Int($0.partition)) }
@@ -103,8 +103,8 @@ extension StreamsGroup {
             }
         }
         var offsets = taskOffsets[request.memberId] ?? TaskOffsets()
-        offsets.current = request.taskOffsets.map(kept) ?? offsets.current
-        offsets.end = request.taskEndOffsets.map(kept) ?? offsets.end
+        offsets.current = request.taskOffsets.map(validOffsets) ?? offsets.current
+        offsets.end = request.taskEndOffsets.map(validOffsets) ?? offsets.end
         taskOffsets[request.memberId] = offsets
     }
 
@@ -114,7 +114,7 @@ extension StreamsGroup {
         history.recordHeartbeat(memberId, moment: context.moment)
         guard history.isRebalancing, isReady, targetEpoch == epoch, members[memberId]?.isReconciled(to: epoch) ?? false,
             members.values.allSatisfy({
-                $0.epoch == ConsumerGroupMember.leavingTemporarily || $0.isReconciled(to: epoch)
+                $0.epoch == ConsumerGroupMember.staticLeaveEpoch || $0.isReconciled(to: epoch)
             })
         else { return }
         history.recordRebalanceEnd("epoch \(epoch) with \(members.count) members", moment: context.moment)
@@ -122,7 +122,7 @@ extension StreamsGroup {
 }
 
 extension StreamsGroupHeartbeatRequest {
-    /// The tasks that the member reports as its own; nil if it reports none.
+    /// The member's reported tasks; nil if the request omits them.
     fileprivate var ownedTasks: Tasks? {
         activeTasks.map { Tasks(active: $0, standby: standbyTasks ?? [], warmup: warmupTasks ?? []) }
     }

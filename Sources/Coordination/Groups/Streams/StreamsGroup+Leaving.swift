@@ -1,7 +1,7 @@
-// Members that leave a streams group, and its timeouts. A static member may leave temporarily: it keeps its tasks until
-// it returns or its session ends.
+// Member departures and timeouts in a streams group. A static member may leave temporarily, keeping its tasks until it
+// rejoins or its session expires.
 //
-// When a member is removed, its tasks are free and the group epoch increases, so that other members get them.
+// Removing a member releases its tasks and bumps the group epoch so that they are reassigned.
 
 import Basics
 import ClusterImage
@@ -14,16 +14,17 @@ extension StreamsGroup {
     ) throws(GroupError) -> StreamsGroupHeartbeatResponse {
         var member = try knownMember(request.memberId, instance: request.instanceId)
         if request.shutdownApplication { requestShutdown(by: member.id, context: context) }
-        let isTemporary = request.memberEpoch == ConsumerGroupMember.leavingTemporarily
+        let isTemporary = request.memberEpoch == ConsumerGroupMember.staticLeaveEpoch
         history.record(
             .memberLeft, member: member.id, reason: isTemporary ? "it left temporarily" : "it left",
             moment: context.moment)
         if isTemporary {
-            member.epoch = ConsumerGroupMember.leavingTemporarily
+            member.epoch = ConsumerGroupMember.staticLeaveEpoch
             member.revoking = [:]
-            // The member will return with another member ID. Its tasks then count as assigned in its first epoch.
-            member.assignedIn = [:]
-            emit(.memberCurrent(member.id, member.current), result: &result)
+            // The member will rejoin with a new member ID. Reset the assignment epochs so that it owns these tasks from
+            // its first epoch.
+            member.taskEpochs = [:]
+            emit(.memberCurrent(member.id, member.currentAssignmentRecord), result: &result)
             timers.cancel(.rebalance, memberId: member.id)
         } else {
             remove(member.id, context: context, result: &result)
@@ -34,12 +35,12 @@ extension StreamsGroup {
         }
     }
 
-    /// Handles a LeaveGroup request, by which tools remove members.
+    /// Handles LeaveGroup, which admin clients use to remove members.
     mutating func leaveGroup(
         _ identities: [LeaveGroupRequest.MemberIdentity], context: GroupContext, result: inout GroupResult
     ) -> [LeaveGroupResponse.MemberResponse] {
         identities.map { identity in
-            // A tool may name a static member by its instance ID alone.
+            // An admin client may identify a static member by instance ID alone.
             let memberId =
                 identity.memberId.isEmpty ? identity.groupInstanceId.flatMap { staticMembers[$0] } : identity.memberId
             do throws(GroupError) {
@@ -57,7 +58,7 @@ extension StreamsGroup {
 
     private mutating func remove(_ memberId: String, context: GroupContext, result: inout GroupResult) {
         removeMember(memberId, result: &result)
-        raiseEpoch(with: metadata, context: context, result: &result)
+        bumpEpoch(with: metadata, context: context, result: &result)
         guard members.isEmpty else { return }
         emitEmptyTarget(&result)
         history.recordRebalanceEnd("epoch \(epoch) without members", moment: context.moment)
@@ -90,7 +91,7 @@ extension StreamsGroup {
         guard !members.isEmpty else { return }
         history.recordLoadedMembers(context.moment)
         if let checked = topology.flatMap({ try? ConfiguredTopology($0, image: context.image) }) {
-            recordTopics(checked, context: context)
+            setConfiguredTopology(checked, context: context)
         }
         // Members cache the previous coordinator's endpoint epoch, so it must not be reused for different endpoints.
         if members.values.contains(where: { $0.metadata.userEndpoint != nil }) {
@@ -119,7 +120,7 @@ extension StreamsGroup {
         self.initialDelayEnd = nil
         // Settings may have changed since the last heartbeat, and the epoch record must hold those used for its target
         // assignment.
-        updateEpoch(raises: false, context: context, result: &result)
+        updateEpoch(forceBump: false, context: context, result: &result)
         _ = updateTarget(context, result: &result)
     }
 }

@@ -7,19 +7,19 @@ import Basics
 import KafkaProtocol
 
 extension StreamsGroup {
-    /// Whether the sender of `commit` may commit offsets. `version` is that of an OffsetCommit request.
+    /// Validates the sender of an offset commit. `version` is the OffsetCommit API version.
     func validateCommit(_ commit: OffsetCommit, isTransactional: Bool, version: Int16, isPaused: Bool)
         -> CommitPermission
     {
         let received = commit.epoch
-        // Tools send no epoch.
+        // Admin clients send no epoch.
         if received < 0, members.isEmpty { return .granted }
         if received < 0, commit.memberId.isEmpty, commit.instance == nil {
             // An admin commit is safe while the group is paused and owns no tasks, because no member can overwrite it.
             if isTransactional && received == -1 || isPaused && owners.isEmpty { return .granted }
         }
         guard let member = members[commit.memberId] else { return .rejected(.unknownMemberId) }
-        // Older versions have a generation where this one has the member epoch.
+        // Versions before 9 carry a generation ID instead of a member epoch.
         if !isTransactional, version < 9 { return .rejected(.unsupportedVersion) }
         if received == member.epoch { return .granted }
         return received > member.epoch ? .rejected(.staleMemberEpoch) : .perPartition(.staleMemberEpoch)
@@ -29,11 +29,11 @@ extension StreamsGroup {
     func mayCommit(_ topic: String, partition: Int32, by memberId: String, epoch received: Int32) -> Bool {
         guard let member = members[memberId] else { return false }
         return (subtopologiesByTopic[topic] ?? []).contains {
-            member.assignedIn[TaskId($0, partition: partition)].map { $0 <= received } ?? false
+            member.taskEpochs[TaskId($0, partition: partition)].map { $0 <= received } ?? false
         }
     }
 
-    /// Why a sender with this member ID and epoch may not fetch offsets; nil if it may.
+    /// Returns the error for an OffsetFetch with this member ID and epoch, or nil if it is valid.
     func validateFetch(_ memberId: String?, epoch received: Int32) -> ErrorCode? {
         guard let memberId else { return received < 0 ? nil : .unknownMemberId }
         guard let member = members[memberId] else { return .unknownMemberId }

@@ -1,10 +1,11 @@
-// Reconciliation: how a member gets from its current tasks to those of its target, one step per heartbeat.
+// Reconciliation moves a streams member from its current tasks to its target assignment, one step per heartbeat.
 //
-//     stable ─ new target ─▶ unrevoked ─ it has revoked ─▶ unreleased ─ others have, too ─▶ stable
+//     stable ─ new target ─▶ unrevoked ─ member revokes ─▶ unreleased ─ other members revoke ─▶ stable
 //
-// A task is active at one member, and in one process only one member has it in any role, since they share its files. A
-// member owns a task until it has reported that it revoked it. It keeps its epoch while it revokes, since its commits
-// for those tasks must be valid. A task that stays with its member in another role is never closed: it keeps its state.
+// A task is active on at most one member. Within a process, only one member may hold a task in any role, because
+// members share its state files. A member owns a task until it acknowledges the revocation, and keeps its epoch until
+// then so that its commits remain valid. A task that only changes role on the same member is not closed and keeps its
+// state.
 
 import Basics
 import CoordinatorKit
@@ -18,7 +19,7 @@ extension StreamsGroup {
         if member.state == .unrevoked, StreamsGroup.mayOwn(member.revoking, reporting: owned) { return false }
         let next = nextStep(of: member, owned: owned)
         guard next != member else { return false }
-        emit(.memberCurrent(memberId, next.current), result: &result)
+        emit(.memberCurrent(memberId, next.currentAssignmentRecord), result: &result)
         if next.state == .unrevoked {
             expectRevocation(by: next, context: context)
         } else {
@@ -33,7 +34,7 @@ extension StreamsGroup {
             deadline: context.moment.now + .milliseconds(Int64(member.metadata.rebalanceTimeoutMs)))
     }
 
-    /// Whether a member may still have any of `tasks`. Without a report it has all of them.
+    /// Whether the member may still own any of `tasks`. Assumes that it does if the request omits its tasks.
     private static func mayOwn(_ tasks: Tasks, reporting owned: Tasks?) -> Bool {
         guard let owned else { return !tasks.isEmpty }
         return tasks.contains { task, role in role == .active ? owned[task] == .active : owned[task] != nil }
@@ -45,14 +46,14 @@ extension StreamsGroup {
         next.assigned = [:]
         next.revoking = [:]
         for (task, role) in member.assigned {
-            let wanted = target[task]
-            if wanted == nil || role == .active && wanted != .active { next.revoking[task] = role }
-            // A standby stays one until the task is free.
-            next.assigned[task] = wanted == .active ? role : wanted
+            let targetRole = target[task]
+            if targetRole == nil || role == .active && targetRole != .active { next.revoking[task] = role }
+            // A standby is not promoted until the active task has been released.
+            next.assigned[task] = targetRole == .active ? role : targetRole
         }
         if StreamsGroup.mayOwn(next.revoking, reporting: owned) {
             next.state = .unrevoked
-            next.enter(member.epoch)
+            next.updateEpoch(member.epoch)
         } else {
             next.revoking = [:]
             next.state = .stable
@@ -62,11 +63,11 @@ extension StreamsGroup {
                     continue
                 }
                 next.assigned[task] = role
-                next.assignedIn[task] = targetEpoch
+                next.taskEpochs[task] = targetEpoch
             }
-            next.enter(targetEpoch)
+            next.updateEpoch(targetEpoch)
         }
-        next.assignedIn = next.assignedIn.filter { next.runs($0.key) }
+        next.taskEpochs = next.taskEpochs.filter { next.runs($0.key) }
         return next
     }
 

@@ -1,4 +1,4 @@
-// The response to a heartbeat of a streams group: the epoch, statuses, tasks, and which endpoint has which partitions.
+// Builds StreamsGroupHeartbeat responses: member epoch, statuses, tasks and the endpoint-to-partitions map.
 
 import Basics
 package import KafkaProtocol
@@ -66,20 +66,20 @@ extension StreamsGroup {
             }
         }
         if sendsTasks, let tasks = members[memberId]?.assigned {
-            response.activeTasks = tasks.listed(.active)
-            response.standbyTasks = tasks.listed(.standby)
-            response.warmupTasks = tasks.listed(.warmup)
+            response.activeTasks = tasks.taskList(.active)
+            response.standbyTasks = tasks.taskList(.standby)
+            response.warmupTasks = tasks.taskList(.warmup)
         }
         response.endpointInformationEpoch = endpointEpoch
         return response
     }
 
-    /// The partitions behind the endpoint of each member that has one, for interactive queries.
+    /// The partitions served by each member's endpoint, for interactive queries.
     var endpoints: [StreamsGroupHeartbeatResponse.EndpointToPartitions] {
         var topics: [String: [String]] = [:]
-        for part in topology?.subtopologies ?? [] { topics[part.subtopologyId] = part.readTopics }
+        for subtopology in topology?.subtopologies ?? [] { topics[subtopology.subtopologyId] = subtopology.inputTopics }
         func partitions(_ tasks: Tasks, _ role: TaskRole) -> [Response.TopicPartition] {
-            (tasks.listed(role) as [Response.TaskIds]).flatMap { entry in
+            (tasks.taskList(role) as [Response.TaskIds]).flatMap { entry in
                 (topics[entry.subtopologyId] ?? []).compactMap { topic in
                     // A subtopology has as many tasks as its largest topic has partitions.
                     let existing = entry.partitions.filter { Int($0) < configured?.partitions[topic] ?? 0 }

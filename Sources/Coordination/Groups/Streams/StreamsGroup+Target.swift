@@ -10,29 +10,30 @@ import CoordinatorKit
 import KafkaProtocol
 
 extension StreamsGroup {
-    /// Bumps the epoch if `raises` is set, or if topics or settings differ from those of the current epoch.
-    mutating func updateEpoch(raises: Bool, context: GroupContext, result: inout GroupResult) {
+    /// Bumps the epoch if `forceBump` is set, or if topics or settings differ from those of the current epoch.
+    mutating func updateEpoch(forceBump: Bool, context: GroupContext, result: inout GroupResult) {
         guard let configured else { return }
         applyPause(context)
         var next = metadata
         next.metadataHash = configured.hash
         next.validatedTopologyEpoch = configured.problem == nil ? topology?.epoch ?? -1 : -1
         let settings = assignorSettings(context)
-        // Kafka writes them in any order.
+        // Compare without regard to order, because Kafka writes these settings in arbitrary order.
         if settings.count != metadata.lastAssignmentConfigs?.count
             || !settings.allSatisfy({ metadata.lastAssignmentConfigs?.contains($0) ?? false })
         {
             next.lastAssignmentConfigs = settings
         }
-        guard raises || next != metadata else { return }
-        if !raises, next.metadataHash != metadata.metadataHash {
+        guard forceBump || next != metadata else { return }
+        if !forceBump, next.metadataHash != metadata.metadataHash {
             history.record(.topicsChanged, reason: "topics of the topology have changed", moment: context.moment)
         }
-        raiseEpoch(with: next, context: context, result: &result)
+        bumpEpoch(with: next, context: context, result: &result)
     }
 
-    /// Only a corrupt record can have the greatest epoch; then the group keeps its assignment until it is deleted.
-    mutating func raiseEpoch(with metadata: StreamsGroupMetadataValue, context: GroupContext, result: inout GroupResult)
+    /// The epoch saturates at its maximum, which only a corrupt record can cause. Such a group keeps its assignment
+    /// until it is deleted.
+    mutating func bumpEpoch(with metadata: StreamsGroupMetadataValue, context: GroupContext, result: inout GroupResult)
     {
         var next = metadata
         next.epoch = epoch == .max ? .max : max(epoch, targetEpoch == .max ? 0 : targetEpoch, 0) + 1
@@ -41,8 +42,8 @@ extension StreamsGroup {
         history.recordRebalanceStart("epoch \(epoch)", moment: context.moment)
     }
 
-    /// The settings on which the target assignment depends. A pause is one of them, so that a new coordinator knows
-    /// whether the loaded target has it.
+    /// The settings that affect the target assignment. Includes the pause flag, so that a new coordinator can tell
+    /// whether the loaded target reflects a pause.
     private func assignorSettings(_ context: GroupContext) -> [StreamsGroupMetadataValue.LastAssignmentConfig] {
         let settings = context.settings.streams
         var entries = [("num.standby.replicas", String(settings.standbyCount))]
@@ -58,22 +59,21 @@ extension StreamsGroup {
         }
     }
 
-    /// Records whether the group's configuration pauses it. The next heartbeat acts on that.
+    /// Updates the pause flag from the group's configuration. It takes effect on the next heartbeat.
     mutating func applyPause(_ context: GroupContext) {
         guard isPaused != context.isPaused else { return }
         isPaused = context.isPaused
-        history.record(isPaused, context: context)
+        history.recordPauseChange(isPaused, context: context)
     }
 
-    /// Computes a target assignment for the group epoch if there is none. Returns the status for members if it has to
-    /// wait.
+    /// Computes a new target assignment if the current one is outdated. Returns a status if the assignment is delayed.
     mutating func updateTarget(_ context: GroupContext, result: inout GroupResult) -> StreamsStatus? {
         guard initialDelayEnd == nil else {
             return StreamsStatus(
                 .assignmentDelayed, detail: "Assignment delayed due to the configured initial rebalance delay.")
         }
         guard targetEpoch < epoch else { return nil }
-        // A pause does not wait: no member may get a task of the former target.
+        // A pause skips the assignment interval, so that no member receives a task from the previous target.
         guard
             isPaused
                 || context.moment.mayAssign(
@@ -89,10 +89,10 @@ extension StreamsGroup {
                     id: member.id, process: member.metadata.processId, tasks: member.assigned,
                     offsets: taskOffsets[member.id]?.current ?? [:])
             },
-            subtopologies: (isPaused ? [] : topology?.subtopologies ?? []).map { part in
+            subtopologies: (isPaused ? [] : topology?.subtopologies ?? []).map { subtopology in
                 StickyAssignment.Subtopology(
-                    id: part.subtopologyId, taskCount: configured?.taskCounts[part.subtopologyId] ?? 0,
-                    hasState: !part.stateChangelogTopics.isEmpty)
+                    id: subtopology.subtopologyId, taskCount: configured?.taskCounts[subtopology.subtopologyId] ?? 0,
+                    hasState: !subtopology.stateChangelogTopics.isEmpty)
             }, standbyCount: context.settings.streams.standbyCount)
         for (member, target) in zip(members, assignment.targets) where targets[member.id] != target {
             emitTarget(member.id, target: target, result: &result)
@@ -103,9 +103,9 @@ extension StreamsGroup {
 
     mutating func emitTarget(_ memberId: String, target: Tasks, result: inout GroupResult) {
         let value = StreamsGroupTargetAssignmentMemberValue {
-            $0.activeTasks = target.listed(.active)
-            $0.standbyTasks = target.listed(.standby)
-            $0.warmupTasks = target.listed(.warmup)
+            $0.activeTasks = target.taskList(.active)
+            $0.standbyTasks = target.taskList(.standby)
+            $0.warmupTasks = target.taskList(.warmup)
         }
         emit(.memberTarget(memberId, value), result: &result)
     }

@@ -9,7 +9,7 @@ import ClusterImage
 import CoordinatorKit
 import KafkaProtocol
 
-/// The attempts to create internal topics.
+/// Retry state for internal topic creation.
 struct InternalTopicCreation: Sendable {
     /// The controller's partition limit per CreateTopics request.
     static let maxPartitions = 10_000
@@ -21,15 +21,15 @@ struct InternalTopicCreation: Sendable {
 }
 
 extension StreamsGroup {
-    /// Handles changed topics. Returns whether the next heartbeat must look at them.
+    /// Handles topic changes. Returns whether the next heartbeat must revalidate the topology.
     mutating func topicsChanged(_ changes: TopicChanges) -> Bool {
         guard !changes.names.isDisjoint(with: requiredTopics) else { return false }
-        hasNewTopics = true
+        hasTopicChanges = true
         return true
     }
 
-    /// Keeps the result of a check of the topics.
-    mutating func recordTopics(_ checked: ConfiguredTopology, context: GroupContext) {
+    /// Stores the result of validating the topology against the current topics.
+    mutating func setConfiguredTopology(_ checked: ConfiguredTopology, context: GroupContext) {
         if checked.problem != configured?.problem {
             creation = InternalTopicCreation()
             if let problem = checked.problem {
@@ -38,20 +38,20 @@ extension StreamsGroup {
         }
         notReadySince = checked.problem == nil ? nil : notReadySince ?? context.moment.now
         configured = checked
-        hasNewTopics = false
+        hasTopicChanges = false
     }
 
-    /// Returns the status that says why the group is not ready, and the topics that this client shall create now.
+    /// Returns the group's not-ready status, and the internal topics to create now on this client's behalf.
     mutating func topicProblem(
         for client: GroupClient, context: GroupContext
     ) -> (StreamsStatus?, [CreateTopicsRequest.CreatableTopic]) {
         guard var status = configured?.problem, let missing = configured?.missingTopics, !missing.isEmpty else {
             return (configured?.problem, [])
         }
-        func may(_ resource: Resource) -> Bool {
+        func canCreate(_ resource: Resource) -> Bool {
             client.subject?.isAuthorized(.create, resource: resource, by: context.image.acls) ?? true
         }
-        let denied = may(.cluster) ? [] : missing.map(\.name).filter { !may(Resource(.topic, name: $0)) }
+        let denied = canCreate(.cluster) ? [] : missing.map(\.name).filter { !canCreate(Resource(.topic, name: $0)) }
         var topics: [CreateTopicsRequest.CreatableTopic] = []
         if !denied.isEmpty {
             creation.failure = "; Unauthorized to CREATE on topics \(denied.summary)."
@@ -69,7 +69,7 @@ extension StreamsGroup {
         return (status, topics)
     }
 
-    /// Keeps why topics could not be created. `failures` is empty after a success.
+    /// Records why topic creation failed. `failures` is empty on success.
     mutating func endCreation(_ failures: [(topic: String, reason: String)]) {
         let texts = failures.prefix(3).map { "\($0.topic) (\($0.reason))" }.joined(separator: ", ")
         let more = failures.count > 3 ? " and \(failures.count - 3) more" : ""

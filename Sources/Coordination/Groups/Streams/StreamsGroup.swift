@@ -1,10 +1,9 @@
-// A streams group (KIP-1071): the members of a Kafka Streams application send its topology, and the coordinator gives
-// them tasks. Epochs and steps are those of a consumer group. This file has the state of a group and how records change
-// it. The other parts are in `+Heartbeat`, `+Checks`, `+Target`, `+Reconciliation`, `+Response`, `+Topics`, `+Leaving`,
-// `+Offsets` and `+Describe`.
+// The state and record replay of a streams group (KIP-1071). The members of a Kafka Streams application send their
+// topology, and the coordinator assigns them tasks. Epochs and reconciliation work as in `ConsumerGroup`. The
+// extensions handle requests.
 //
-// Only `replay` changes the durable state. A decision emits a record, which is replayed immediately, so that the rest
-// of the decision sees it. All errors are found before the first record.
+// Only `replay` changes durable state. Each emitted record is replayed immediately, so the rest of the decision sees
+// it. All validation happens before the first record.
 
 package import Basics
 import CoordinatorKit
@@ -29,7 +28,7 @@ package struct StreamsGroup: Sendable {
     /// Sharded to keep copies cheap, because `CommittedView` retains the previous group until each change commits.
     package private(set) var members: SharedDictionary<String, StreamsMember> = [:]
     package private(set) var targets: SharedDictionary<String, Tasks> = [:]
-    /// Whether the last record of the group's epoch is its tombstone.
+    /// Whether the latest group metadata record is a tombstone.
     private(set) var isDeleted = false
 
     // Derived from the above.
@@ -41,24 +40,23 @@ package struct StreamsGroup: Sendable {
     private(set) var subtopologiesByTopic: [String: [String]] = [:]
     private(set) var requiredTopics: Set<String> = []
 
-    // In memory only.
-    /// The topology with the topics of the cluster, as they were at the last check.
+    // The topology as last resolved against the cluster's topics. This and the following properties are not persisted.
     var configured: ConfiguredTopology?
-    /// Whether one of the topics has changed since then.
-    var hasNewTopics = false
-    /// Since when the group has members and is not ready.
+    /// Whether a required topic has changed since `configured` was computed.
+    var hasTopicChanges = false
+    /// When the group became not ready; nil if it is ready or empty.
     var notReadySince: Instant?
     var creation = InternalTopicCreation()
     var timers = MemberTimers()
-    /// The end of the wait for further members, after the first one has joined an empty group.
+    /// The end of the initial rebalance delay, which starts when a member joins an empty group.
     var initialDelayEnd: Instant?
     /// The member that requested an application shutdown. Cleared when the group becomes empty.
     var shutdownRequester: String?
-    /// Changes when the tasks behind an endpoint do.
+    /// Bumped when the tasks served by any endpoint change.
     var endpointEpoch: Int32 = 0
     var taskOffsets: SharedDictionary<String, TaskOffsets> = [:]
     var history = GroupHistory()
-    /// Whether the group's configuration pauses it, when last checked.
+    /// The group's pause setting as of the last check.
     var isPaused = false
 
     init(id: String) { self.id = id }
@@ -67,7 +65,7 @@ package struct StreamsGroup: Sendable {
     package var epoch: Int32 { metadata.epoch }
     package var isEmpty: Bool { members.isEmpty }
 
-    /// Whether the topics fitted the topology when the current epoch began.
+    /// Whether the topics satisfied the topology at the start of the current epoch.
     var isReady: Bool { topology?.epoch == metadata.validatedTopologyEpoch }
 
     /// The members sorted by ID, the order of their records.
@@ -97,8 +95,10 @@ package struct StreamsGroup: Sendable {
             topology = value
             requiredTopics = value?.requiredTopics ?? []
             subtopologiesByTopic = [:]
-            for part in value?.subtopologies ?? [] {
-                for topic in part.readTopics { subtopologiesByTopic[topic, default: []].append(part.subtopologyId) }
+            for subtopology in value?.subtopologies ?? [] {
+                for topic in subtopology.inputTopics {
+                    subtopologiesByTopic[topic, default: []].append(subtopology.subtopologyId)
+                }
             }
         case .target(let value):
             targetEpoch = value?.assignmentEpoch ?? 1
@@ -113,9 +113,9 @@ package struct StreamsGroup: Sendable {
                 Tasks(active: $0.activeTasks, standby: $0.standbyTasks, warmup: $0.warmupTasks)
             }
         case .memberCurrent(let memberId, let value):
-            // After compaction this record may come before that of the member.
+            // After compaction, this record may precede the member's metadata record.
             guard var member = members[memberId] ?? value.map({ _ in StreamsMember(id: memberId) }) else { return }
-            member.apply(value ?? StreamsMember(id: memberId).current)
+            member.apply(value ?? StreamsMember(id: memberId).currentAssignmentRecord)
             put(memberId, member: member)
         }
     }

@@ -1,10 +1,10 @@
-// The settings of streams groups: those of the node, and within its limits those of one group.
+// Streams group settings: broker defaults, and per-group overrides clamped to the broker's limits.
 
 import Basics
 import Configuration
 
 package struct StreamsGroupSettings: Hashable, Sendable {
-    /// The key of the assignment interval, which can change at run time.
+    /// The name of the assignment interval setting, which can be updated dynamically.
     package static let assignmentIntervalKey = BrokerKeys.groupStreamsAssignmentIntervalMs.name
 
     package var sessionTimeout: Duration = .seconds(45)
@@ -16,9 +16,9 @@ package struct StreamsGroupSettings: Hashable, Sendable {
     /// How often members report the offsets of their tasks.
     package var taskOffsetInterval: Duration = .seconds(60)
     package var acceptableRecoveryLag: Int64 = 10_000
-    /// The number of standby copies of each task with state.
+    /// The number of standby replicas per stateful task.
     package var standbyCount = 0
-    /// The client tags that members should have.
+    /// The client tags required for rack-aware standby assignment.
     package var rackTags: [String] = []
     package var maxSize = Int(Int32.max)
 
@@ -43,17 +43,17 @@ package struct StreamsGroupSettings: Hashable, Sendable {
 
     /// Returns these settings with a group's overrides, clamped to this node's limits.
     func with(_ overrides: [String: String]) -> StreamsGroupSettings {
-        func own<Value>(_ setting: Setting<Value>) -> Value? { setting.parse(overrides[setting.name]) }
+        func groupValue<Value>(_ setting: Setting<Value>) -> Value? { setting.parse(overrides[setting.name]) }
         var settings = self
         settings.readBoundedSettings { setting in
-            guard let value = own(setting.group) else { return nil }
+            guard let value = groupValue(setting.group) else { return nil }
             return limits[setting.group.name].map { min(max(value, $0.lowerBound), $0.upperBound) } ?? value
         }
-        if let delay = own(GroupKeys.streamsInitialRebalanceDelayMs) {
+        if let delay = groupValue(GroupKeys.streamsInitialRebalanceDelayMs) {
             settings.initialRebalanceDelay = .milliseconds(delay)
         }
-        if let lag = own(GroupKeys.streamsAcceptableRecoveryLag) { settings.acceptableRecoveryLag = Int64(lag) }
-        if let tags = own(GroupKeys.streamsRackAwareAssignmentTags) { settings.rackTags = tags }
+        if let lag = groupValue(GroupKeys.streamsAcceptableRecoveryLag) { settings.acceptableRecoveryLag = Int64(lag) }
+        if let tags = groupValue(GroupKeys.streamsRackAwareAssignmentTags) { settings.rackTags = tags }
         return settings
     }
 

@@ -29,12 +29,12 @@ package struct StreamsMember: Sendable, Equatable {
     package var state = State.stable
     package var assigned: Tasks = [:]
     package var revoking: Tasks = [:]
-    /// For each active task of both lists, the epoch in which it was assigned.
-    var assignedIn: [TaskId: Int32] = [:]
+    /// The assignment epoch of each active task in `assigned` and `revoking`.
+    var taskEpochs: [TaskId: Int32] = [:]
 
     init(id: String) { self.id = id }
 
-    /// Whether the member has its target assignment of `epoch`.
+    /// Whether the member has converged on the target assignment for `epoch`.
     func isReconciled(to epoch: Int32) -> Bool { state == .stable && self.epoch == epoch }
 
     /// Whether the member may still process the task.
@@ -43,13 +43,13 @@ package struct StreamsMember: Sendable, Equatable {
     /// The tasks that the member may have, in any role.
     var ownedTasks: Set<TaskId> { Set(assigned.keys).union(revoking.keys) }
 
-    /// Sets the epoch, and keeps the previous one.
-    mutating func enter(_ epoch: Int32) {
+    /// Sets the epoch and saves the old one in `previousEpoch`.
+    mutating func updateEpoch(_ epoch: Int32) {
         previousEpoch = self.epoch
         self.epoch = epoch
     }
 
-    /// Applies the fields of a heartbeat; a missing field has not changed.
+    /// Updates the metadata from a heartbeat. Omitted fields are unchanged.
     mutating func update(by request: StreamsGroupHeartbeatRequest, client: GroupClient) {
         metadata.instanceId = request.instanceId ?? metadata.instanceId
         metadata.rackId = request.rackId ?? metadata.rackId
@@ -59,7 +59,7 @@ package struct StreamsMember: Sendable, Equatable {
         metadata.topologyEpoch = request.topology?.epoch ?? metadata.topologyEpoch
         metadata.processId = request.processId ?? metadata.processId
         // A join request is complete, so a missing endpoint clears the old one.
-        if request.userEndpoint != nil || request.memberEpoch == ConsumerGroupMember.joining {
+        if request.userEndpoint != nil || request.memberEpoch == ConsumerGroupMember.joinEpoch {
             metadata.userEndpoint = request.userEndpoint.map { sent in
                 .init {
                     $0.host = sent.host
@@ -77,7 +77,7 @@ package struct StreamsMember: Sendable, Equatable {
         }
     }
 
-    // MARK: The record of the current assignment
+    // MARK: Current assignment record
 
     private typealias Listed = StreamsGroupCurrentMemberAssignmentValue.TaskIds
 
@@ -89,28 +89,28 @@ package struct StreamsMember: Sendable, Equatable {
         revoking = Tasks(
             active: value.activeTasksPendingRevocation, standby: value.standbyTasksPendingRevocation,
             warmup: value.warmupTasksPendingRevocation)
-        assignedIn = [:]
+        taskEpochs = [:]
         for entry in value.activeTasks + value.activeTasksPendingRevocation {
             // Kafka 4.1 records have no per-task epochs, so the member epoch is used.
             let epochs = entry.assignmentEpochs ?? []
             for (index, partition) in entry.partitions.enumerated() {
-                assignedIn[TaskId(entry.subtopologyId, partition: partition)] =
+                taskEpochs[TaskId(entry.subtopologyId, partition: partition)] =
                     index < epochs.count ? epochs[index] : max(epoch, 0)
             }
         }
     }
 
-    var current: StreamsGroupCurrentMemberAssignmentValue {
+    var currentAssignmentRecord: StreamsGroupCurrentMemberAssignmentValue {
         StreamsGroupCurrentMemberAssignmentValue {
             $0.memberEpoch = epoch
             $0.previousMemberEpoch = previousEpoch
             $0.state = state.rawValue
-            $0.activeTasks = withEpochs(assigned.listed(.active))
-            $0.standbyTasks = assigned.listed(.standby)
-            $0.warmupTasks = assigned.listed(.warmup)
-            $0.activeTasksPendingRevocation = withEpochs(revoking.listed(.active))
-            $0.standbyTasksPendingRevocation = revoking.listed(.standby)
-            $0.warmupTasksPendingRevocation = revoking.listed(.warmup)
+            $0.activeTasks = withEpochs(assigned.taskList(.active))
+            $0.standbyTasks = assigned.taskList(.standby)
+            $0.warmupTasks = assigned.taskList(.warmup)
+            $0.activeTasksPendingRevocation = withEpochs(revoking.taskList(.active))
+            $0.standbyTasksPendingRevocation = revoking.taskList(.standby)
+            $0.warmupTasksPendingRevocation = revoking.taskList(.warmup)
         }
     }
 
@@ -118,7 +118,7 @@ package struct StreamsMember: Sendable, Equatable {
         list.map { entry in
             var listed = entry
             listed.assignmentEpochs = entry.partitions.map {
-                assignedIn[TaskId(entry.subtopologyId, partition: $0)] ?? 0
+                taskEpochs[TaskId(entry.subtopologyId, partition: $0)] ?? 0
             }
             return listed
         }

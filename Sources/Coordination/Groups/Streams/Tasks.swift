@@ -17,18 +17,18 @@ package struct TaskId: Hashable, Comparable, Sendable {
     }
 }
 
-/// What a member does with a task.
+/// The role in which a member holds a task.
 package enum TaskRole: String, CaseIterable, Sendable {
-    /// It processes the records.
+    /// Processes records.
     case active
-    /// It keeps a copy of the state.
+    /// Maintains a replica of the task's state.
     case standby
-    /// It restores the state in order to get the task. No assignor makes these yet, but records and requests may have
-    /// them.
+    /// Restores state in preparation for taking over the task. No assignor produces warmup tasks yet, but records and
+    /// requests may contain them.
     case warmup
 }
 
-/// The tasks of a member, which has each in one role.
+/// A member's tasks, each in exactly one role.
 package typealias Tasks = [TaskId: TaskRole]
 
 /// Tasks of one subtopology in a message or a record.
@@ -54,8 +54,8 @@ extension Tasks {
         }
     }
 
-    /// The tasks of one role in the form of a message or a record, sorted.
-    package func listed<Listed: ListedTasks>(_ role: TaskRole) -> [Listed] {
+    /// Returns the sorted tasks with this role, grouped by subtopology for a message or record.
+    package func taskList<Listed: ListedTasks>(_ role: TaskRole) -> [Listed] {
         var list: [Listed] = []
         for task in filter({ $0.value == role }).keys.sorted() {
             if list.last?.subtopologyId != task.subtopology {

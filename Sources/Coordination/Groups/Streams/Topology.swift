@@ -43,7 +43,7 @@ extension Topology {
     /// The topics that must exist before the group has tasks.
     var requiredTopics: Set<String> { Set(subtopologies.flatMap(\.sourceTopics) + internalTopics.map(\.name)) }
 
-    /// Throws if the topology names topics that no application may use.
+    /// Throws if the topology uses invalid topic names or Kafka's internal topics.
     func checkNames() throws(GroupError) {
         let names = requiredTopics.union(subtopologies.flatMap(\.repartitionSinkTopics)).sorted()
         let prohibited = names.filter(TopicName.isInternal).joined(separator: ",")
@@ -58,10 +58,10 @@ extension Topology {
         }
     }
 
-    /// Throws if the parts of the topology do not fit together, or are too many.
+    /// Throws if the subtopologies are inconsistent or exceed the size limits.
     func validateSubtopologies() throws(GroupError) {
         let count = subtopologies.reduce(0) { count, subtopology in
-            count + subtopology.readTopics.count + subtopology.repartitionSinkTopics.count
+            count + subtopology.inputTopics.count + subtopology.repartitionSinkTopics.count
                 + subtopology.stateChangelogTopics.count
         }
         guard subtopologies.count <= Topology.maxSubtopologies, count <= Topology.maxTopics else {
@@ -81,7 +81,7 @@ extension Topology {
 
 extension Topology.Subtopology {
     /// The source topics and the repartition topics that its tasks read.
-    var readTopics: [String] { sourceTopics + repartitionSourceTopics.map(\.name) }
+    var inputTopics: [String] { sourceTopics + repartitionSourceTopics.map(\.name) }
 
     fileprivate func check() throws(GroupError) {
         guard sourceTopicRegex.isEmpty else {
@@ -96,7 +96,7 @@ extension Topology.Subtopology {
             throw .invalidTopology(
                 "Repartition topic \(topic.name) must have 0 partitions or more, not \(topic.partitions).")
         }
-        guard !readTopics.isEmpty else {
+        guard !inputTopics.isEmpty else {
             throw .invalidTopology("No source topics found for subtopology \(subtopologyId)")
         }
         for group in copartitionGroups {

@@ -19,7 +19,7 @@ struct Accounts: Sendable {
     /// The credentials that a client presents.
     enum ClientCredentials {
         case password(user: ShortString, [UInt8])
-        /// The certificate of the connection.
+        /// The connection's TLS client certificate.
         case certificate
     }
 
@@ -85,14 +85,15 @@ struct Accounts: Sendable {
             guard let stored = image.scramCredential(mechanism.rawValue, user: name) else { continue }
             return .needsVerification(user) { Accounts.matches(password, stored: stored, mechanism: mechanism) }
         }
-        let listed = plainUsers.compactMap { $0[name] }
-        if listed.isEmpty, !hasFixedPassword(user), let hash = definition(of: user)?["password_hash"]?.string {
+        let plainPasswords = plainUsers.compactMap { $0[name] }
+        if plainPasswords.isEmpty, !hasFixedPassword(user), let hash = definition(of: user)?["password_hash"]?.string {
             return SaltedPassword(base64: hash)?.matches(password) ?? false
                 ? .accepted(user) : .refused(Accounts.wrongPassword)
         }
         let defaultPasswords =
-            name == defaultUser && listed.isEmpty ? [configuration[BrokerKeys.amqpDefaultPassword]] : []
-        guard (listed + defaultPasswords).contains(where: { constantTimeEquals(Array($0.utf8), password) }) else {
+            name == defaultUser && plainPasswords.isEmpty ? [configuration[BrokerKeys.amqpDefaultPassword]] : []
+        guard (plainPasswords + defaultPasswords).contains(where: { constantTimeEquals(Array($0.utf8), password) })
+        else {
             return .refused(Accounts.wrongPassword)
         }
         guard
@@ -111,13 +112,13 @@ struct Accounts: Sendable {
         let salt = stored.salt.array
         let iterations = Int(stored.iterations)
         guard let text = String(validating: password, as: UTF8.self),
-            let salted = try? mechanism.salted(text, salt: salt, iterations: iterations),
-            let given = try? ScramCredential(mechanism, saltedPassword: salted, salt: salt, iterations: iterations)
+            let salted = try? mechanism.saltedPassword(text, salt: salt, iterations: iterations),
+            let computed = try? ScramCredential(mechanism, saltedPassword: salted, salt: salt, iterations: iterations)
         else { return false }
-        return constantTimeEquals(given.storedKey, stored.storedKey.array)
+        return constantTimeEquals(computed.storedKey, stored.storedKey.array)
     }
 
-    /// The passwords of each listener with PLAIN.
+    /// The user-to-password map of each SASL/PLAIN listener.
     private var plainUsers: [[String: String]] {
         configuration.saslListeners.compactMap { configuration.jaasEntry($0, mechanism: "PLAIN")?.users }
     }
@@ -126,8 +127,8 @@ struct Accounts: Sendable {
         replicas.image.amqpDefinition(DefinitionKey(.user, host: "", name: user).text).flatMap { FieldTable(text: $0) }
     }
 
-    /// The users that log in without a definition.
-    var otherUsers: Set<ShortString> {
+    /// The users that need no AMQP definition: SCRAM users, PLAIN users and the default user.
+    var externalUsers: Set<ShortString> {
         let names = replicas.image.scramCredentials.map(\.name) + plainUsers.flatMap(\.keys) + [defaultUser]
         return Set(names.filter { !$0.isEmpty }.map { ShortString(truncating: $0) })
     }

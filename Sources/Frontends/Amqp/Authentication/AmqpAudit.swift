@@ -5,21 +5,21 @@ import Authorization
 import Basics
 import MetadataService
 
-/// Where a request came from, as the audit log names it.
+/// The origin of a request, as recorded in the audit log.
 struct AuditSource: Sendable {
     var host: String
     var listener: String
     var clientId = ""
 }
 
-/// The audit log for one user and connection. Any thread may call.
+/// Writes audit entries for one user and connection. Thread-safe.
 struct AmqpAudit: Sendable {
     enum Resource {
         case login
         case virtualHost(ShortString)
         case queue(ShortString, in: ShortString)
         case exchange(ShortString, in: ShortString)
-        /// A path of the management API, without its query.
+        /// A management API path, without the query string.
         case path(String)
     }
 

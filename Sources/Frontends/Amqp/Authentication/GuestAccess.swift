@@ -3,7 +3,7 @@
 package enum GuestAccess: Sendable {
     /// No client has to authenticate on this node, so `guest` works as it does on a new RabbitMQ node.
     case unsecuredNode
-    /// The node is secured, and its configuration asks for `guest`.
+    /// The node is secured, but its configuration explicitly enables `guest`.
     case configured
     /// The node is secured, and keeps `guest` only because an older release admitted it. The operator must decide.
     case legacy

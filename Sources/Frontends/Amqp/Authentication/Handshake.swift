@@ -7,15 +7,15 @@ import Bytes
 
 struct Handshake {
     /// The maximum frame size before tuning, and the lowest value that can be negotiated.
-    static let minFrame = 8192
-    private static let offer = (channels: UInt16(2047), frame: UInt32(131_072), heartbeat: UInt16(60))
+    static let minFrameSize = 8192
+    private static let proposedLimits = (channels: UInt16(2047), frame: UInt32(131_072), heartbeat: UInt16(60))
     private static let capabilities: [ShortString] = [
         "publisher_confirms", "exchange_exchange_bindings", "basic.nack", "consumer_cancel_notify",
         "connection.blocked",
         "consumer_priorities", "authentication_failure_close", "per_consumer_qos", "direct_reply_to",
     ]
 
-    private enum Awaited {
+    private enum ExpectedInput {
         case login, authenticationResult, limits, virtualHost, nothing
     }
 
@@ -27,7 +27,7 @@ struct Handshake {
         case nothing
     }
 
-    private var awaited = Awaited.login
+    private var expected = ExpectedInput.login
     private let accounts: Accounts
     private let auditLog: AuditLog
     private var source: AuditSource
@@ -36,7 +36,7 @@ struct Handshake {
     private(set) var mechanism: ShortString = ""
     /// A summary of the client properties.
     private(set) var properties: FieldTable = [:]
-    private(set) var parameters = ConnectionParameters(maxFrame: Handshake.minFrame)
+    private(set) var parameters = ConnectionParameters(maxFrameSize: Handshake.minFrameSize)
     private(set) var heartbeat = Duration.zero
     private(set) var software: ClientSoftware?
     /// Whether the client can handle connection.close at this stage. Otherwise the socket is just closed.
@@ -50,7 +50,7 @@ struct Handshake {
         self.source = source
     }
 
-    var isComplete: Bool { awaited == .nothing }
+    var isComplete: Bool { expected == .nothing }
 
     /// The response to the protocol header.
     static func start(cluster: String, hasCertificate: Bool) -> ByteSlice {
@@ -67,28 +67,28 @@ struct Handshake {
     }
 
     mutating func handle(_ command: Command) throws(AmqpError) -> Step {
-        switch (awaited, command.method.kind, command.channel) {
+        switch (expected, command.method.kind, command.channel) {
         case (.login, .startOk(let properties, let mechanism, let response), 0):
             read(properties)
-            awaited = .authenticationResult
+            expected = .authenticationResult
             self.mechanism = mechanism
             let credentials = Handshake.credentials(mechanism, response: response)
             if case .password(let user, _) = credentials { claimedUser = user }
             return .authenticate(credentials)
         case (.limits, .tuneOk(let channels, let frame, let seconds), 0):
-            guard (1...Handshake.offer.channels).contains(channels),
-                (Handshake.minFrame...Int(Handshake.offer.frame)).contains(Int(frame))
+            guard (1...Handshake.proposedLimits.channels).contains(channels),
+                (Handshake.minFrameSize...Int(Handshake.proposedLimits.frame)).contains(Int(frame))
             else {
                 throw AmqpError(
                     .notAllowed,
                     explanation:
-                        "the client asks for channel_max \(channels) and frame_max \(frame); expected 1 to \(Handshake.offer.channels), and"
-                        + " \(Handshake.minFrame) to \(Handshake.offer.frame)")
+                        "the client asks for channel_max \(channels) and frame_max \(frame); expected 1 to \(Handshake.proposedLimits.channels), and"
+                        + " \(Handshake.minFrameSize) to \(Handshake.proposedLimits.frame)")
             }
             parameters.maxChannels = Int(channels)
-            parameters.maxFrame = Int(frame)
+            parameters.maxFrameSize = Int(frame)
             heartbeat = .seconds(Int(seconds))
-            awaited = .virtualHost
+            expected = .virtualHost
             acceptsClose = true
             return .nothing
         case (.virtualHost, .open(let name), 0):
@@ -101,7 +101,7 @@ struct Handshake {
                 refusalReason = "\(error.explanation); see martlet amqp vhost add, and martlet amqp rights set"
                 throw error.at(command.method.id)
             }
-            awaited = .nothing
+            expected = .nothing
             return .send(Frame.method(command.method.responseId, on: 0) { $0.write(name: "") })
         default:
             throw AmqpError(.commandInvalid, explanation: "unexpected method before the connection is open").at(
@@ -130,14 +130,14 @@ struct Handshake {
     mutating func completeAuthentication(_ user: ShortString) -> ByteSlice {
         parameters.user = user
         parameters.isTrusted = accounts.isTrusted(user)
-        awaited = .limits
+        expected = .limits
         acceptsClose = false
         parameters.audit = AmqpAudit(log: auditLog, user: user, source: source)
         parameters.isImpersonator = accounts.tags(of: user).contains("impersonator")
         return Frame.method(.connectionTune, on: 0) {
-            $0.writeInteger(Handshake.offer.channels)
-            $0.writeInteger(Handshake.offer.frame)
-            $0.writeInteger(Handshake.offer.heartbeat)
+            $0.writeInteger(Handshake.proposedLimits.channels)
+            $0.writeInteger(Handshake.proposedLimits.frame)
+            $0.writeInteger(Handshake.proposedLimits.heartbeat)
         }
     }
 

@@ -21,11 +21,11 @@ package struct AdaptiveLinger {
     /// With fewer publishes per window, batches cost little CPU and lingering would collect too few messages.
     private static let minCount = 200
     /// One in this many windows has no lingering, so that all baselines are measured again.
-    private static let cycle: Int64 = 30
+    private static let baselineInterval: Int64 = 30
     private static let maxBackoff = 64
 
     private var window = Window()
-    private var last = Instant(nanoseconds: 0)
+    private var lastPublishTime = Instant(nanoseconds: 0)
     /// Publishes in the baseline window, or nil while not lingering.
     private var baselineCount: Int?
     /// Windows until the next trial, and the backoff after the next failed trial.
@@ -33,17 +33,17 @@ package struct AdaptiveLinger {
 
     package init() {}
 
-    /// Counts a publish and returns whether it may linger. `lastWait` is when any channel's message last started
+    /// Counts a publish and returns whether it may linger. `lastLingerTime` is when any channel's message last started
     /// lingering.
-    package mutating func shouldLinger(at now: Instant, isPipelined: Bool, lastWait: Instant) -> Bool {
-        let isAfterPause = now - exchange(&last, with: now) >= AdaptiveLinger.minPause
+    package mutating func shouldLinger(at now: Instant, isPipelined: Bool, lastLingerTime: Instant) -> Bool {
+        let isAfterPause = now - exchange(&lastPublishTime, with: now) >= AdaptiveLinger.minPause
         if isAfterPause { window.hasPause = true }
         let number = now.nanoseconds / AdaptiveLinger.windowNanoseconds
         if number != window.number {
             evaluateWindow(
-                isBaseline: window.number % AdaptiveLinger.cycle == 0
-                    || lastWait.nanoseconds / AdaptiveLinger.windowNanoseconds < window.number)
-            if number % AdaptiveLinger.cycle == 0 { baselineCount = nil }
+                isBaseline: window.number % AdaptiveLinger.baselineInterval == 0
+                    || lastLingerTime.nanoseconds / AdaptiveLinger.windowNanoseconds < window.number)
+            if number % AdaptiveLinger.baselineInterval == 0 { baselineCount = nil }
             window = Window(number: number, hasPause: isAfterPause)
         }
         window.count += 1
@@ -54,9 +54,9 @@ package struct AdaptiveLinger {
     private mutating func evaluateWindow(isBaseline: Bool) {
         guard let expected = baselineCount else {
             backoff.left = max(0, backoff.left - 1)
-            let isStream =
+            let isSteady =
                 !window.hasPause && window.count >= AdaptiveLinger.minCount && 2 * window.pipelinedCount >= window.count
-            if isStream, isBaseline, backoff.left == 0 { baselineCount = window.count }
+            if isSteady, isBaseline, backoff.left == 0 { baselineCount = window.count }
             return
         }
         guard window.hasPause || window.count * 10 < expected * 9 else {

@@ -27,7 +27,7 @@ extension AmqpChannel {
 
     func consume(_ subscription: Subscription, method: ClientMethod) throws(AmqpError) {
         let tag = subscription.tag.isEmpty ? engine.makeName("amq.ctag-") : subscription.tag
-        guard consumers[tag] == nil, replies?.tag != tag else {
+        guard consumers[tag] == nil, replyConsumer?.tag != tag else {
             throw AmqpError(.notAllowed, explanation: "attempt to reuse consumer tag '\(tag)'")
         }
         guard subscription.queue != AmqpChannel.replyQueue else {
@@ -60,18 +60,22 @@ extension AmqpChannel {
         guard !subscription.needsAcknowledgements else {
             throw AmqpError(.preconditionFailed, explanation: "reply consumer cannot acknowledge")
         }
-        guard replies == nil else { throw AmqpError(.preconditionFailed, explanation: "reply consumer already set") }
+        guard replyConsumer == nil else {
+            throw AmqpError(.preconditionFailed, explanation: "reply consumer already set")
+        }
         let address = engine.makeName("\(AmqpChannel.replyPrefix)\(engine.nodeId).")
-        replies = (tag, address)
+        replyConsumer = (tag, address)
         virtualHost.replyChannels[address] = self
         respond(to: method) { $0.write(name: tag) }
     }
 
-    func endReplies() { if let address = replies.take()?.address { virtualHost.replyChannels[address] = nil } }
+    func cancelReplyConsumer() {
+        if let address = replyConsumer.take()?.address { virtualHost.replyChannels[address] = nil }
+    }
 
     /// Handles basic.cancel. Unacked deliveries stay with the channel. An unknown tag is not an error.
     func cancel(_ tag: ShortString, method: ClientMethod) {
-        if replies?.tag == tag { endReplies() }
+        if replyConsumer?.tag == tag { cancelReplyConsumer() }
         guard let consumer = consumers[tag] else { return respond(to: method) { $0.write(name: tag) } }
         remove(consumer)
         let finish = suspend(method) { [self] (_: QueueHandle.Reply) in respond(to: method) { $0.write(name: tag) } }
@@ -99,10 +103,10 @@ extension AmqpChannel {
         consumers[consumer.tag] = nil
         engine.definitionMemory.used -= Consumer.memoryBytes
         consumer.handle.remove(consumer: consumer.options.id)
-        touch(consumer.handle)
+        markUnflushed(consumer.handle)
         for (entry, _) in parked.filter({ $0.consumer === consumer }) {
             client.countParked(-entry.message.memoryBytes)
-            consumer.handle.dispose(entry.id, consumer: consumer.options.id, disposition: .unsent)
+            consumer.handle.settle(entry.id, consumer: consumer.options.id, disposition: .unsent)
         }
         parked.removeAll { $0.consumer === consumer }
     }
@@ -116,7 +120,7 @@ extension AmqpChannel {
         if consumer.isStreamConsumer {
             consumer.options.start = .offset(entry.id + 1)
             guard consumer.matchesFilter(entry.message) else {
-                return consumer.handle.dispose(entry.id, consumer: consumer.options.id, disposition: .acknowledged)
+                return consumer.handle.settle(entry.id, consumer: consumer.options.id, disposition: .acknowledged)
             }
         }
         guard consumer.needsAcknowledgements, !hasCapacity else { return deliver(entry, to: consumer) }
@@ -147,11 +151,12 @@ extension AmqpChannel {
     private func recordDelivery(_ entry: QueuedMessage, of handle: QueueHandle, consumer: Int64, needsAck: Bool) {
         lastTag += 1
         delivered.add(1, at: engine.loop.now)
-        engine.count(consumer == 0 ? (needsAck ? .got : .gotAsDone) : (needsAck ? .delivered : .deliveredAsDone))
+        engine.count(
+            consumer == 0 ? (needsAck ? .getManualAck : .getAutoAck) : (needsAck ? .delivered : .deliveredAutoAck))
         if entry.isRedelivered { engine.count(.redelivered) }
         guard needsAck else {
-            touch(handle)
-            return handle.dispose(entry.id, consumer: consumer, disposition: .acknowledged)
+            markUnflushed(handle)
+            return handle.settle(entry.id, consumer: consumer, disposition: .acknowledged)
         }
         unacked[lastTag] = Delivery(
             tag: lastTag, id: entry.id, handle: handle, consumer: consumer, time: engine.loop.now)
@@ -165,12 +170,12 @@ extension AmqpChannel {
         }
     }
 
-    /// A reply is delivered at most once: a client that does not read loses it.
+    /// Delivers a direct reply at most once. The reply is dropped if the client is not reading its socket.
     func deliverReply(_ message: Message) {
-        guard let replies, client.acceptsReplies else { return }
+        guard let replyConsumer, client.acceptsReplies else { return }
         lastTag += 1
         send(.basicDeliver, message: message) {
-            $0.write(name: replies.tag)
+            $0.write(name: replyConsumer.tag)
             writeDeliveryFields(of: message, isRedelivered: false, to: &$0)
         }
     }
@@ -190,14 +195,14 @@ extension AmqpChannel {
         sendRequest(.get, of: queue, method: method) { [self] response throws(AmqpError) in
             guard let response else { throw AmqpError(.notFound, explanation: "no \(queue.title)") }
             guard let entry = response.entry else {
-                engine.count(.gotNothing)
+                engine.count(.getEmpty)
                 if isOpen {
                     client.send(Frame.method(.basicGetEmpty, on: number) { $0.write(name: "") })
                 }
                 return
             }
             let handle = engine.handle(of: queue)
-            guard isOpen else { return handle.dispose(entry.id, consumer: 0, disposition: .unsent) }
+            guard isOpen else { return handle.settle(entry.id, consumer: 0, disposition: .unsent) }
             handle.trackUnacked(entry.ref, consumer: 0)
             recordDelivery(entry, of: handle, consumer: 0, needsAck: needsAcknowledgement)
             let encoded: ByteSlice? = properties(of: entry, in: queue)
@@ -237,17 +242,17 @@ extension AmqpChannel {
     /// Closes the channel if a message stays unacked too long, because it keeps all later messages on disk.
     func checkConsumerTimeout() {
         let defaultTimeout = engine.node.configuration[BrokerKeys.amqpConsumerTimeoutMs]
-        let ends = (unacked.values + uncommittedAcknowledgements.flatMap(\.deliveries)).lazy.map { delivery in
+        let deadlines = (unacked.values + uncommittedAcknowledgements.flatMap(\.deliveries)).lazy.map { delivery in
             let limit = min(
                 delivery.handle.queue.settings.consumerTimeout ?? (defaultTimeout == 0 ? .max : defaultTimeout),
                 Message.maxTtlMilliseconds)
             return (time: delivery.time + .milliseconds(limit), limit: limit)
         }
-        guard let (end, limit) = ends.min(by: { $0.time < $1.time }) else { return }
-        guard end <= engine.loop.now else {
+        guard let (deadline, limit) = deadlines.min(by: { $0.time < $1.time }) else { return }
+        guard deadline <= engine.loop.now else {
             // Check periodically: a policy may shorten the timeout, and a later delivery may use the default.
             let delay = min(
-                end - engine.loop.now, .milliseconds(defaultTimeout == 0 ? 60_000 : min(defaultTimeout, 60_000)))
+                deadline - engine.loop.now, .milliseconds(defaultTimeout == 0 ? 60_000 : min(defaultTimeout, 60_000)))
             consumerTimeoutTimer.set(engine.loop.now + delay)
             return
         }
@@ -281,7 +286,7 @@ extension AmqpChannel {
         settle(takeUnacked(upTo: lastTag), outcome: .requeued)
     }
 
-    /// Removes the deliveries up to `tag`, and returns them in their order.
+    /// Removes the unacked deliveries up to and including `tag`, and returns them in tag order.
     func takeUnacked(upTo tag: UInt64) -> [Delivery] {
         guard tag >= firstUnackedTag else { return [] }
         let tags =
@@ -299,8 +304,8 @@ extension AmqpChannel {
         if outcome == .acknowledged { engine.count(.acknowledged, count: deliveries.count) }
         for delivery in deliveries {
             if delivery.consumer != 0 { consumerUnackedCount -= 1 }
-            delivery.handle.dispose(delivery.id, consumer: delivery.consumer, disposition: disposition)
-            touch(delivery.handle)
+            delivery.handle.settle(delivery.id, consumer: delivery.consumer, disposition: disposition)
+            markUnflushed(delivery.handle)
         }
         deliverParked()
     }

@@ -31,7 +31,7 @@ extension AmqpChannel {
 
     func declare(_ requested: ExchangeDeclaration, method: ClientMethod) throws(AmqpError) {
         var declaration = requested
-        declaration.name = requested.name.withoutLineEnds
+        declaration.name = requested.name.withoutLineBreaks
         declaration.host = virtualHost.name
         guard !declaration.isPassive, !declaration.name.isEmpty else {
             _ = try virtualHost.exchange(declaration.name)
@@ -39,9 +39,10 @@ extension AmqpChannel {
         }
         try client.require(.configure, subject: .exchange(declaration.name), for: .exchangeDeclare)
         let created = try Exchange(declaration)
-        if created.isDelayed, let gap = engine.node.blockedFeatures[.delaysAndIds], gap.isConfirmed {
+        if created.isDelayed, let blocker = engine.node.blockedFeatures[.delaysAndIds], blocker.isConfirmed {
             throw AmqpError(
-                .preconditionFailed, explanation: "no delayed exchange can be declared until \(gap.enablingCondition)")
+                .preconditionFailed,
+                explanation: "no delayed exchange can be declared until \(blocker.enablingCondition)")
         }
         var change = DefinitionChange()
         if let existing = virtualHost.exchanges[created.name], engine.table.garbage[created.key] == nil {
@@ -81,9 +82,9 @@ extension AmqpChannel {
     // MARK: Queues
 
     private func queueName(_ requested: ShortString) throws(AmqpError) -> ShortString {
-        guard requested.isEmpty else { return requested.withoutLineEnds }
-        guard let lastQueue else { throw AmqpError(.notFound, explanation: "no previously declared queue") }
-        return lastQueue
+        guard requested.isEmpty else { return requested.withoutLineBreaks }
+        guard let lastDeclaredQueue else { throw AmqpError(.notFound, explanation: "no previously declared queue") }
+        return lastDeclaredQueue
     }
 
     /// Looks up a queue and checks the read permission.
@@ -103,13 +104,13 @@ extension AmqpChannel {
 
     func declare(_ requested: QueueDeclaration, method: ClientMethod) throws(AmqpError) {
         var declaration = requested
-        declaration.name = requested.name.withoutLineEnds
+        declaration.name = requested.name.withoutLineBreaks
         declaration.host = virtualHost.name
         guard declaration.name != AmqpChannel.replyQueue else {
             return respond(to: method, declared: declaration.name, response: QueueResponse(consumerCount: 1))
         }
         guard !declaration.name.hasPrefix(AmqpChannel.replyPrefix) else {
-            return findRequester(at: declaration.name, method: method)
+            return declareReplyAddress(at: declaration.name, method: method)
         }
         guard !declaration.isPassive else {
             return try respondWithCounts(
@@ -124,7 +125,7 @@ extension AmqpChannel {
         if isNamed, virtualHost.queues[declaration.name] == nil {
             try virtualHost.requireUnreserved(declaration.name, kind: "queue")
         }
-        // An exclusive queue ends with its connection in any case.
+        // An exclusive queue is deleted when its connection closes, so it is never durable.
         declaration.isDurable = declaration.isDurable && !declaration.isExclusive
         try create(declaration, settings: settings, requested: requested, method: method, didCreate: false)
     }
@@ -133,7 +134,7 @@ extension AmqpChannel {
         sendRequest(.count, of: queue, method: method) { [self] response throws(AmqpError) in
             guard isOpen else { return }
             guard let response else { return try declare(requested, method: method) }
-            lastQueue = queue.name
+            lastDeclaredQueue = queue.name
             respond(to: method, declared: queue.name, response: response)
         }
     }
@@ -158,7 +159,7 @@ extension AmqpChannel {
             guard existing.settings.idleExpiry == nil else {
                 return respondWithCounts(existing, requested: requested, method: method)
             }
-            lastQueue = existing.name
+            lastDeclaredQueue = existing.name
             return respond(to: method, declared: existing.name, response: QueueResponse())
         }
         if let exchange = settings.deadLetterExchange {
@@ -185,7 +186,7 @@ extension AmqpChannel {
             if settings.kind != .stream {
                 try requireShareGroups()
                 // Create the share state topic now, so that the first message need not wait for it.
-                engine.groups.states.createTopicIfMissing()
+                engine.groups.stateClient.createTopicIfMissing()
             }
             return DefinitionChange(creating: declaration, settings: settings)
         }
@@ -196,7 +197,7 @@ extension AmqpChannel {
         table["home"] = .long(Int(engine.nodeId.rawValue))
         table["epoch"] = .long(Int(engine.node.brokerEpoch))
         if declaration.isExclusive { table["owner"] = .long(Int(truncatingIfNeeded: client.id)) }
-        // A queue of this name may have ended with its broker.
+        // Remove any stale definition of this name left by a broker that is gone.
         engine.writer.remove(key, in: &change)
         change.setIfMissing(key, value: table.text)
         return change
@@ -204,9 +205,9 @@ extension AmqpChannel {
 
     /// Durable queues store their acknowledgements as share group state.
     private func requireShareGroups() throws(AmqpError) {
-        if let gap = engine.node.blockedFeatures[.shareGroups], gap.isConfirmed {
+        if let blocker = engine.node.blockedFeatures[.shareGroups], blocker.isConfirmed {
             throw AmqpError(
-                .preconditionFailed, explanation: "no durable queue can be declared until \(gap.enablingCondition)")
+                .preconditionFailed, explanation: "no durable queue can be declared until \(blocker.enablingCondition)")
         }
         guard engine.groups.isEnabled else {
             throw AmqpError(
@@ -249,7 +250,7 @@ extension AmqpChannel {
             }
         }
         guard !ifUnused, !ifEmpty else { return sendRequest(.count, of: queue, method: method, completion: delete) }
-        // A queue without a leader can be deleted, too.
+        // Use a short timeout, so that a queue without a leader can still be deleted.
         let finish = suspend(method) { (reply: QueueHandle.Reply) throws(AmqpError) in
             if case .responded(let response) = reply { try delete(response) } else { try delete(nil) }
         }
@@ -260,11 +261,11 @@ extension AmqpChannel {
 
     /// Normalizes a binding and checks permissions. If queue name and routing key are both empty, both default to the
     /// last declared queue.
-    func checked(_ requested: BindingDeclaration, isUnbind: Bool) throws(AmqpError) -> Binding {
+    func validatedBinding(_ requested: BindingDeclaration, isUnbind: Bool) throws(AmqpError) -> Binding {
         var binding = requested
-        binding.source = requested.source.withoutLineEnds
+        binding.source = requested.source.withoutLineBreaks
         switch requested.destination {
-        case .exchange(let name): binding.destination = .exchange(name.withoutLineEnds)
+        case .exchange(let name): binding.destination = .exchange(name.withoutLineBreaks)
         case .queue(let name):
             binding.destination = .queue(try queueName(name))
             if name.isEmpty, requested.key.isEmpty { binding.key = try queueName(name) }
@@ -289,11 +290,13 @@ extension AmqpChannel {
         case .queue(let name): _ = try virtualHost.queue(name, for: client)
         case .exchange(let name): _ = try virtualHost.exchange(name)
         }
-        guard !source.has(binding), let ends = virtualHost.endpointIds(of: binding) else { return respond(to: method) }
-        try source.check(binding)
+        guard !source.has(binding), let endpointIds = virtualHost.endpointIds(of: binding) else {
+            return respond(to: method)
+        }
+        try source.validate(binding)
         try engine.requireMemory(binding.memoryBytes)
         var change = DefinitionChange()
-        change.set(DefinitionKey(binding, in: virtualHost.name).text, value: ends)
+        change.set(DefinitionKey(binding, in: virtualHost.name).text, value: endpointIds)
         if source.declaration.isAutoDelete, var table = engine.table.value(source.key).flatMap({ FieldTable(text: $0) })
         {
             // Change the stored value, so that a concurrent auto-delete by another broker no longer matches it.

@@ -21,13 +21,13 @@ struct RoutedMessage {
 struct ConfirmTracker {
     /// One entry per tag, starting at `first`: nil while pending, true once confirmed.
     private var states: Deque<Bool?> = []
-    private var first: UInt64 = 1
+    private var firstTag: UInt64 = 1
     /// Completed publishes whose confirms have not been sent.
     private var due: [(tag: UInt64, isStored: Bool)] = []
 
     mutating func add() -> UInt64 {
         states.append(nil)
-        return first + UInt64(states.count) - 1
+        return firstTag + UInt64(states.count) - 1
     }
 
     /// Records an outcome. Returns whether it is the first since `takeDue`.
@@ -39,20 +39,20 @@ struct ConfirmTracker {
     /// Returns the confirms to send, in order. Acks are combined when no earlier publish is pending.
     mutating func takeDue() -> [(tag: UInt64, isStored: Bool, isMultiple: Bool)] {
         var frames: [(tag: UInt64, isStored: Bool, isMultiple: Bool)] = []
-        var joinsLast = false
+        var canMergeWithLast = false
         for (tag, isStored) in exchange(&due, with: []).sorted(by: { $0.tag < $1.tag }) {
-            let isFirst = tag == first
-            states[Int(tag - first)] = true
+            let isFirst = tag == firstTag
+            states[Int(tag - firstTag)] = true
             while states.first == .some(true) {
                 states.removeFirst()
-                first += 1
+                firstTag += 1
             }
-            if isFirst, isStored, joinsLast {
+            if isFirst, isStored, canMergeWithLast {
                 frames[frames.count - 1] = (tag, true, true)
             } else {
                 frames.append((tag, isStored, false))
             }
-            joinsLast = isFirst && isStored
+            canMergeWithLast = isFirst && isStored
         }
         return frames
     }
@@ -83,7 +83,7 @@ extension AmqpChannel {
         let byteCount = command.byteCount
         client.beginPublish(byteCount, to: routed.route.queues.first?.id)
         let mayLinger = adaptiveLinger.shouldLinger(
-            at: engine.loop.now, isPipelined: pendingPublishCount > 0, lastWait: engine.linger.lastWait)
+            at: engine.loop.now, isPipelined: pendingPublishCount > 0, lastLingerTime: engine.linger.lastLingerTime)
         enqueue(routed, mayLinger: mayLinger && !routed.isRpc) { [self] outcome in
             client.finishPublish(byteCount)
             if tag != nil { engine.count(.confirmed) }
@@ -93,7 +93,7 @@ extension AmqpChannel {
     }
 
     func sendConfirms() {
-        for (tag, isStored, isMultiple) in confirms.takeDue() where client.has(self) {
+        for (tag, isStored, isMultiple) in confirms.takeDue() where client.canSendOn(self) {
             client.send(
                 Frame.method(isStored ? .basicAck : .basicNack, on: number) {
                     $0.writeInteger(tag)
@@ -118,13 +118,13 @@ extension AmqpChannel {
             throw AmqpError(
                 .preconditionFailed,
                 explanation: "message size \(size) is larger than configured max size \(CommandAssembler.maxBodyBytes)")
-        case .message(let given, let body):
-            var properties = try checked(given)
+        case .message(let original, let body):
+            var properties = try validatedProperties(original)
             var keys = [publication.key]
             var bccKeys: [ShortString] = []
             var source = Message.Source.amqp
-            if let headers = given.headers {
-                (keys, bccKeys) = try (keys + self.keys(in: "CC", of: given), self.keys(in: "BCC", of: given))
+            if let headers = original.headers {
+                (keys, bccKeys) = try (keys + self.keys(in: "CC", of: original), self.keys(in: "BCC", of: original))
                 if headers["BCC"] != nil { properties.headers?["BCC"] = nil }
                 if headers["x-death"] != nil { source = .republished }
             }
@@ -133,31 +133,31 @@ extension AmqpChannel {
                 message: Message(exchange: name, keys: keys, properties: properties, body: body, from: source),
                 isMandatory: publication.isMandatory,
                 route: virtualHost.route(
-                    from: name, keys: keys + bccKeys, properties: given, steps: &engine.routingSteps),
-                isRpc: given[.replyTo] != nil || given[.correlationId] != nil)
+                    from: name, keys: keys + bccKeys, properties: original, steps: &engine.routingSteps),
+                isRpc: original[.replyTo] != nil || original[.correlationId] != nil)
         }
     }
 
-    /// Returns the properties as consumers get them.
-    private func checked(_ given: Properties) throws(AmqpError) -> Properties {
-        if let user = given[.userId], user != client.parameters.user, !client.parameters.isImpersonator {
+    /// Validates the properties and replaces the direct reply-to pseudo-queue with this channel's reply address.
+    private func validatedProperties(_ original: Properties) throws(AmqpError) -> Properties {
+        if let user = original[.userId], user != client.parameters.user, !client.parameters.isImpersonator {
             throw AmqpError(
                 .preconditionFailed,
                 explanation: "user_id property set to '\(user)' but authenticated user was '\(client.parameters.user)'")
         }
-        if let text = given[.expiration] {
+        if let text = original[.expiration] {
             let time = Int(text.description)
             if !(0...Message.maxTtlMilliseconds).contains(time ?? -1) {
                 let term = time.map { "{\($0 < 0 ? "value_negative" : "value_too_large"),\($0)}" } ?? "no_integer"
                 throw AmqpError(.preconditionFailed, explanation: "invalid expiration '\(text)': \(term)")
             }
         }
-        guard given[.replyTo] == AmqpChannel.replyQueue else { return given }
-        guard let replies else {
+        guard original[.replyTo] == AmqpChannel.replyQueue else { return original }
+        guard let replyConsumer else {
             throw AmqpError(.preconditionFailed, explanation: "fast reply consumer does not exist")
         }
-        var properties = given
-        properties[.replyTo] = replies.address
+        var properties = original
+        properties[.replyTo] = replyConsumer.address
         return properties
     }
 
@@ -173,15 +173,15 @@ extension AmqpChannel {
         return keys.compactMap(\.name)
     }
 
-    /// The broker whose channel may wait for direct replies at `address`.
+    /// The broker that owns the direct reply-to `address`, or nil if it is unknown or unreachable.
     private func replyBroker(_ address: ShortString) -> NodeId? {
         guard virtualHost.replyChannels[address] == nil else { return engine.nodeId }
         let node = address.description.split(separator: ".").dropFirst(3).first.flatMap { Int32($0) }.map { NodeId($0) }
         return node.flatMap { $0 != engine.nodeId && engine.peerTransport.canSend($0) ? $0 : nil }
     }
 
-    /// Responds to the declare of a direct reply address if a channel waits there.
-    func findRequester(at address: ShortString, method: ClientMethod) {
+    /// Handles queue.declare for a direct reply-to address. Succeeds only if the requester is still consuming replies.
+    func declareReplyAddress(at address: ShortString, method: ClientMethod) {
         let finish = suspend(method) { [self] (reports: [FieldTable]) throws(AmqpError) in
             guard reports.contains(where: { $0["requester"]?.isTrue ?? false }) else {
                 throw AmqpError(.notFound, explanation: "no \(ResourceTitle.queue(address, in: virtualHost.name))")
@@ -224,16 +224,16 @@ extension AmqpChannel {
 
     // MARK: Modes
 
-    func select(_ wanted: Mode, method: ClientMethod) throws(AmqpError) {
-        guard mode == .plain || mode == wanted else {
-            let change = wanted == .confirming ? "tx to confirm" : "confirm to tx"
+    func select(_ newMode: Mode, method: ClientMethod) throws(AmqpError) {
+        guard mode == .plain || mode == newMode else {
+            let change = newMode == .confirming ? "tx to confirm" : "confirm to tx"
             throw AmqpError(.preconditionFailed, explanation: "cannot switch from \(change) mode")
         }
-        mode = wanted
+        mode = newMode
         respond(to: method)
     }
 
-    /// Responds when all of the transaction is stored. It is not atomic over queues.
+    /// Handles tx.commit and responds once the whole transaction is stored. The commit is not atomic across queues.
     func commit(_ method: ClientMethod) throws(AmqpError) {
         guard mode == .transactional else {
             throw AmqpError(.preconditionFailed, explanation: "channel is not transactional")

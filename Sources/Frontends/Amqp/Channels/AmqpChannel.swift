@@ -36,9 +36,9 @@ final class AmqpChannel {
     var uncommittedMessages: [RoutedMessage] = []
     var uncommittedAcknowledgements: [(deliveries: [Delivery], outcome: Acknowledgement.Outcome)] = []
     var consumers: [ShortString: Consumer] = [:]
-    /// The consumer of direct replies, and the address at which others reach it.
-    var replies: (tag: ShortString, address: ShortString)?
-    /// Deliveries that are not acknowledged, by their tags: `firstUnackedTag <= tag <= lastTag`.
+    /// The consumer tag and reply address of the channel's direct reply-to consumer.
+    var replyConsumer: (tag: ShortString, address: ShortString)?
+    /// Unacked deliveries by delivery tag, where `firstUnackedTag <= tag <= lastTag`.
     var unacked: [UInt64: Delivery] = [:]
     var firstUnackedTag: UInt64 = 1
     var lastTag: UInt64 = 0
@@ -54,18 +54,18 @@ final class AmqpChannel {
         checkConsumerTimeout()
         engine.wake()
     }
-    /// The queue that an empty name stands for.
-    var lastQueue: ShortString?
+    /// The last declared queue, used when a method has an empty queue name.
+    var lastDeclaredQueue: ShortString?
     /// Definition changes committed by the current method.
     var commitCount = 0
     /// Commands queued behind a suspended method.
     var backlog: [Command] = []
-    private var waitCount = 0
+    private var suspendCount = 0
     /// Consumers whose queues were deleted while a method was suspended. Their basic.cancel follows its response.
     var pendingCancelTags: [ShortString] = []
     /// Queues that were sent acknowledgements or cancels since the last flush.
-    private var touched: [Uuid: QueueHandle] = [:]
-    private var maxTouched = 1024
+    private var unflushedHandles: [Uuid: QueueHandle] = [:]
+    private var unflushedPruneThreshold = 1024
     /// False once either side has closed the channel. If the broker did, methods are dropped until close-ok.
     private(set) var isOpen = true
 
@@ -76,7 +76,7 @@ final class AmqpChannel {
         virtualHost = client.virtualHost
     }
 
-    var isSuspended: Bool { waitCount > 0 }
+    var isSuspended: Bool { suspendCount > 0 }
 
     /// Returns whether the command's memory can be released now. Otherwise the channel releases it later.
     func handle(_ command: Command) throws(AmqpError) -> Bool {
@@ -96,13 +96,13 @@ final class AmqpChannel {
             respond(to: method) { $0.write(bits: true) }
         case .declareExchange(let declaration): try declare(declaration, method: method)
         case .deleteExchange(let name, let ifUnused):
-            try deleteExchange(name.withoutLineEnds, ifUnused: ifUnused, method: method)
+            try deleteExchange(name.withoutLineBreaks, ifUnused: ifUnused, method: method)
         case .declareQueue(let declaration): try declare(declaration, method: method)
         case .purge(let name): try purge(name, method: method)
         case .deleteQueue(let name, let ifUnused, let ifEmpty):
             try deleteQueue(name, ifUnused: ifUnused, ifEmpty: ifEmpty, method: method)
-        case .bind(let binding): try bind(checked(binding, isUnbind: false), method: method)
-        case .unbind(let binding): try unbind(checked(binding, isUnbind: true), method: method)
+        case .bind(let binding): try bind(validatedBinding(binding, isUnbind: false), method: method)
+        case .unbind(let binding): try unbind(validatedBinding(binding, isUnbind: true), method: method)
         case .selectConfirms: try select(.confirming, method: method)
         case .selectTransactions: try select(.transactional, method: method)
         case .commit: try commit(method)
@@ -134,7 +134,8 @@ final class AmqpChannel {
         client.send(Frame.method(id, on: number, fields: fields))
         client.send(
             Frame.content(
-                properties ?? message.properties, body: message.body, on: number, maxFrame: client.parameters.maxFrame))
+                properties ?? message.properties, body: message.body, on: number,
+                maxFrameSize: client.parameters.maxFrameSize))
     }
 
     // MARK: Suspended methods
@@ -144,9 +145,9 @@ final class AmqpChannel {
     func suspend<Value>(_ method: ClientMethod, completion: @escaping (Value) throws(AmqpError) -> Void) -> (Value) ->
         Void
     {
-        waitCount += 1
+        suspendCount += 1
         return { [self] value in
-            waitCount -= 1
+            suspendCount -= 1
             do throws(AmqpError) {
                 try completion(value)
             } catch {
@@ -176,19 +177,24 @@ final class AmqpChannel {
         engine.handle(of: queue).sendRequest(request, completion: finish)
     }
 
-    func touch(_ handle: QueueHandle) {
-        guard touched.updateValue(handle, forKey: handle.queue.id) == nil, touched.count > maxTouched else { return }
-        touched = touched.filter { !$0.value.isDeleted }
-        maxTouched = max(1024, 2 * touched.count)
+    /// Records that the next `flush` must wait for this queue.
+    func markUnflushed(_ handle: QueueHandle) {
+        guard unflushedHandles.updateValue(handle, forKey: handle.queue.id) == nil,
+            unflushedHandles.count > unflushedPruneThreshold
+        else { return }
+        unflushedHandles = unflushedHandles.filter { !$0.value.isDeleted }
+        unflushedPruneThreshold = max(1024, 2 * unflushedHandles.count)
     }
 
     /// Waits until all publishes have completed and all acknowledgements are stored, so that other clients see them.
     /// Reports false on timeout. May call back synchronously.
-    func flush(within time: Duration, completion: @escaping (Bool) -> Void) {
-        let handles = exchange(&touched, with: [:]).sorted { $0.key < $1.key }.map(\.value).filter { !$0.isDeleted }
+    func flush(within timeout: Duration, completion: @escaping (Bool) -> Void) {
+        let handles = exchange(&unflushedHandles, with: [:]).sorted { $0.key < $1.key }.map(\.value).filter {
+            !$0.isDeleted
+        }
         var remaining = handles.count + (pendingPublishCount > 0 ? 1 : 0)
         guard remaining > 0 else { return completion(true) }
-        let timer = engine.after(time) {
+        let timer = engine.after(timeout) {
             remaining = -1
             completion(false)
         }
@@ -200,9 +206,9 @@ final class AmqpChannel {
         }
         if pendingPublishCount > 0 {
             onPublished.append(finish)
-            engine.linger.finish()
+            engine.linger.flush()
         }
-        for handle in handles { handle.sendRequest(.flush, within: time + .seconds(1)) { _ in finish() } }
+        for handle in handles { handle.sendRequest(.flush, within: timeout + .seconds(1)) { _ in finish() } }
     }
 
     // MARK: Closing
@@ -225,7 +231,7 @@ final class AmqpChannel {
     func release() {
         guard isOpen else { return }
         isOpen = false
-        endReplies()
+        cancelReplyConsumer()
         discardUncommitted()
         for consumer in consumers.values.sorted(by: { $0.options.id < $1.options.id }) { remove(consumer) }
         settle(takeUnacked(upTo: lastTag), outcome: .requeued)

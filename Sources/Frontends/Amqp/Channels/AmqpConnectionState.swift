@@ -16,7 +16,7 @@ struct ConnectionParameters: Sendable {
     var virtualHost: ShortString = "/"
     /// The user has full access wherever no explicit permissions are set.
     var isTrusted = false
-    var maxFrame = 0
+    var maxFrameSize = 0
     var maxChannels = 0
     /// The client accepts basic.cancel from the broker.
     var supportsCancelNotify = false
@@ -43,13 +43,13 @@ struct ClientOrigin: Sendable {
     let mechanism: ShortString
     let heartbeatSeconds: Int
     let properties: FieldTable
-    let time: Timestamp
+    let connectedAt: Timestamp
 }
 
 /// Output from the engine to a session.
 struct ClientOutput: Sendable {
     enum End: Sendable {
-        /// The client has closed the connection, and `chunks` end with the response.
+        /// The client closed the connection. The last of `chunks` is connection.close-ok.
         case closed
         case failed(AmqpError)
     }
@@ -68,8 +68,8 @@ struct ClientOutput: Sendable {
 final class AmqpConnectionState {
     /// Unsent bytes at which leaders get no more credit.
     private static let creditPauseBytes = 256 << 10
-    /// Unsent bytes at which commands wait. Deliveries alone hardly reach it, so that a client which writes before it
-    /// reads goes on.
+    /// Command processing pauses at this many unsent bytes. Deliveries alone rarely reach the limit, so a client that
+    /// writes before it reads does not deadlock.
     private static let maxUnsentBytes = 2 * CommandAssembler.maxBodyBytes + (8 << 20)
     /// Leaders get credit in steps of this size.
     private static let creditStep = 64 << 10
@@ -96,7 +96,7 @@ final class AmqpConnectionState {
     private var backlog: ArraySlice<Command> = []
     private var output: ClientOutput?
     /// Channels with confirms to send.
-    private var confirming: [AmqpChannel] = []
+    private var channelsWithConfirms: [AmqpChannel] = []
     /// Bytes for the client that the session has not reported as sent.
     private var unsentBytes = 0
     /// Bytes of deliveries parked by the channels.
@@ -108,10 +108,10 @@ final class AmqpConnectionState {
     /// Delivered bytes not yet credited back to each leader.
     private var pendingCredit: [NodeId: Int] = [:]
     /// A cache of granted permissions, valid for one revision.
-    private var allowed: (revision: Int, permissions: Set<Permission>) = (0, [])
+    private var permissionCache: (revision: Int, permissions: Set<Permission>) = (0, [])
     private(set) var isBlocked = false
     private var isPostponed = false
-    /// The client has closed the connection, and waits for the response.
+    /// The client has sent connection.close and is waiting for close-ok.
     private var isClosing = false
     private var hasEnded = false
 
@@ -131,7 +131,7 @@ final class AmqpConnectionState {
     func owns(_ queue: QueueDefinition) -> Bool { queue.home?.node == engine.nodeId && queue.home?.owner == id }
 
     /// Whether frames may still be sent on the channel.
-    func has(_ channel: AmqpChannel) -> Bool {
+    func canSendOn(_ channel: AmqpChannel) -> Bool {
         channels[channel.number] === channel && (channel.isOpen || channel.isSuspended || isClosing)
     }
 
@@ -142,13 +142,13 @@ final class AmqpConnectionState {
         let granted = virtualHost.permissions[parameters.user]
         let isAudited = parameters.audit?.log.isConfigured ?? false
         if granted == nil, parameters.isTrusted, !isAudited { return }
-        if allowed.revision != virtualHost.permissionsRevision
-            || allowed.permissions.count > AmqpConnectionState.maxCachedPermissions
+        if permissionCache.revision != virtualHost.permissionsRevision
+            || permissionCache.permissions.count > AmqpConnectionState.maxCachedPermissions
         {
-            allowed = (virtualHost.permissionsRevision, [])
+            permissionCache = (virtualHost.permissionsRevision, [])
         }
         let permission = Permission(kind: kind, subject: subject, method: method)
-        guard !allowed.permissions.contains(permission) else { return }
+        guard !permissionCache.permissions.contains(permission) else { return }
         let isAllowed = granted?.allows(kind, name: subject.permissionName) ?? parameters.isTrusted
         audit(
             permission, isAllowed: isAllowed,
@@ -161,7 +161,7 @@ final class AmqpConnectionState {
                     "\(kind) access to \(title(subject.permissionName, virtualHost.name)) refused for user '\(parameters.user)'"
             )
         }
-        if method.isPerMessage || !isAudited { allowed.permissions.insert(permission) }
+        if method.isPerMessage || !isAudited { permissionCache.permissions.insert(permission) }
     }
 
     /// Throws unless the user may publish or bind with these keys.
@@ -200,7 +200,7 @@ final class AmqpConnectionState {
 
     // MARK: Fencing
 
-    /// Closes the connection with 320, after which client libraries reconnect.
+    /// Closes the connection with CONNECTION_FORCED (320), which makes client libraries reconnect.
     func forceClose(_ reason: String) { end(.failed(AmqpError(.connectionForced, explanation: reason))) }
 
     private var consumers: [Consumer] { channels.values.flatMap(\.consumers.values) }
@@ -218,7 +218,7 @@ final class AmqpConnectionState {
         }
     }
 
-    /// Whether the connection has a queue or a lock that ends when its broker is fenced.
+    /// Whether the connection has a queue or exclusive consumer that is lost when its broker is fenced.
     var hasExclusiveState: Bool {
         exclusiveQueues.contains { engine.table.queues[$0] != nil }
             || consumers.contains { consumer in
@@ -238,7 +238,7 @@ final class AmqpConnectionState {
     func countSent(_ count: Int) {
         unsentBytes -= count
         processCommands()
-        giveCredit(from: AmqpConnectionState.creditStep)
+        returnCredit(from: AmqpConnectionState.creditStep)
     }
 
     /// Closes the connection, requeues its unacked messages and deletes its exclusive queues.
@@ -249,7 +249,7 @@ final class AmqpConnectionState {
         engine.messageMemory.used += publishingBytes
         for channel in sortedChannels { remove(channel) }
         discardQueues {}
-        giveCredit(from: 1)
+        returnCredit(from: 1)
         engine.remove(self)
         if let reason { updateOutput { $0.end = reason } }
     }
@@ -267,7 +267,7 @@ final class AmqpConnectionState {
         } completion: { [self] _ in
             discardQueues { [self] in
                 guard !hasEnded else { return }
-                for channel in exchange(&confirming, with: []) { channel.sendConfirms() }
+                for channel in exchange(&channelsWithConfirms, with: []) { channel.sendConfirms() }
                 end(.closed)
                 send(Frame.method(method.responseId, on: 0))
             }
@@ -397,7 +397,8 @@ final class AmqpConnectionState {
         updateOutput { _ in }
     }
 
-    private func giveCredit(from minimum: Int) {
+    /// Returns credit to each leader that is owed at least `minimum` bytes, unless output is backed up.
+    private func returnCredit(from minimum: Int) {
         guard
             unsentBytes < AmqpConnectionState.creditPauseBytes && parkedBytes < CommandAssembler.maxBodyBytes
                 || hasEnded
@@ -433,12 +434,12 @@ final class AmqpConnectionState {
 
     func send(_ frame: ByteSlice) { send([.bytes(frame)]) }
 
-    /// Does nothing unless the connection is internal.
+    /// Passes a typed reply to an `InternalChannel`. Does nothing on a network connection.
     func reply(_ reply: @autoclosure () -> InternalChannel.Reply) {
         if isInternal { updateOutput { $0.replies.append(reply()) } }
     }
 
-    /// Does nothing if the connection is internal.
+    /// Queues frames for the socket. Does nothing on an internal connection.
     func send(_ chunks: [Outgoing]) {
         guard !isInternal else { return }
         for chunk in chunks { unsentBytes += chunk.count }
@@ -453,35 +454,35 @@ final class AmqpConnectionState {
     }
 
     func scheduleConfirms(_ channel: AmqpChannel) {
-        confirming.append(channel)
+        channelsWithConfirms.append(channel)
         updateOutput { _ in }
     }
 
     func flush() {
-        for channel in exchange(&confirming, with: []) { channel.sendConfirms() }
-        giveCredit(from: AmqpConnectionState.creditStep)
-        guard var due = output.take() else { return }
-        due.isBlocked = isBlocked
-        due.chunks = AmqpConnectionState.joined(due.chunks)
-        due.targetsMultipleQueues = targets.last != targets.before
-        onOutput(due)
+        for channel in exchange(&channelsWithConfirms, with: []) { channel.sendConfirms() }
+        returnCredit(from: AmqpConnectionState.creditStep)
+        guard var pending = output.take() else { return }
+        pending.isBlocked = isBlocked
+        pending.chunks = AmqpConnectionState.coalesced(pending.chunks)
+        pending.targetsMultipleQueues = targets.last != targets.before
+        onOutput(pending)
     }
 
-    private static func joined(_ chunks: [Outgoing]) -> [Outgoing] {
-        var joined: [Outgoing] = []
+    private static func coalesced(_ chunks: [Outgoing]) -> [Outgoing] {
+        var coalesced: [Outgoing] = []
         var rest = chunks[...]
         while let first = rest.first {
             let short = rest.prefix { $0.count < minChunkBytes }
             rest = rest.dropFirst(max(short.count, 1))
             guard short.count > 1 else {
-                joined.append(first)
+                coalesced.append(first)
                 continue
             }
             var writer = ByteWriter(capacity: short.reduce(0) { $0 + $1.count })
             for case .bytes(let bytes) in short { writer.write(bytes) }
-            joined.append(.bytes(writer.finishSlice()))
+            coalesced.append(.bytes(writer.finishSlice()))
         }
-        return joined
+        return coalesced
     }
 }
 

@@ -19,7 +19,7 @@ final class Consumer {
     var options: ConsumerOptions
     /// The per-consumer prefetch limit. Zero means unlimited.
     var ownPrefetch: Int
-    /// The values of `x-stream-filter-value` that it gets; empty for all messages.
+    /// The `x-stream-filter-value` values that the consumer receives. Empty means all messages.
     private var filter: [FieldValue] = []
     private var matchesUnfiltered = false
 
@@ -33,11 +33,11 @@ final class Consumer {
         self.arguments = FieldTable(Array(arguments.summary.fields.prefix(4)))
         needsAcknowledgements = subscription.needsAcknowledgements
         ownPrefetch = channel.prefetch.each
-        let given = QueueArguments(arguments, of: queue.declaration)
-        try given.refuse(kind == .stream ? ["x-priority"] : Consumer.streamArguments, for: kind)
+        let validator = QueueArguments(arguments, of: queue.declaration)
+        try validator.rejectUnsupported(kind == .stream ? ["x-priority"] : Consumer.streamArguments, for: kind)
         options = ConsumerOptions(
             id: channel.engine.nextSerial(), client: channel.client.id, prefetch: 0,
-            priority: try given.number("x-priority", in: .min ... .max) ?? 0,
+            priority: try validator.number("x-priority", in: .min ... .max) ?? 0,
             isExclusive: subscription.isExclusive && kind == .classic)
         applyPrefetch()
         guard kind != .stream || ownPrefetch > 0 else {
@@ -53,7 +53,7 @@ final class Consumer {
                 .notImplemented, explanation: "automatic acknowledgement not supported by stream \(queue.title)")
         }
         guard let start = Consumer.start(arguments["x-stream-offset"], now: channel.engine.node.wallClock) else {
-            throw given.invalid(
+            throw validator.invalid(
                 "x-stream-offset", reason: "expected first, last, next, an offset, a timestamp, or a time such as 1h")
         }
         options.start = start
@@ -75,7 +75,9 @@ final class Consumer {
         case .opaque(let bytes, UInt8(ascii: "T")):
             .time(Timestamp(milliseconds: Int64(min(bytes.reduce(UInt64(0)) { $0 << 8 | UInt64($1) }, 1 << 40)) * 1000))
         default:
-            value?.name.flatMap(QueueSettings.age).map { .time(Timestamp(milliseconds: now.milliseconds - Int64($0))) }
+            value?.name.flatMap(QueueSettings.parseMaxAge).map {
+                .time(Timestamp(milliseconds: now.milliseconds - Int64($0)))
+            }
         }
     }
 
@@ -99,7 +101,7 @@ struct Delivery {
     /// The message's ID in its queue.
     let id: Int64
     let handle: QueueHandle
-    /// The id of its consumer; 0 after a basic.get.
+    /// The consumer ID, or 0 for basic.get.
     let consumer: Int64
     let time: Instant
 }

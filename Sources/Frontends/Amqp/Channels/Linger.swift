@@ -2,7 +2,7 @@
 // a sync and event-loop iterations, several times the cost of a message, and a publisher that alternates between many
 // queues would otherwise need one per message. Lingering messages are flushed together, in rounds.
 //
-// Rule: a channel lingers only while it keeps 90% of its publish rate (see `Pace`).
+// Rule: a channel lingers only while it keeps 90% of its publish rate (see `AdaptiveLinger`).
 //
 // Owner: the queue loop.
 
@@ -21,34 +21,34 @@ final class Linger {
     private var start = Instant.distantFuture
     private var timer: TimerToken?
     /// When a message last started lingering.
-    private(set) var lastWait = Instant(nanoseconds: 0)
+    private(set) var lastLingerTime = Instant(nanoseconds: 0)
 
     init(_ engine: AmqpEngine) {
         self.engine = engine
         maxTime = .milliseconds(engine.node.configuration[BrokerKeys.amqpLingerMs])
     }
 
-    /// A round is longer for each of its queues, since each needs a batch of its own.
+    /// The round gets longer with each additional queue, because each queue needs its own batch.
     private var deadline: Instant { start + min(maxTime, .microseconds(2750 + 250 * handles.count)) }
     private var isFull: Bool { count >= 16 + 4 * handles.count || memoryBytes >= QueueAppender.maxBatchBytes }
 
     /// Adds a message to the current round.
     func add(_ message: Message, of handle: QueueHandle) {
-        lastWait = engine.loop.now
-        if handles.isEmpty { start = lastWait }
+        lastLingerTime = engine.loop.now
+        if handles.isEmpty { start = lastLingerTime }
         if !exchange(&handle.isLingering, with: true) { handles.append(handle) }
         count += 1
         memoryBytes += message.memoryBytes
-        if isFull { finish() } else if timer == nil { scheduleFlush() }
+        if isFull { flush() } else if timer == nil { scheduleFlush() }
     }
 
     private func scheduleFlush() {
-        guard engine.loop.now < deadline else { return finish() }
+        guard engine.loop.now < deadline else { return flush() }
         timer = engine.after(deadline - engine.loop.now) { [self] in scheduleFlush() }
     }
 
     /// Ends the round and flushes its queues.
-    func finish() {
+    func flush() {
         if let timer = timer.take() { engine.loop.cancel(timer) }
         count = 0
         memoryBytes = 0

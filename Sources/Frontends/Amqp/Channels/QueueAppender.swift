@@ -71,11 +71,11 @@ final class QueueAppender {
     private var producerId: Int64?
     private var sequence: Int32 = 0
     /// Waiting for a producer ID or a retry backoff.
-    private var isPausing = false
+    private var isPaused = false
     private(set) var lastProgress = Instant.distantFuture
     private(set) var addedCount = 0
     private(set) var finishedCount = 0
-    /// The first this many added messages must not linger.
+    /// The value of `addedCount` at the last `flushWithoutLinger`. Messages up to that count must not linger.
     private var urgentCount = 0
     /// The leader cannot store the batch now.
     private(set) var isStalled = false
@@ -103,7 +103,7 @@ final class QueueAppender {
 
     func flush() {
         guard inFlight != nil || finishedCount < urgentCount else { return }
-        guard let leader = handle.leader, !isPausing, inFlight?.receiver == nil else { return }
+        guard let leader = handle.leader, !isPaused, inFlight?.receiver == nil else { return }
         guard handle.queue.home != nil || producerId != nil else { return fetchProducerId() }
         guard engine.inFlightLimiter.hasCapacity(for: leader, else: handle) else { return }
         var next = inFlight ?? InFlightBatch(number: engine.nextSerial(), items: takeBatch())
@@ -138,21 +138,21 @@ final class QueueAppender {
     }
 
     private func fetchProducerId() {
-        isPausing = true
+        isPaused = true
         engine.producerIds.next { [self, handle] id in
             producerId = id
             sequence = 0
             guard id != nil else { return pause(.milliseconds(100)) }
-            isPausing = false
+            isPaused = false
             handle.markDue()
         }
     }
 
     private func pause(_ time: Duration) {
-        isPausing = true
+        isPaused = true
         isStalled = true
         engine.after(time) { [self, handle] in
-            isPausing = false
+            isPaused = false
             handle.markDue()
         }
     }
@@ -210,8 +210,8 @@ final class QueueAppender {
         failBatch(takeAll(), reason: "it has no leader, or fewer replicas in sync than min.insync.replicas")
     }
 
-    /// The queue was deleted.
-    func end() {
+    /// Completes all pending publishes successfully, because the queue was deleted.
+    func handleQueueDeleted() {
         engine.diskAlarms.remove(handle.queue.id)
         completeBatch(takeAll(), outcome: .stored)
     }

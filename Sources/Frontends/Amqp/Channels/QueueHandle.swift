@@ -12,7 +12,6 @@ final class QueueHandle {
     /// The result of a request to the leader.
     enum Reply {
         case responded(QueueResponse)
-        /// The queue was deleted.
         case queueDeleted
         case timedOut
     }
@@ -33,7 +32,7 @@ final class QueueHandle {
     let queue: QueueDefinition
     let engine: AmqpEngine
     private lazy var appender = QueueAppender(self)
-    /// The latest leader that is known.
+    /// The latest known leader.
     private var location: QueueLocation?
     /// Nil while the handle is not attached.
     private var term: Int64?
@@ -49,7 +48,7 @@ final class QueueHandle {
     private var dispositionBatch: (ids: [Int64], consumer: Int64, disposition: Disposition)?
     private var pendingRequests: [PendingRequest] = []
     private var isDue = false
-    private var isWatching = false
+    private var isTimeoutCheckScheduled = false
     private var isBackingOff = false
     private var backoff = Duration.zero
     private(set) var isDeleted = false
@@ -73,14 +72,14 @@ final class QueueHandle {
     /// Nil while the handle is not attached.
     var leader: NodeId? { term == nil ? nil : location?.node }
 
-    /// Nil unless publishes wait for the leader.
+    /// Nil unless publishes are waiting for the leader.
     var stall: QueueStall? {
         appender.hasMessages
             ? QueueStall(queue.declaration.topic, operation: .publish, for: engine.loop.now - appender.lastProgress)
             : nil
     }
 
-    // MARK: For channels
+    // MARK: Channel operations
 
     func publish(_ message: Message, mayLinger: Bool, completion: @escaping (PublishOutcome) -> Void) {
         // Publishing to a queue that was just deleted succeeds.
@@ -101,7 +100,7 @@ final class QueueHandle {
 
     /// Sends a request to the leader. Never calls back synchronously.
     func sendRequest(
-        _ request: QueueRequest, within time: Duration = QueueHandle.timeout, completion: @escaping (Reply) -> Void
+        _ request: QueueRequest, within timeout: Duration = QueueHandle.timeout, completion: @escaping (Reply) -> Void
     ) {
         guard !isDeleted else {
             _ = engine.after(.zero) { completion(.queueDeleted) }
@@ -114,12 +113,12 @@ final class QueueHandle {
             }
         pendingRequests.append(
             PendingRequest(
-                number: engine.nextSerial(), request: request, position: position, deadline: engine.loop.now + time,
+                number: engine.nextSerial(), request: request, position: position, deadline: engine.loop.now + timeout,
                 completion: completion))
         flushWithoutLinger()
     }
 
-    /// The leader has accepted the consumer.
+    /// Registers a consumer that the leader has accepted.
     func add(_ consumer: Consumer) { consumers[consumer.options.id] = consumer }
 
     /// Cancels a consumer. Deliveries still in transit are returned when they arrive.
@@ -133,7 +132,8 @@ final class QueueHandle {
         deliveryEpoch = location?.epoch
     }
 
-    func dispose(_ id: Int64, consumer: Int64, disposition: Disposition) {
+    /// Settles a delivery. Acks and rejects of a durable queue are kept for replay until the leader has stored them.
+    func settle(_ id: Int64, consumer: Int64, disposition: Disposition) {
         guard !isDeleted else { return }
         unacked[UnackedKey(id: id, consumer: consumer)] = nil
         if disposition.mustBeStored, queue.home == nil, queue.declared.kind != .stream {
@@ -165,7 +165,7 @@ final class QueueHandle {
 
     private func sendDispositions() {
         if let (ids, consumer, disposition) = dispositionBatch.take() {
-            send(.dispose(ids, consumer: consumer, disposition))
+            send(.settle(ids, consumer: consumer, disposition))
         }
     }
 
@@ -184,19 +184,19 @@ final class QueueHandle {
             pendingRequests[index].isSent = true
             send(.request(number: pendingRequests[index].number, pendingRequests[index].request))
         }
-        watchDeadlines()
+        scheduleTimeoutCheck()
     }
 
     /// Begins a new term, unless a later leader is known.
-    func attach(to new: QueueLocation, isNeeded: Bool = false) {
-        guard new.epoch >= location?.epoch ?? .none else { return }
+    func attach(to newLocation: QueueLocation, force: Bool = false) {
+        guard newLocation.epoch >= location?.epoch ?? .none else { return }
         isAwaitingCapacity = false
-        location = new
+        location = newLocation
         term = nil
         dispositionBatch = nil
         appender.cancelAttempt()
-        guard needsAttachment || isNeeded else { return }
-        guard engine.peerTransport.canSend(new.node) else { return detach() }
+        guard needsAttachment || force else { return }
+        guard engine.peerTransport.canSend(newLocation.node) else { return detach() }
         term = engine.nextSerial()
         storedCount = 0
         send(
@@ -205,15 +205,15 @@ final class QueueHandle {
                     consumers: consumers.values.map(\.options).sorted { $0.id < $1.id },
                     claims: unacked.map { ($0.value, $0.key.consumer) }.sorted { ($0.0.id, $0.1) < ($1.0.id, $1.1) },
                     unstored: Array(unstored),
-                    deliveryEpoch: engine.peerTransport.supportsQueueRecovery(new.node) ? deliveryEpoch : nil)))
+                    deliveryEpoch: engine.peerTransport.supportsQueueRecovery(newLocation.node) ? deliveryEpoch : nil)))
         for index in pendingRequests.indices { pendingRequests[index].isSent = false }
         markDue()
     }
 
     /// Reattaches if the metadata names a newer leader.
     func updateLeader() {
-        guard let new = engine.location(of: queue), new.epoch > location?.epoch ?? .none else { return }
-        attach(to: new)
+        guard let newLocation = engine.location(of: queue), newLocation.epoch > location?.epoch ?? .none else { return }
+        attach(to: newLocation)
     }
 
     /// Detaches if the leader is on `node`, which has dropped its state for this broker.
@@ -231,18 +231,18 @@ final class QueueHandle {
         }
     }
 
-    private func watchDeadlines() {
-        guard !isWatching, !pendingRequests.isEmpty || appender.hasMessages else { return }
-        isWatching = true
+    private func scheduleTimeoutCheck() {
+        guard !isTimeoutCheckScheduled, !pendingRequests.isEmpty || appender.hasMessages else { return }
+        isTimeoutCheckScheduled = true
         engine.after(.seconds(1)) { [self] in
             let now = engine.loop.now
             let expired = pendingRequests.filter { $0.deadline <= now }
             pendingRequests.removeAll { $0.deadline <= now }
             // Reattach, so that the leader drops any consumers or deliveries created by the expired requests.
-            if expired.contains(where: \.isSent), let location { attach(to: location, isNeeded: true) }
+            if expired.contains(where: \.isSent), let location { attach(to: location, force: true) }
             for request in expired { request.completion(.timedOut) }
             appender.expire()
-            isWatching = false
+            isTimeoutCheckScheduled = false
             markDue()
         }
     }
@@ -259,14 +259,14 @@ final class QueueHandle {
             appender.receive(result, for: number)
             markDue()
         case .deliver(let id, _, let entry):
-            guard let consumer = consumers[id] else { return dispose(entry.id, consumer: id, disposition: .unsent) }
+            guard let consumer = consumers[id] else { return settle(entry.id, consumer: id, disposition: .unsent) }
             trackUnacked(entry.ref, consumer: id)
             consumer.channel.receive(entry, for: consumer)
         case .response(let number, let response):
             if let index = pendingRequests.firstIndex(where: { $0.number == number }) {
                 pendingRequests.remove(at: index).completion(.responded(response))
             }
-        case .truncated(let end): forgetMessages(from: end)
+        case .truncated(let end): dropTruncatedMessages(from: end)
         case .displaced(let id):
             consumers[id]?.channel.client.forceClose("another consumer has taken over \(queue.title)")
         case .stored(let count):
@@ -275,8 +275,9 @@ final class QueueHandle {
         }
     }
 
-    /// The log has lost these messages. AMQP cannot revoke a delivery tag, so the connections that have one are closed.
-    private func forgetMessages(from end: Int64) {
+    /// Drops the messages from `end` on, which log truncation removed. AMQP cannot revoke a delivery tag, so
+    /// connections that hold such a message are closed.
+    private func dropTruncatedMessages(from end: Int64) {
         detach()
         for client in engine.allClients where client.holdsMessage(of: self, from: end) {
             client.forceClose("\(queue.title) has lost messages that this connection has not acknowledged")
@@ -285,13 +286,13 @@ final class QueueHandle {
         unstored.removeAll { $0.id >= end }
     }
 
-    /// The queue was deleted. Channels may still hold its messages.
-    func end() {
+    /// Cancels all consumers and requests. Channels may still hold unacked messages from the deleted queue.
+    func handleQueueDeleted() {
         isDeleted = true
         term = nil
         unacked = [:]
         unstored = []
-        appender.end()
+        appender.handleQueueDeleted()
         for (_, consumer) in exchange(&consumers, with: [:]).sorted(by: { $0.key < $1.key }) {
             consumer.channel.handleQueueDeleted(consumer)
         }

@@ -54,16 +54,16 @@ struct DefinitionKey {
         ]
     }
 
-    /// Nil for a key of a later release.
+    /// Returns nil for an unrecognized key, such as one written by a newer release.
     init?(_ text: String) {
-        let all = text.utf8.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false).map(
+        let components = text.utf8.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false).map(
             DefinitionKey.unescaped)
-        guard all.count >= 2, let kind = Kind(rawValue: String(decoding: all[0], as: UTF8.self)),
-            all.count == (kind == .host ? 2 : kind == .binding ? 7 : kind == .topicRights ? 4 : 3)
+        guard components.count >= 2, let kind = Kind(rawValue: String(decoding: components[0], as: UTF8.self)),
+            components.count == (kind == .host ? 2 : kind == .binding ? 7 : kind == .topicRights ? 4 : 3)
         else { return nil }
         self.kind = kind
-        host = ShortString(all[1])
-        parts = Array(all[2...])
+        host = ShortString(components[1])
+        parts = Array(components[2...])
     }
 
     var text: String { ([kind.rawValue] + ([host.bytes] + parts).map(DefinitionKey.escaped)).joined(separator: "/") }
@@ -128,14 +128,14 @@ extension FieldTable {
     }
 
     var id: Uuid? { self["id"]?.string.flatMap { Uuid($0) } }
-    fileprivate func has(_ name: ShortString) -> Bool { self[name]?.isTrue ?? false }
+    fileprivate func isSet(_ name: ShortString) -> Bool { self[name]?.isTrue ?? false }
 }
 
 extension ExchangeDeclaration {
     init(_ key: DefinitionKey, table: FieldTable) {
         self.init(
-            host: key.host, name: key.name, type: table["type"]?.name ?? "", isDurable: table.has("durable"),
-            isAutoDelete: table.has("auto_delete"), isInternal: table.has("internal"),
+            host: key.host, name: key.name, type: table["type"]?.name ?? "", isDurable: table.isSet("durable"),
+            isAutoDelete: table.isSet("auto_delete"), isInternal: table.isSet("internal"),
             arguments: table["arguments"]?.table ?? [:])
     }
 
@@ -151,7 +151,8 @@ extension QueueDeclaration {
     init(_ table: FieldTable) {
         self.init(
             host: table["vhost"]?.name ?? "/", name: table["name"]?.name ?? "", isPassive: false,
-            isDurable: table.has("durable"), isExclusive: table["owner"] != nil, isAutoDelete: table.has("auto_delete"),
+            isDurable: table.isSet("durable"), isExclusive: table["owner"] != nil,
+            isAutoDelete: table.isSet("auto_delete"),
             arguments: table["arguments"]?.table ?? [:])
     }
 

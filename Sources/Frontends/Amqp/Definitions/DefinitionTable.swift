@@ -14,7 +14,7 @@ import ReplicaManagement
 final class DefinitionTable {
     /// The effects of a metadata update.
     struct Changes {
-        /// Queues that are new, gone, or may have other settings or leaders.
+        /// Queues that were created or deleted, or whose settings or leader may have changed.
         var queues: Set<Uuid> = []
         var permissionsChanged = false
     }
@@ -37,7 +37,7 @@ final class DefinitionTable {
 
     /// Returns the virtual host, creating an entry if needed. The handshake checks its existence in the metadata.
     func host(_ name: ShortString) -> VirtualHost {
-        if let known = hosts[name] { return known }
+        if let existing = hosts[name] { return existing }
         let created = VirtualHost(name)
         hosts[name] = created
         return created
@@ -74,7 +74,7 @@ final class DefinitionTable {
             for queue in queues.values where !hasLiveHomeBroker(queue) { abandon(queue) }
         }
         let topics = changed.map { view.changedTopicIds.union($0.topics) } ?? Set(view.image.topics.keys)
-        // A deleted topic frees its name first.
+        // Apply deletions first, because a new topic may reuse the name.
         for id in topics where view.image.topics[id] == nil { updateTopic(id, name: nil) }
         for id in topics { if let topic = view.image.topics[id] { updateTopic(id, name: topic.name) } }
         for entry in added where entry.key.kind != .binding { add(entry) }
@@ -119,7 +119,7 @@ final class DefinitionTable {
                 garbage[entry.text] = entry.value
                 return
             }
-            host.incoming[binding.destination, default: []].insert(binding)
+            host.bindingsByDestination[binding.destination, default: []].insert(binding)
             memoryBytes += binding.memoryBytes
             garbage[entry.text] = nil
             if source.declaration.isAutoDelete { garbage[source.key] = nil }
@@ -145,7 +145,9 @@ final class DefinitionTable {
             else { break }
             host.exchanges[name] = nil
             memoryBytes -= exchange.memoryBytes
-            for binding in exchange.bindings + (host.incoming[.exchange(name)] ?? []) { unbind(binding, in: host) }
+            for binding in exchange.bindings + (host.bindingsByDestination[.exchange(name)] ?? []) {
+                unbind(binding, in: host)
+            }
         case .queue: if let queue = host.queues[name], queue.home != nil { remove(queue) }
         case .binding: if let binding = entry.key.binding { unbind(binding, in: host) }
         }
@@ -160,8 +162,10 @@ final class DefinitionTable {
 
     /// Deactivates the binding, and marks it as garbage if it is still in the log.
     private func unbind(_ binding: Binding, in host: VirtualHost) {
-        guard host.incoming[binding.destination]?.remove(binding) != nil else { return }
-        if host.incoming[binding.destination]?.isEmpty ?? false { host.incoming[binding.destination] = nil }
+        guard host.bindingsByDestination[binding.destination]?.remove(binding) != nil else { return }
+        if host.bindingsByDestination[binding.destination]?.isEmpty ?? false {
+            host.bindingsByDestination[binding.destination] = nil
+        }
         memoryBytes -= binding.memoryBytes
         let key = DefinitionKey(binding, in: host.name).text
         markGarbage(key)
@@ -192,12 +196,12 @@ final class DefinitionTable {
             name.hasPrefix("queue")
                 ? QueueDefinition(topic: name, id: id, values: image?.configuration(.topic, name: name) ?? [:]) : nil
         }
-        if let known = queues[id] {
-            guard let created, created.declared.kind == known.declared.kind, known.home == nil else {
-                return remove(known)
+        if let existing = queues[id] {
+            guard let created, created.declared.kind == existing.declared.kind, existing.home == nil else {
+                return remove(existing)
             }
-            known.declared = created.declared
-            host(known.declaration.host).applyPolicy(to: known)
+            existing.declared = created.declared
+            host(existing.declaration.host).applyPolicy(to: existing)
             changes.queues.insert(id)
         } else if let created {
             // Two brokers declared the same name concurrently.
@@ -220,7 +224,7 @@ final class DefinitionTable {
         host.queues[queue.name] = nil
         queues[queue.id] = nil
         memoryBytes -= queue.memoryBytes
-        for binding in host.incoming[.queue(queue.name)] ?? [] { unbind(binding, in: host) }
+        for binding in host.bindingsByDestination[.queue(queue.name)] ?? [] { unbind(binding, in: host) }
         changes.queues.insert(queue.id)
     }
 

@@ -14,19 +14,19 @@ final class DefinitionWriter {
     private static let timeout = Duration.seconds(30)
     /// How long a removal waits for a broker that does not respond. Missing a removal loses no message.
     private static let removalTimeout = Duration.seconds(1)
-    /// Removals in one change. The controller takes 10,000 records at once.
+    /// The maximum number of removals per change. The controller accepts at most 10,000 records at once.
     private static let maxRemovals = 4000
 
-    /// Waits for brokers to have the metadata below an offset.
+    /// Waits until a set of brokers has applied the metadata up to an offset.
     private final class Barrier {
         let offset: Offset
-        var awaited: Set<NodeId>
+        var pendingBrokers: Set<NodeId>
         let completion: (Bool) -> Void
         var timer: TimerToken?
 
-        init(_ offset: Offset, awaited: Set<NodeId>, completion: @escaping (Bool) -> Void) {
+        init(_ offset: Offset, pendingBrokers: Set<NodeId>, completion: @escaping (Bool) -> Void) {
             self.offset = offset
-            self.awaited = awaited
+            self.pendingBrokers = pendingBrokers
             self.completion = completion
         }
     }
@@ -35,7 +35,7 @@ final class DefinitionWriter {
     private var barriers: [Barrier] = []
     /// Queues that this broker has decided to delete.
     private var pendingDeletions: Set<Uuid> = []
-    private var willSweep = false
+    private var isSweepScheduled = false
 
     init(_ engine: AmqpEngine) { self.engine = engine }
 
@@ -59,7 +59,9 @@ final class DefinitionWriter {
             switch result {
             case .failure(let error): completion(error)
             case .success(let offset):
-                sweep(rounds: 8) { [self] in awaitOthers(max(offset, table.endOffset), for: wait) { completion(nil) } }
+                sweep(rounds: 8) { [self] in
+                    awaitOtherBrokers(max(offset, table.endOffset), for: wait) { completion(nil) }
+                }
             }
         }
     }
@@ -74,7 +76,7 @@ final class DefinitionWriter {
                 return completion(.failure(DefinitionWriter.error(response?.responses.first)))
             }
             let offset = Offset(response.metadataEnd)
-            wait(for: [engine.nodeId], offset: offset, time: DefinitionWriter.timeout) {
+            wait(for: [engine.nodeId], offset: offset, timeout: DefinitionWriter.timeout) {
                 completion($0 ? .success(offset) : .failure(DefinitionWriter.error(nil)))
             }
         }
@@ -88,21 +90,21 @@ final class DefinitionWriter {
                     "no controller has stored the change: start more than half of the controllers, and try again")
         }
         let text = result.errorMessage ?? result.errorCode.message
-        let isOld =
+        let isUnsupported =
             text.hasSuffix("resource type \(DiagnosticRpc.amqp.rawValue)")
             || result.errorCode == .unsupportedVersion
         return AmqpError(
             .preconditionFailed,
-            explanation: isOld
+            explanation: isUnsupported
                 ? "the active controller runs Apache Kafka or an older release of Martlet: upgrade it first" : text)
     }
 
     // MARK: Barriers
 
-    private func awaitOthers(_ offset: Offset, for time: Duration, completion: @escaping () -> Void) {
+    private func awaitOtherBrokers(_ offset: Offset, for timeout: Duration, completion: @escaping () -> Void) {
         let others = engine.peerTransport.otherBrokers
         for node in others { engine.peerTransport.send(.catchUp(offset), to: node) }
-        wait(for: Set(others), offset: offset, time: time) { [engine] isComplete in
+        wait(for: Set(others), offset: offset, timeout: timeout) { [engine] isComplete in
             if !isComplete {
                 engine.logger.warning(
                     "metadata",
@@ -114,32 +116,32 @@ final class DefinitionWriter {
         }
     }
 
-    private func wait(for nodes: Set<NodeId>, offset: Offset, time: Duration, completion: @escaping (Bool) -> Void) {
+    private func wait(for nodes: Set<NodeId>, offset: Offset, timeout: Duration, completion: @escaping (Bool) -> Void) {
         guard !nodes.subtracting(table.endOffset >= offset ? [engine.nodeId] : []).isEmpty else {
             return completion(true)
         }
-        let barrier = Barrier(offset, awaited: nodes, completion: completion)
+        let barrier = Barrier(offset, pendingBrokers: nodes, completion: completion)
         barriers.append(barrier)
-        barrier.timer = engine.after(time) { [self] in
+        barrier.timer = engine.after(timeout) { [self] in
             barriers.removeAll { $0 === barrier }
             completion(false)
         }
     }
 
-    /// `node` has the metadata below `offset`.
+    /// Records that `node` has applied the metadata up to `offset` (exclusive).
     func markCaughtUp(_ node: NodeId, offset: Offset) {
-        for barrier in barriers where barrier.offset <= offset { barrier.awaited.remove(node) }
-        let done = barriers.filter(\.awaited.isEmpty)
-        barriers.removeAll(where: \.awaited.isEmpty)
+        for barrier in barriers where barrier.offset <= offset { barrier.pendingBrokers.remove(node) }
+        let done = barriers.filter(\.pendingBrokers.isEmpty)
+        barriers.removeAll(where: \.pendingBrokers.isEmpty)
         for barrier in done {
             if let timer = barrier.timer { engine.loop.cancel(timer) }
             barrier.completion(true)
         }
     }
 
-    /// Tells `node` when this broker has the metadata below `offset`.
+    /// Notifies `node` once this broker has applied the metadata up to `offset` (exclusive).
     func catchUp(to offset: Offset, for node: NodeId) {
-        wait(for: [engine.nodeId], offset: offset, time: sessionTimeout) { [engine] in
+        wait(for: [engine.nodeId], offset: offset, timeout: sessionTimeout) { [engine] in
             if $0 { engine.peerTransport.send(.caughtUp(offset), to: node) }
         }
     }
@@ -157,10 +159,12 @@ final class DefinitionWriter {
             } else {
                 remove(queue.key, in: &change)
             }
-            // The controller may keep the queue.
+            // Keep the bindings if the deletion is conditional on the leader epoch, because the controller may skip it.
             guard queue.home != nil || !queue.isPendingDeletion else { continue }
             let host = table.host(queue.declaration.host)
-            let keys = (host.incoming[.queue(queue.name)] ?? []).map { DefinitionKey($0, in: host.name).text }.sorted()
+            let keys = (host.bindingsByDestination[.queue(queue.name)] ?? []).map {
+                DefinitionKey($0, in: host.name).text
+            }.sorted()
             for key in keys where change.entries.count < DefinitionWriter.maxRemovals { remove(key, in: &change) }
         }
         return change
@@ -199,12 +203,12 @@ final class DefinitionWriter {
     /// Schedules garbage removal. Every broker does this, because the one that caused the garbage may be down.
     func scheduleSweep() {
         pendingDeletions = pendingDeletions.filter { table.queues[$0]?.isPendingDeletion ?? false }
-        guard !willSweep, !table.garbage.isEmpty || !pendingDeletions.isEmpty else { return }
-        willSweep = true
+        guard !isSweepScheduled, !table.garbage.isEmpty || !pendingDeletions.isEmpty else { return }
+        isSweepScheduled = true
         engine.after(.seconds(1)) { [self] in
             let change = removal(of: pendingDeletions.sorted().compactMap { table.queues[$0] })
             let finish = { [self] in
-                willSweep = false
+                isSweepScheduled = false
                 scheduleSweep()
             }
             if change.entries.isEmpty { sweep(rounds: 1, completion: finish) } else { commit(change) { _ in finish() } }

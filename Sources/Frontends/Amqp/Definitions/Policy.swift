@@ -33,10 +33,10 @@ struct Policy {
     private let target: String
     /// Only the matching policy with the highest priority applies.
     let priority: Int
-    /// Arguments without their `x-`.
+    /// The policy's keys and values. Keys are argument names without the `x-` prefix.
     let definition: FieldTable
 
-    init(_ table: FieldTable) throws(NamePatternProblem) {
+    init(_ table: FieldTable) throws(PatternError) {
         pattern = try JavaPattern(table["pattern"]?.string ?? "", rejectsSetOperations: false)
         target = table["apply-to"]?.string ?? "all"
         priority = table["priority"]?.number ?? 0
@@ -50,8 +50,8 @@ struct Policy {
     /// Merges an operator policy into a definition. For numbers the lower value wins; otherwise the operator's does.
     static func merged(_ definition: FieldTable, limits: FieldTable) -> FieldTable {
         limits.fields.reduce(into: definition) { merged, limit in
-            if let own = merged[limit.name]?.number, let maximum = limit.value.number,
-                (0..<max(0, maximum)).contains(own)
+            if let current = merged[limit.name]?.number, let maximum = limit.value.number,
+                (0..<max(0, maximum)).contains(current)
             {
                 return
             }
@@ -85,7 +85,9 @@ struct Policy {
                     return "\(name) must be at-most-once or at-least-once"
                 }
             case "max-age":
-                if value.name.flatMap(QueueSettings.age) == nil { return "max-age must be a time such as 7D or 12h" }
+                if value.name.flatMap(QueueSettings.parseMaxAge) == nil {
+                    return "max-age must be a time such as 7D or 12h"
+                }
             default:
                 if !isKnownKey(name) {
                     return
@@ -98,8 +100,9 @@ struct Policy {
 
     /// `kind` is nil for an exchange.
     func applies(to name: ShortString, kind: QueueSettings.Kind?) -> Bool {
-        let own = kind.map { ["queues", $0 == .stream ? "streams" : "\($0)_queues"] } ?? ["exchanges"]
-        return (target == "all" || own.contains(target)) && kind.map(supports) ?? true && pattern.matches(name)
+        let matchingTargets = kind.map { ["queues", $0 == .stream ? "streams" : "\($0)_queues"] } ?? ["exchanges"]
+        return (target == "all" || matchingTargets.contains(target)) && kind.map(supports) ?? true
+            && pattern.matches(name)
     }
 
     private func supports(_ kind: QueueSettings.Kind) -> Bool {
@@ -115,17 +118,17 @@ struct Permissions {
         case configure, write, read
     }
 
-    /// An empty expression matches nothing, and is not here.
+    /// Empty patterns match nothing and are omitted.
     private var patterns: [Kind: JavaPattern] = [:]
 
-    init(_ table: FieldTable) throws(NamePatternProblem) {
+    init(_ table: FieldTable) throws(PatternError) {
         for kind in Kind.allCases {
             guard let text = table[ShortString(kind.rawValue.utf8)]?.string, !text.isEmpty else { continue }
             patterns[kind] = try JavaPattern(text, rejectsSetOperations: false)
         }
     }
 
-    /// For the routing keys of one topic exchange. `{username}` and `{vhost}` in an expression stand for those names.
+    /// Parses the routing key permissions for one topic exchange, expanding `{username}` and `{vhost}` in the patterns.
     init(topics table: FieldTable, of user: ShortString, in host: ShortString) {
         for kind in [Kind.write, .read] {
             guard var text = table[ShortString(kind.rawValue.utf8)]?.string, !text.isEmpty else { continue }

@@ -16,7 +16,7 @@ struct QueueArguments {
     }
 
     /// Throws if any of `names`, which this queue type does not support, is present.
-    func refuse(_ names: [ShortString], for kind: QueueSettings.Kind) throws(AmqpError) {
+    func rejectUnsupported(_ names: [ShortString], for kind: QueueSettings.Kind) throws(AmqpError) {
         guard let name = names.first(where: { values[$0] != nil }) else { return }
         throw AmqpError(
             .preconditionFailed, explanation: "invalid arg '\(name)' for \(title) of queue type rabbit_\(kind)_queue")
@@ -43,9 +43,9 @@ struct QueueArguments {
         return text
     }
 
-    func require(_ key: ShortString, in known: [String], else term: String) throws(AmqpError) {
-        guard let text = try name(key), !known.contains(text.description) else { return }
-        throw invalid(key, reason: "\(term); expected \(known.joined(separator: " or "))")
+    func require(_ key: ShortString, in allowed: [String], else term: String) throws(AmqpError) {
+        guard let text = try name(key), !allowed.contains(text.description) else { return }
+        throw invalid(key, reason: "\(term); expected \(allowed.joined(separator: " or "))")
     }
 
     func requireBool(_ name: ShortString) throws(AmqpError) {
@@ -63,11 +63,11 @@ struct QueueArguments {
             throw AmqpError(
                 .preconditionFailed, explanation: "Cannot declare a server-named queue for type rabbit_\(kind)_queue")
         }
-        let wrong = [
+        let invalidProperties = [
             (declaration.isAutoDelete, "auto-delete"), (declaration.isExclusive, "exclusive-owner"),
             (!declaration.isDurable, "non-durable"),
         ]
-        if let property = wrong.first(where: \.0)?.1 {
+        if let property = invalidProperties.first(where: \.0)?.1 {
             throw AmqpError(.preconditionFailed, explanation: "invalid property '\(property)' for \(title)")
         }
         return kind

@@ -15,9 +15,9 @@ final class QueueDefinition {
     /// The topic ID, if the queue has a topic. A recreated queue gets a new ID.
     let id: Uuid
     let declaration: QueueDeclaration
-    /// Nil for a queue that is a topic.
+    /// Nil for a topic-backed queue.
     let home: Home?
-    /// False for a queue of `martlet queue create`.
+    /// Whether the queue was declared over AMQP. False for a queue created with `martlet queue create`.
     let wasDeclared: Bool
     /// The settings before policies are applied.
     var declared: QueueSettings
@@ -27,8 +27,8 @@ final class QueueDefinition {
     var policies: (user: ShortString?, operatorPolicy: ShortString?)
     /// The leader epoch in which this broker decided to delete the queue.
     var deletionEpoch: LeaderEpoch?
-    /// Nil until this broker has counted something as its leader.
-    private(set) var knownTraffic: QueueTraffic?
+    /// Nil until this broker has recorded traffic as the queue's leader.
+    private(set) var recordedTraffic: QueueTraffic?
 
     private init?(_ id: Uuid, declaration: QueueDeclaration, home: Home?, topic: QueueConfiguration?) {
         guard var declared = try? QueueSettings(declaration, isNamed: true) else { return nil }
@@ -54,11 +54,12 @@ final class QueueDefinition {
     /// Returns nil if the topic is not a queue. `values` are the topic's setting overrides.
     convenience init?(topic name: String, id: Uuid, values: [String: String]) {
         let queue = QueueConfiguration(values)
-        let own = ShortString(name.utf8.dropFirst(QueueDeclaration.topicPrefix.utf8.count))
+        let queueName = ShortString(name.utf8.dropFirst(QueueDeclaration.topicPrefix.utf8.count))
         let declaration =
             values[QueueConfiguration.declarationKey].flatMap { FieldTable(text: $0) }.map { QueueDeclaration($0) }
             ?? QueueDeclaration(
-                name: own, isPassive: false, isDurable: true, isExclusive: false, isAutoDelete: false, arguments: [:])
+                name: queueName, isPassive: false, isDurable: true, isExclusive: false, isAutoDelete: false,
+                arguments: [:])
         // Permission to create one topic must not allow claiming another queue's name.
         guard queue.isQueue || queue.isDeclared, declaration.topic == name, !declaration.isTemporary else { return nil }
         self.init(id, declaration: declaration, home: nil, topic: queue)
@@ -67,9 +68,9 @@ final class QueueDefinition {
 
     /// Returns the leader's traffic counters and updates the time of last use.
     func traffic(at now: Instant) -> QueueTraffic {
-        let traffic = knownTraffic ?? QueueTraffic()
+        let traffic = recordedTraffic ?? QueueTraffic()
         traffic.lastUse = now
-        knownTraffic = traffic
+        recordedTraffic = traffic
         return traffic
     }
 

@@ -32,18 +32,18 @@ struct QueueSettings {
         }
 
         /// For each queue type, the arguments that only other types support.
-        fileprivate static let unsupportedArguments = foreign(\.arguments)
-        fileprivate static let unsupportedIgnoredArguments = foreign(\.ignoredArguments)
+        fileprivate static let unsupportedArguments = unsupportedByKind(\.arguments)
+        fileprivate static let unsupportedIgnoredArguments = unsupportedByKind(\.ignoredArguments)
 
-        private static func foreign(_ own: (Kind) -> [ShortString]) -> [Kind: [ShortString]] {
+        private static func unsupportedByKind(_ supported: (Kind) -> [ShortString]) -> [Kind: [ShortString]] {
             Dictionary(
                 uniqueKeysWithValues: allCases.map { kind in
-                    (kind, allCases.flatMap(own).filter { !own(kind).contains($0) })
+                    (kind, allCases.flatMap(supported).filter { !supported(kind).contains($0) })
                 })
         }
     }
 
-    /// What happens to a message for a full queue.
+    /// The behavior when a message is published to a full queue (`x-overflow`).
     enum Overflow: String {
         case dropHead = "drop-head"
         case reject = "reject-publish"
@@ -55,7 +55,7 @@ struct QueueSettings {
     private(set) var timeToLive: Int?
     /// The policy's TTL. It applies to messages that arrive while the policy is in effect.
     private(set) var policyTimeToLive: Int?
-    /// Milliseconds for which a channel may hold a message; nil for `martlet.amqp.consumer.timeout.ms`.
+    /// How long a delivery may stay unacked, in milliseconds. If nil, `martlet.amqp.consumer.timeout.ms` applies.
     private(set) var consumerTimeout: Int?
     /// A stream's retention time in milliseconds.
     private(set) var maxAge: Int?
@@ -73,34 +73,34 @@ struct QueueSettings {
     private var hasDefaultDeliveryLimit = false
     private var requestsAtLeastOnce = false
 
-    /// `isNamed`: the client has chosen the name.
+    /// `isNamed` is false for a server-named queue.
     init(_ declaration: QueueDeclaration, isNamed: Bool) throws(AmqpError) {
-        let given = QueueArguments(declaration.arguments, of: declaration)
-        kind = try given.kind(isNamed: isNamed)
-        try given.refuse(Kind.unsupportedArguments[kind] ?? [], for: kind)
-        if let text = try given.name("x-max-age") {
-            maxAge = QueueSettings.age(text)
-            guard maxAge != nil else { throw given.invalid("x-max-age", reason: "invalid_max_age") }
+        let validator = QueueArguments(declaration.arguments, of: declaration)
+        kind = try validator.kind(isNamed: isNamed)
+        try validator.rejectUnsupported(Kind.unsupportedArguments[kind] ?? [], for: kind)
+        if let text = try validator.name("x-max-age") {
+            maxAge = QueueSettings.parseMaxAge(text)
+            guard maxAge != nil else { throw validator.invalid("x-max-age", reason: "invalid_max_age") }
         }
-        timeToLive = try given.number("x-message-ttl", in: 0...Message.maxTtlMilliseconds)
-        idleExpiry = try given.number("x-expires", in: 1...Message.maxTtlMilliseconds).map { .milliseconds($0) }
-        maxLength = try given.number("x-max-length", in: 0...Int.max) ?? .max
-        maxBytes = try given.number("x-max-length-bytes", in: 0...Int.max) ?? .max
-        if let name = try given.name("x-overflow") {
-            guard let known = Overflow(rawValue: name.description) else {
-                throw given.invalid("x-overflow", reason: "invalid_overflow")
+        timeToLive = try validator.number("x-message-ttl", in: 0...Message.maxTtlMilliseconds)
+        idleExpiry = try validator.number("x-expires", in: 1...Message.maxTtlMilliseconds).map { .milliseconds($0) }
+        maxLength = try validator.number("x-max-length", in: 0...Int.max) ?? .max
+        maxBytes = try validator.number("x-max-length-bytes", in: 0...Int.max) ?? .max
+        if let name = try validator.name("x-overflow") {
+            guard let mode = Overflow(rawValue: name.description) else {
+                throw validator.invalid("x-overflow", reason: "invalid_overflow")
             }
-            set(known)
+            set(mode)
         }
-        deadLetterExchange = try given.name("x-dead-letter-exchange")
-        deadLetterKey = try given.name("x-dead-letter-routing-key")
+        deadLetterExchange = try validator.name("x-dead-letter-exchange")
+        deadLetterKey = try validator.name("x-dead-letter-routing-key")
         if deadLetterKey != nil, deadLetterExchange == nil {
-            throw given.invalid("x-dead-letter-routing-key", reason: "routing_key_but_no_dlx_defined")
+            throw validator.invalid("x-dead-letter-routing-key", reason: "routing_key_but_no_dlx_defined")
         }
         hasSingleActiveConsumer = declaration.arguments["x-single-active-consumer"] == .bool(true)
-        maxPriority = try given.number("x-max-priority", in: 0...255) ?? (kind == .quorum ? 27 : 0)
+        maxPriority = try validator.number("x-max-priority", in: 0...255) ?? (kind == .quorum ? 27 : 0)
         if kind == .quorum {
-            let limit = try given.number("x-delivery-limit", in: .min ... .max) ?? 20
+            let limit = try validator.number("x-delivery-limit", in: .min ... .max) ?? 20
             if limit >= 0 {
                 deliveryLimit = limit
             }
@@ -114,28 +114,28 @@ struct QueueSettings {
     /// invalidate an existing queue.
     init(declared declaration: QueueDeclaration, isNamed: Bool) throws(AmqpError) {
         try self.init(declaration, isNamed: isNamed)
-        let given = QueueArguments(declaration.arguments, of: declaration)
-        try given.refuse(Kind.unsupportedIgnoredArguments[kind] ?? [], for: kind)
-        try given.requireBool("x-single-active-consumer")
-        try given.require(
+        let validator = QueueArguments(declaration.arguments, of: declaration)
+        try validator.rejectUnsupported(Kind.unsupportedIgnoredArguments[kind] ?? [], for: kind)
+        try validator.requireBool("x-single-active-consumer")
+        try validator.require(
             "x-dead-letter-strategy", in: ["at-most-once", "at-least-once"], else: "invalid_dlx_strategy")
-        try given.require("x-queue-mode", in: ["default", "lazy"], else: "unsupported queue mode")
-        try given.require(
+        try validator.require("x-queue-mode", in: ["default", "lazy"], else: "unsupported queue mode")
+        try validator.require(
             "x-queue-leader-locator", in: ["client-local", "balanced", "random", "least-leaders", "min-masters"],
             else: "invalid_queue_locator_arg")
-        _ = try given.number("x-queue-version", in: 1...2)
+        _ = try validator.number("x-queue-version", in: 1...2)
         for name: ShortString in ["x-quorum-initial-group-size", "x-initial-cluster-size"] {
-            _ = try given.number(name, in: 1...Int.max)
+            _ = try validator.number(name, in: 1...Int.max)
         }
-        _ = try given.number("x-stream-max-segment-size-bytes", in: 0...Int.max)
+        _ = try validator.number("x-stream-max-segment-size-bytes", in: 0...Int.max)
     }
 
-    private mutating func set(_ wanted: Overflow) {
-        overflow = wanted == .rejectPublishDLX && kind == .quorum ? .dropHead : wanted
+    private mutating func set(_ requested: Overflow) {
+        overflow = requested == .rejectPublishDLX && kind == .quorum ? .dropHead : requested
     }
 
-    /// Milliseconds of a time such as `7D`.
-    static func age(_ text: ShortString) -> Int? {
+    /// Parses a duration such as `7D` into milliseconds.
+    static func parseMaxAge(_ text: ShortString) -> Int? {
         let units: [Character: Int] = ["Y": 31_536_000, "M": 2_592_000, "D": 86_400, "h": 3600, "m": 60, "s": 1]
         guard let unit = text.description.last.flatMap({ units[$0] }), let count = UInt32(text.description.dropLast()),
             count > 0
@@ -145,7 +145,7 @@ struct QueueSettings {
         return min(Int(count) * unit, Message.maxTtlMilliseconds / 1000) * 1000
     }
 
-    /// Whether a message for a full queue is refused.
+    /// Whether publishes are rejected when the queue is full.
     var rejectsWhenFull: Bool { overflow != .dropHead && (maxLength < .max || maxBytes < .max) }
 
     /// Whether a dead letter that no queue accepts is retried instead of dropped.
@@ -169,15 +169,15 @@ struct QueueSettings {
     /// Applies a policy. The lower of two limits wins. Otherwise arguments take precedence, except for a quorum queue's
     /// overflow mode.
     mutating func apply(policy: FieldTable, arguments: FieldTable) {
-        func lower(_ own: Int, _ name: ShortString, from minimum: Int = 0) -> Int {
-            policy[name]?.number.flatMap { $0 < minimum ? nil : min(own, $0) } ?? own
+        func lower(_ current: Int, _ name: ShortString, from minimum: Int = 0) -> Int {
+            policy[name]?.number.flatMap { $0 < minimum ? nil : min(current, $0) } ?? current
         }
         let timeout = lower(consumerTimeout ?? .max, "consumer-timeout", from: 1)
         if timeout < .max {
             consumerTimeout = timeout
         }
         guard kind != .stream else {
-            maxAge = policy["max-age"]?.name.flatMap(QueueSettings.age) ?? maxAge
+            maxAge = policy["max-age"]?.name.flatMap(QueueSettings.parseMaxAge) ?? maxAge
             maxBytes = policy["max-length-bytes"]?.number ?? maxBytes
             return
         }
@@ -190,9 +190,9 @@ struct QueueSettings {
         maxLength = lower(maxLength, "max-length")
         maxBytes = lower(maxBytes, "max-length-bytes")
         if arguments["x-overflow"] == nil || kind == .quorum,
-            let named = policy["overflow"]?.string.flatMap(Overflow.init)
+            let mode = policy["overflow"]?.string.flatMap(Overflow.init)
         {
-            set(named)
+            set(mode)
         }
         if arguments["x-dead-letter-strategy"] == nil {
             requestsAtLeastOnce = policy["dead-letter-strategy"] == .text("at-least-once")

@@ -10,13 +10,13 @@
 import ShareGroups
 
 final class DeliveryReservation {
-    /// Offsets that are reserved ahead. The block grows with the number of deliveries, so that a busy queue does not
-    /// wait for writes.
+    /// The number of offsets reserved ahead. The block grows with the number of deliveries, so that a busy queue does
+    /// not wait for writes.
     private static let blockSizes: ClosedRange<Int64> = 256...4096
 
     private let cursor: QueueCursor
     private let id: Int64
-    /// Called when a write has ended.
+    /// Called when a write completes.
     private let onProgress: () -> Void
     /// The deliveries of earlier leaders.
     private(set) var inherited: DeliveryBounds
@@ -48,7 +48,7 @@ final class DeliveryReservation {
         return bounds
     }
 
-    /// Returns whether the message may be delivered now. If not, `onProgress` follows.
+    /// Returns whether the message may be delivered now. If not, retry when `onProgress` is called.
     func covers(_ offset: Int64, level: Int) -> Bool {
         let sizes = DeliveryReservation.blockSizes
         let block = min(max(deliveryCount, sizes.lowerBound), sizes.upperBound)
@@ -69,7 +69,7 @@ final class DeliveryReservation {
         deliveryCount += 1
     }
 
-    /// The first delivery of a message has not reached its consumer. Call it in descending offset order.
+    /// Undoes a first delivery that never reached its consumer. Call in descending offset order.
     func withdrawDelivery(_ offset: Int64, level: Int) {
         if offset >= inherited.end(of: level) { delivered.withdraw(offset, level: level) }
     }

@@ -22,7 +22,7 @@ final class LogStore: QueueStore {
     private(set) var reservation: DeliveryReservation?
     /// If the share state has no delivery bounds, a former leader may have delivered all messages below this offset.
     private let possiblyDeliveredEnd: Int64
-    /// The ready messages below `indexEnd` whose level is above 0.
+    /// The ready messages below `indexEnd` whose priority level is above 0.
     private var index = ReadyIndex()
     private var indexEnd: Int64 = 0
     /// Total body bytes of the ready messages below `countedEnd`.
@@ -71,7 +71,8 @@ final class LogStore: QueueStore {
 
     // MARK: Reading ahead
 
-    /// Visits the records of ready messages from `next` up to `end`, and moves `next`. Returns whether it got there.
+    /// Visits the records of ready messages from `next` up to `end`, advancing `next`. Returns whether the scan is
+    /// complete.
     private func scan(_ next: inout Int64, upTo end: Int64, visit: (Record) -> Void) -> Bool {
         guard let cursor, let first = cursor.firstReady else { return true }
         next = max(next, first)
@@ -94,7 +95,7 @@ final class LogStore: QueueStore {
         return scan(&countedEnd, upTo: end) { byteCount += $0.value?.count ?? 0 } ? max(0, byteCount) : nil
     }
 
-    /// Returns whether the priorities are known from `first` on.
+    /// Indexes the priorities in the lookahead window starting at `first`. Returns whether the index is complete.
     private func readPriorities(from first: Int64) -> Bool {
         scan(&indexEnd, upTo: min(end, first + LogStore.lookahead)) { record in
             let level = queue.settings.level(of: Message.priority(of: record))
@@ -112,7 +113,7 @@ final class LogStore: QueueStore {
                 guard readPriorities(from: offset) else { return .pending }
                 index.removeStale { cursor.deliveryCount(ofReady: $0) != nil }
                 // Each out-of-order delivery adds offset ranges to the stored share state.
-                if let highest = index.first, cursor.hasFewRuns { offset = highest }
+                if let highest = index.first, cursor.hasRunCapacity { offset = highest }
             }
             switch log.message(at: offset) {
             case .pending: return .pending
@@ -181,8 +182,8 @@ extension DeadLetter.Reason {
         switch self {
         case .rejected: .rejected
         case .expired: .expired
-        case .length: .overflow
-        case .returns: .tooManyDeliveries
+        case .maxLength: .overflow
+        case .deliveryLimit: .tooManyDeliveries
         }
     }
 }

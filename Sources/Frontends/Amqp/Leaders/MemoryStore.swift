@@ -1,4 +1,4 @@
-// The messages of a temporary queue, in the memory of the broker at which it was declared.
+// The in-memory message store of a temporary queue, on the broker where the queue was declared.
 
 import Basics
 import Bytes

@@ -22,7 +22,7 @@ protocol QueueLeader: AnyObject {
     /// Handles a call from the broker's current attachment term. `process` runs afterward.
     func receive(_ call: QueueCall, from broker: AttachedBroker)
     /// Drops the state of a broker whose peer link was reset.
-    func forget(_ node: NodeId)
+    func removeBroker(_ node: NodeId)
     func markReattached(_ node: NodeId, in epoch: LeaderEpoch)
     /// Processes all pending work.
     func process()
@@ -40,7 +40,7 @@ final class AttachedBroker {
     /// Unacked messages per consumer, as the attached broker sees them.
     private(set) var unackedCounts: [Int64: Int] = [:]
     /// Received dispositions that must be stored. `storedCount` of them have been confirmed to the broker.
-    var disposedCount = 0
+    var dispositionCount = 0
     var storedCount = 0
     /// Rejected messages whose dead letters are not yet stored, each with the number of preceding dispositions.
     var rejections: [Int64: Int] = [:]
@@ -70,17 +70,17 @@ final class AttachedBrokers {
     var all: [AttachedBroker] { byNode.values.sorted { $0.node < $1.node } }
 }
 
-/// A consumer at the leader of its queue.
+/// The queue leader's view of a consumer.
 final class LeaderConsumer {
     let broker: AttachedBroker
     var options: ConsumerOptions
     /// When the consumer was registered with this leader.
-    let start: Timestamp
+    let registeredAt: Timestamp
 
-    init(_ broker: AttachedBroker, options: ConsumerOptions, start: Timestamp) {
+    init(_ broker: AttachedBroker, options: ConsumerOptions, registeredAt: Timestamp) {
         self.broker = broker
         self.options = options
-        self.start = start
+        self.registeredAt = registeredAt
     }
 
     var unackedCount: Int { broker.unackedCounts[options.id] ?? 0 }
@@ -108,9 +108,9 @@ final class QueueLeaders {
     private var awaitingLeadership: Set<Uuid> = []
     /// Leaders that have work, in order and as a set.
     private var due: [Uuid] = []
-    private var isDue: Set<Uuid> = []
-    private var unread: [ClientKey: Int] = [:]
-    /// The queues that wait for a client to read.
+    private var dueSet: Set<Uuid> = []
+    private var unreadBytes: [ClientKey: Int] = [:]
+    /// The queues that are waiting for credit from each connection.
     private var starved: [ClientKey: Set<Uuid>] = [:]
     /// Rotates the order of starved queues, so that one cannot take all of a connection's credit.
     private var refillCount = 0
@@ -127,14 +127,14 @@ final class QueueLeaders {
     var hasWork: Bool { !due.isEmpty }
 
     func markDue(_ id: Uuid) {
-        guard isDue.insert(id).inserted else { return }
+        guard dueSet.insert(id).inserted else { return }
         due.append(id)
         engine.wake()
     }
 
     func process() {
         for id in exchange(&due, with: []) {
-            isDue.remove(id)
+            dueSet.remove(id)
             guard let leader = leaders[id] else { continue }
             guard leader.hasEnded else {
                 leader.process()
@@ -166,7 +166,7 @@ final class QueueLeaders {
 
     /// Nil if this broker does not lead the queue.
     private func leader(of queue: QueueDefinition) -> (any QueueLeader)? {
-        if let known = leaders[queue.id] { return known }
+        if let existing = leaders[queue.id] { return existing }
         guard let location = engine.location(of: queue), location.node == engine.nodeId else { return nil }
         if queue.home != nil {
             leaders[queue.id] = WorkQueue(
@@ -215,7 +215,7 @@ final class QueueLeaders {
         (leaders[id] as? WorkQueue)?.handovers[node] = bounds
     }
 
-    /// Stops all deliveries and stores the exact delivery bounds, because the node shuts down.
+    /// Stops all deliveries and stores the exact delivery bounds before a graceful shutdown.
     func prepareHandover(_ completion: @escaping () -> Void) {
         let queues = leaders.sorted { $0.key < $1.key }.compactMap { $0.value as? WorkQueue }
         gather(queues) { queue, done in
@@ -239,17 +239,17 @@ final class QueueLeaders {
         guard engine.location(of: queue)?.node == engine.nodeId else { return nil }
         var length = AmqpSample.Queue(host: queue.declaration.host.description, name: queue.name.description)
         length.consumers = leaders[queue.id]?.consumerCount ?? 0
-        length.deadLetters = queue.knownTraffic?.deadLetterCount ?? 0
+        length.deadLetters = queue.recordedTraffic?.deadLetterCount ?? 0
         if queue.home != nil, let leader = leaders[queue.id] as? WorkQueue {
             length.ready = leader.store.readyCount
             length.unacknowledged = leader.unacked.count
         } else if let replica = engine.context.view.topic(queue.id)?.replicas[0] {
-            let (ready, held, members) =
+            let (ready, acquired, members) =
                 queue.declared.kind == .stream
                 ? (Int(max(0, replica.highWatermark - replica.log.startOffset)), 0, 0)
                 : engine.groups.length(ofQueue: replica)
             length.ready = ready
-            length.unacknowledged = held
+            length.unacknowledged = acquired
             length.consumers += members
         }
         return length
@@ -268,7 +268,7 @@ final class QueueLeaders {
         }
     }
 
-    /// The broker and the id of the only consumer that gets messages; nil if all do.
+    /// The broker ID and consumer ID of the single active consumer, or nil if the queue has none.
     func activeConsumer(of queue: QueueDefinition) -> String? {
         guard queue.settings.hasSingleActiveConsumer else { return nil }
         return (leaders[queue.id] as? WorkQueue)?.consumers.first.map { "\($0.broker.node) \($0.options.id)" }
@@ -281,7 +281,7 @@ final class QueueLeaders {
             guard let leader = engine.table.queues[id].flatMap(leader) else {
                 return engine.peerTransport.send(.event(queue: id, term: term, .detached), to: node)
             }
-            if let end = startOfLoss(in: attachment, of: id) {
+            if let end = truncationOffset(in: attachment, of: id) {
                 return engine.peerTransport.send(.event(queue: id, term: term, .truncated(end: end)), to: node)
             }
             leader.attachedBrokers.byNode.updateValue(
@@ -293,14 +293,14 @@ final class QueueLeaders {
         if case .attach(let attachment) = call {
             for claim in attachment.claims { broker.countUnacked(1, by: claim.consumer) }
         }
-        if case .dispose(let ids, let consumer, _) = call { broker.countUnacked(-ids.count, by: consumer) }
+        if case .settle(let ids, let consumer, _) = call { broker.countUnacked(-ids.count, by: consumer) }
         leader.receive(call, from: broker)
         markDue(id)
     }
 
-    /// Returns where the log has lost its tail, if the attachment has messages from there. Their acknowledgements would
-    /// otherwise apply to the new messages at the same offsets.
-    private func startOfLoss(in attachment: Attachment, of id: Uuid) -> Int64? {
+    /// Returns the offset at which the log was truncated, if the attachment refers to messages at or after it. Their
+    /// acknowledgements would otherwise apply to the new messages at the same offsets.
+    private func truncationOffset(in attachment: Attachment, of id: Uuid) -> Int64? {
         guard let epoch = attachment.deliveryEpoch, let log = engine.context.view.topic(id)?.replicas[0]?.log,
             epoch < log.epochs.latest ?? epoch,
             let end = log.epochs.endOffset(for: epoch, end: log.endOffset)?.end.rawValue
@@ -313,12 +313,12 @@ final class QueueLeaders {
         leaders[id]?.markReattached(node, in: epoch)
     }
 
-    func forget(_ node: NodeId) {
-        unread = unread.filter { $0.key.node != node }
+    func removeBroker(_ node: NodeId) {
+        unreadBytes = unreadBytes.filter { $0.key.node != node }
         starved = starved.filter { $0.key.node != node }
         for (id, leader) in leaders.sorted(by: { $0.key < $1.key }) {
             leader.attachedBrokers.byNode.removeValue(forKey: node)?.isAttached = false
-            leader.forget(node)
+            leader.removeBroker(node)
             markDue(id)
         }
     }
@@ -327,28 +327,28 @@ final class QueueLeaders {
 
     /// Whether the consumer has prefetch capacity and credit. If it lacks credit, the queue is woken when credit
     /// arrives.
-    func hasCapacity(_ leaderConsumer: LeaderConsumer, in id: Uuid) -> Bool {
-        guard leaderConsumer.options.prefetch == 0 || leaderConsumer.unackedCount < leaderConsumer.options.prefetch,
-            leaderConsumer.broker.isAttached
+    func hasCapacity(_ consumer: LeaderConsumer, in id: Uuid) -> Bool {
+        guard consumer.options.prefetch == 0 || consumer.unackedCount < consumer.options.prefetch,
+            consumer.broker.isAttached
         else { return false }
-        let key = ClientKey(node: leaderConsumer.broker.node, client: leaderConsumer.options.client)
-        guard unread[key, default: 0] >= QueueLeaders.maxUnreadBytes else { return true }
+        let key = ClientKey(node: consumer.broker.node, client: consumer.options.client)
+        guard unreadBytes[key, default: 0] >= QueueLeaders.maxUnreadBytes else { return true }
         starved[key, default: []].insert(id)
         return false
     }
 
-    func deliver(_ entry: QueuedMessage, to leaderConsumer: LeaderConsumer) {
-        leaderConsumer.broker.countUnacked(1, by: leaderConsumer.options.id)
-        unread[ClientKey(node: leaderConsumer.broker.node, client: leaderConsumer.options.client), default: 0] +=
+    func deliver(_ entry: QueuedMessage, to consumer: LeaderConsumer) {
+        consumer.broker.countUnacked(1, by: consumer.options.id)
+        unreadBytes[ClientKey(node: consumer.broker.node, client: consumer.options.client), default: 0] +=
             entry.message.memoryBytes
-        leaderConsumer.broker.send(
-            .deliver(consumer: leaderConsumer.options.id, client: leaderConsumer.options.client, entry))
+        consumer.broker.send(
+            .deliver(consumer: consumer.options.id, client: consumer.options.client, entry))
     }
 
     func credit(_ count: Int, to client: UInt64, of node: NodeId) {
         let key = ClientKey(node: node, client: client)
-        let left = unread[key, default: 0] - count
-        unread[key] = left > 0 ? left : nil
+        let remaining = unreadBytes[key, default: 0] - count
+        unreadBytes[key] = remaining > 0 ? remaining : nil
         guard let waiting = starved.removeValue(forKey: key) else { return }
         refillCount = Int(truncatingIfNeeded: stableHash([1], seed: UInt64(refillCount)) >> 1)
         for id in waiting.sorted().rotated(by: refillCount) { markDue(id) }

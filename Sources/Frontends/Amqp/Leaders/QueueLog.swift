@@ -90,14 +90,14 @@ final class QueueLog {
     func watch(above offset: Int64) {
         guard growthWatch == nil else { return }
         let owner = Confined(self, to: engine.loop)
-        let grown: @Sendable () -> Void = {
+        let onGrowth: @Sendable () -> Void = {
             owner.confinement.post {
                 owner.value.growthWatch = nil
                 owner.value.engine.leaders.markDue(owner.value.queue.id)
             }
         }
-        growthWatch = replica.watch(above: Offset(offset), notify: grown)
-        if growthWatch == nil { grown() }
+        growthWatch = replica.watch(above: Offset(offset), notify: onGrowth)
+        if growthWatch == nil { onGrowth() }
     }
 
     // MARK: Reading
@@ -119,7 +119,7 @@ final class QueueLog {
         } ?? .none
     }
 
-    /// Records around `offset`; nil while they are being read.
+    /// Returns the chunk that contains `offset`, or nil while it is being read.
     func chunk(at offset: Int64) -> Chunk? {
         wasUsed = true
         if let index = chunks.lastIndex(where: { $0.range.contains(offset) }) {
@@ -131,10 +131,10 @@ final class QueueLog {
         let range = Offset(offset)..<Offset(max(end, offset + 1))
         let share = isStream ? .max : QueueLog.sharedReadBytes / max(1, engine.leaders.cachingLogCount)
         let size = min(max(share, QueueLog.readSizes.lowerBound), QueueLog.readSizes.upperBound)
-        if let chunk = try? Chunk(log, wanted: range, maxBytes: size, wait: .memoryOnly) { return cache(chunk) }
+        if let chunk = try? Chunk(log, offsets: range, maxBytes: size, access: .memoryOnly) { return cache(chunk) }
         isReading = true
         engine.context.runOnPool(
-            { Result { try Chunk(log, wanted: range, maxBytes: QueueLog.readSizes.upperBound, wait: .mayBlock) } },
+            { Result { try Chunk(log, offsets: range, maxBytes: QueueLog.readSizes.upperBound, access: .mayBlock) } },
             completion: finishReading)
         return nil
     }
@@ -198,26 +198,26 @@ final class QueueLog {
 /// The decoded records of consecutive batches.
 final class Chunk: Sendable {
     /// The decompression limit for a batch from a Kafka client.
-    private static let maxExpanded = 256 << 20
+    private static let maxDecompressedBytes = 256 << 20
 
-    private struct NeedsPool: Error {}
+    private struct NeedsThreadPool: Error {}
 
-    /// Offsets in it without a record have no message.
+    /// The offsets covered. Some may have no record, and therefore no message.
     let range: Range<Int64>
     let records: [Record]
     let byteCount: Int
 
-    /// Reads starting at the batch that contains the first offset of `wanted`.
-    init(_ log: PartitionLog, wanted: Range<Offset>, maxBytes: Int, wait: DiskAccess) throws {
+    /// Reads starting at the batch that contains the first offset of `offsets`.
+    init(_ log: PartitionLog, offsets: Range<Offset>, maxBytes: Int, access: DiskAccess) throws {
         let batches = try log.batches(
-            from: wanted.lowerBound, limit: wanted.upperBound, maxRecords: 1000, maxBytes: maxBytes, access: wait)
-        log.unmapSegment(holding: wanted.lowerBound)
+            from: offsets.lowerBound, limit: offsets.upperBound, maxRecords: 1000, maxBytes: maxBytes, access: access)
+        log.unmapSegment(holding: offsets.lowerBound)
         guard let first = batches.first?.header, let last = batches.last?.header else {
             throw LogReadError.offsetOutOfRange
         }
         let aborted =
             batches.contains(where: \.header.isTransactional)
-            ? try log.abortedTransactions(in: first.baseOffset..<last.nextOffset, mayWait: wait == .mayBlock) : []
+            ? try log.abortedTransactions(in: first.baseOffset..<last.nextOffset, mayWait: access == .mayBlock) : []
         var records: [Record] = []
         var count = 0
         var end = last.nextOffset
@@ -227,12 +227,12 @@ final class Chunk: Sendable {
                 break
             }
             let isCompressed = batch.header.compressionId != 0
-            guard !isCompressed || wait == .mayBlock else { throw NeedsPool() }
-            var reader = try RecordReader(try batch.read(), maxDecompressedBytes: Chunk.maxExpanded)
+            guard !isCompressed || access == .mayBlock else { throw NeedsThreadPool() }
+            var reader = try RecordReader(try batch.read(), maxDecompressedBytes: Chunk.maxDecompressedBytes)
             while let record = try reader.next() { records.append(isCompressed ? record.copied() : record) }
             count += reader.decompressedBytes
         }
-        range = min(first.baseOffset, wanted.lowerBound).rawValue..<end.rawValue
+        range = min(first.baseOffset, offsets.lowerBound).rawValue..<end.rawValue
         self.records = records
         byteCount = count + records.count * MemoryLayout<Record>.stride
     }

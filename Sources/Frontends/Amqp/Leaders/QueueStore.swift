@@ -32,7 +32,7 @@ protocol QueueStore: AnyObject {
     func readyByteCount() -> Int?
     /// The limit on acquired messages across all consumers.
     var maxAcquired: Int { get }
-    /// The id of the next message that will be ready.
+    /// The ID of the next message to become ready.
     var end: Int64 { get }
 
     func append(_ batch: ByteSlice, completion: @escaping (QueueAppendResult) -> Void)
@@ -68,7 +68,7 @@ struct ReadyIndex {
         heaps[index].ids.insert(id)
     }
 
-    /// Removes ids from the top of each level until one is ready.
+    /// Pops IDs from each level's heap until the top one is ready.
     mutating func removeStale(isReady: (Int64) -> Bool) {
         for index in heaps.indices {
             while let top = heaps[index].ids.min, !isReady(top) { heaps[index].ids.minPop() }
@@ -77,7 +77,7 @@ struct ReadyIndex {
     }
 }
 
-/// The records of a batch that a broker has built.
+/// Decodes the records of a batch that a broker built.
 func records(of batch: ByteSlice) -> [Record] {
     guard let batch = RecordBatch(batch), var reader = try? RecordReader(batch, maxDecompressedBytes: batch.bytes.count)
     else {

@@ -28,7 +28,7 @@ final class StreamLeader: QueueLeader {
     let attachedBrokers = AttachedBrokers()
     /// The consumers, each with its next offset.
     private var readers: [(consumer: LeaderConsumer, next: Int64)] = []
-    private var isChangingTopic = false
+    private var isUpdatingRetention = false
 
     init(_ queue: QueueDefinition, log: QueueLog, engine: AmqpEngine) {
         self.queue = queue
@@ -45,10 +45,11 @@ final class StreamLeader: QueueLeader {
         }
         switch call {
         case .attach(let attachment):
-            forget(broker.node)
+            removeBroker(broker.node)
             for options in attachment.consumers {
                 if case .offset(let next) = options.start {
-                    readers.append((LeaderConsumer(broker, options: options, start: engine.node.wallClock), next))
+                    readers.append(
+                        (LeaderConsumer(broker, options: options, registeredAt: engine.node.wallClock), next))
                 }
             }
         case .append(let number, let batch, _):
@@ -56,7 +57,7 @@ final class StreamLeader: QueueLeader {
                 queue.countAppend(batch, result: result, at: engine.loop.now)
                 broker.send(.appended(number: number, result))
             }
-        case .dispose: break
+        case .settle: break
         case .cancel(let id): readers.removeAll { $0.consumer.broker === broker && $0.consumer.options.id == id }
         case .setPrefetch(let id, let prefetch): leaderConsumer(id)?.options.prefetch = prefetch
         case .request(let number, .consume(let options)):
@@ -64,7 +65,8 @@ final class StreamLeader: QueueLeader {
                 guard broker.isAttached else { return }
                 let hasCapacity = readers.count < QueueLeaders.maxConsumers
                 if hasCapacity {
-                    readers.append((LeaderConsumer(broker, options: options, start: engine.node.wallClock), start))
+                    readers.append(
+                        (LeaderConsumer(broker, options: options, registeredAt: engine.node.wallClock), start))
                 }
                 broker.send(
                     .response(
@@ -84,19 +86,19 @@ final class StreamLeader: QueueLeader {
     ) {
         // A new leader may not know yet how much is committed.
         let end = max(log.end, log.start, log.replica.leader?.epochStart.rawValue ?? 0)
-        let records = log.replica.log
+        let partitionLog = log.replica.log
         let limit = Offset(end)
         switch start {
         case .next: completion(end)
         case .offset(let offset): completion(min(max(offset, log.start), end))
         case .last:
             engine.context.runOnPool {
-                (try? records.batches(
+                (try? partitionLog.batches(
                     from: Offset(end - 1), limit: limit, maxRecords: 1, maxBytes: 1, access: .mayBlock))?
                     .first?.header
                     .baseOffset
             } completion: {
-                completion($0?.rawValue ?? (records.isLocallyAvailable(Offset(end - 1)) ? end : end - 1))
+                completion($0?.rawValue ?? (partitionLog.isLocallyAvailable(Offset(end - 1)) ? end : end - 1))
             }
         case .time(let time):
             engine.context.findOffset(
@@ -107,13 +109,13 @@ final class StreamLeader: QueueLeader {
         }
     }
 
-    func forget(_ node: NodeId) { readers.removeAll { $0.consumer.broker.node == node } }
+    func removeBroker(_ node: NodeId) { readers.removeAll { $0.consumer.broker.node == node } }
 
     func markReattached(_ node: NodeId, in epoch: LeaderEpoch) {}
 
     /// Sets the topic's retention from the policy, and restores the declared retention when no policy applies.
     private func applyRetentionPolicy() {
-        guard !isChangingTopic, let topic = engine.context.view.image.topics[queue.id]?.name else { return }
+        guard !isUpdatingRetention, let topic = engine.context.view.image.topics[queue.id]?.name else { return }
         let effective = queue.settings
         let declared = queue.declared
         let policyMarker =
@@ -140,10 +142,10 @@ final class StreamLeader: QueueLeader {
                 }
             }
         }
-        isChangingTopic = true
+        isUpdatingRetention = true
         engine.node.sendToController(request, timeout: .seconds(30), on: engine.loop) { [self] _ in
             engine.after(.seconds(1)) { [self] in
-                isChangingTopic = false
+                isUpdatingRetention = false
                 engine.leaders.markDue(queue.id)
             }
         }
@@ -160,17 +162,17 @@ final class StreamLeader: QueueLeader {
         log.trimCache()
     }
 
-    /// Returns the offset that the consumer gets next.
-    private func serve(_ leaderConsumer: LeaderConsumer, from first: Int64, upTo end: Int64) -> Int64 {
+    /// Delivers messages while the consumer has capacity, and returns its next offset.
+    private func serve(_ consumer: LeaderConsumer, from first: Int64, upTo end: Int64) -> Int64 {
         var next = max(first, log.start)
         for _ in 0..<StreamLeader.offsetsPerIteration {
-            guard next < end, engine.leaders.hasCapacity(leaderConsumer, in: queue.id) else { return next }
+            guard next < end, engine.leaders.hasCapacity(consumer, in: queue.id) else { return next }
             switch log.message(at: next) {
             case .pending: return next
             case .none: break
             case .found(let entry):
                 queue.traffic(at: engine.loop.now).delivered.add(1, at: engine.loop.now)
-                engine.leaders.deliver(entry, to: leaderConsumer)
+                engine.leaders.deliver(entry, to: consumer)
             }
             next += 1
         }

@@ -41,23 +41,23 @@ extension WorkQueue {
             switch store.acquiredMessage(pending.id) {
             case .pending: return
             case .none: finishDeadLetter(pending.id)
-            case .found(let entry): send(entry.message, given: pending)
+            case .found(let entry): send(entry.message, attempt: pending)
             }
             pendingDeadLetters.removeFirst()
         }
         engine.leaders.markDue(queue.id)
     }
 
-    private func send(_ message: Message, given: PendingDeadLetter) {
-        guard engine.hasSession else { return scheduleRetry(given, after: .failed) }
-        var pending = given
+    private func send(_ message: Message, attempt: PendingDeadLetter) {
+        guard engine.hasSession else { return scheduleRetry(attempt, after: .failed) }
+        var pending = attempt
         if pending.completedTargets == nil { engine.countDeadLetter(in: queue, reason: pending.reason) }
         guard let (deadLetter, route) = engine.deadLetter(of: message, in: queue, reason: pending.reason) else {
             return finishDeadLetter(pending.id)
         }
         let completedTargets = pending.completedTargets ?? []
         let memoryBytes = message.memoryBytes
-        let mustArrive = settings.retriesDeadLetters
+        let isAtLeastOnce = settings.retriesDeadLetters
         let parts = route.parts.filter { !completedTargets.contains($0.id) }
         var remaining = parts.count + 1
         var worst = route.isEmpty && completedTargets.isEmpty ? PublishOutcome.rejected : .stored
@@ -67,7 +67,7 @@ extension WorkQueue {
             remaining -= 1
             guard remaining == 0, !isClosed else { return }
             deadLetterBytesInFlight -= memoryBytes
-            if worst == .stored || worst == .rejected && !mustArrive {
+            if worst == .stored || worst == .rejected && !isAtLeastOnce {
                 finishDeadLetter(pending.id)
             } else {
                 scheduleRetry(pending, after: worst)
@@ -76,7 +76,7 @@ extension WorkQueue {
         }
         for part in parts {
             engine.publish(deadLetter, by: part.route) { outcome in
-                if outcome == .stored || outcome == .rejected && !mustArrive {
+                if outcome == .stored || outcome == .rejected && !isAtLeastOnce {
                     pending.completedTargets?.insert(part.id)
                 }
                 worst = max(worst, outcome)
@@ -89,7 +89,7 @@ extension WorkQueue {
     private func scheduleRetry(_ pending: PendingDeadLetter, after outcome: PublishOutcome) {
         if outcome == .rejected {
             // Retries may continue indefinitely, so the rejecting channel must not wait for them.
-            forgetRejection(of: pending.id)
+            clearPendingRejection(of: pending.id)
             engine.logger.warning(
                 "share",
                 message:
@@ -116,11 +116,11 @@ extension WorkQueue {
     private func finishDeadLetter(_ id: Int64) {
         if failedDeadLetters.isEmpty { deadLettersFailingSince = nil }
         store.finish([id], reason: nil)
-        forgetRejection(of: id)
+        clearPendingRejection(of: id)
         scheduleFlush(0)
     }
 
-    private func forgetRejection(of id: Int64) {
+    private func clearPendingRejection(of id: Int64) {
         for broker in attachedBrokers.all where broker.rejections.removeValue(forKey: id) != nil { scheduleFlush(0) }
     }
 }

@@ -24,15 +24,15 @@ extension WorkQueue {
             case .found(let entry):
                 guard let index, store.mayDeliver() else {
                     offeredEnd = store.end
-                    guard !(isTooLong && drop(entry, reason: .length)) else { continue }
+                    guard !(exceedsLengthLimit && drop(entry, reason: .maxLength)) else { continue }
                     return scheduleExpiry(of: entry)
                 }
-                let leaderConsumer = consumers[index]
+                let consumer = consumers[index]
                 isAwaitingReservation = !isReserved(entry)
                 guard !isAwaitingReservation,
-                    acquire(entry, by: leaderConsumer.broker.node, leaderConsumer: leaderConsumer)
+                    acquire(entry, by: consumer.broker.node, consumer: consumer)
                 else { return }
-                engine.leaders.deliver(entry, to: leaderConsumer)
+                engine.leaders.deliver(entry, to: consumer)
                 // Round-robin within the consumer's priority.
                 if consumers.count > 1, !settings.hasSingleActiveConsumer { add(consumers.remove(at: index)) }
             }
@@ -60,11 +60,11 @@ extension WorkQueue {
         activeConsumers.firstIndex { engine.leaders.hasCapacity($0, in: queue.id) }
     }
 
-    func acquire(_ entry: QueuedMessage, by node: NodeId, leaderConsumer: LeaderConsumer?) -> Bool {
+    func acquire(_ entry: QueuedMessage, by node: NodeId, consumer: LeaderConsumer?) -> Bool {
         let ref = entry.ref
         guard store.acquire(ref) else { return false }
         let previous = unacked.updateValue(
-            UnackedMessage(ref: ref, node: node, consumer: leaderConsumer?.options.id ?? 0), forKey: entry.id)
+            UnackedMessage(ref: ref, node: node, consumer: consumer?.options.id ?? 0), forKey: entry.id)
         precondition(previous == nil, "a message is held by one broker at a time")
         store.reservation?.recordDelivery(ref.id, level: settings.level(of: ref.priority))
         traffic.delivered.add(1, at: engine.loop.now)
@@ -83,15 +83,15 @@ extension WorkQueue {
             milliseconds: entry.arrival.milliseconds + min(Int64(lifetime), .max - entry.arrival.milliseconds))
     }
 
-    /// Returns the first ready message, dropping expired ones. `leaderConsumer` is the consumer that would receive it.
-    func head(awaitedBy leaderConsumer: LeaderConsumer? = nil) -> MessageLookup {
+    /// Returns the first ready message, dropping expired ones. `consumer` is the consumer that would receive it.
+    func head(awaitedBy consumer: LeaderConsumer? = nil) -> MessageLookup {
         for _ in 0..<WorkQueue.messagesPerIteration {
             let first = store.first()
             guard case .found(let entry) = first, let expiry = expiry(of: entry), expiry <= engine.node.wallClock else {
                 return first
             }
-            if let leaderConsumer, entry.id >= offeredEnd, !entry.isRedelivered,
-                expiry == entry.arrival || hasWaited(leaderConsumer, for: entry)
+            if let consumer, entry.id >= offeredEnd, !entry.isRedelivered,
+                expiry == entry.arrival || hasWaited(consumer, for: entry)
             {
                 return first
             }
@@ -101,21 +101,23 @@ extension WorkQueue {
         return .pending
     }
 
-    /// A message does not expire for a consumer that has waited while it was written and replicated.
-    private func hasWaited(_ leaderConsumer: LeaderConsumer, for entry: QueuedMessage) -> Bool {
-        leaderConsumer.start <= entry.arrival
+    /// Whether the consumer was already waiting while the message was written and replicated. If so, it receives the
+    /// message even though the TTL has passed.
+    private func hasWaited(_ consumer: LeaderConsumer, for entry: QueuedMessage) -> Bool {
+        consumer.registeredAt <= entry.arrival
             && engine.node.wallClock.milliseconds - entry.arrival.milliseconds < WorkQueue.writeGraceMilliseconds
     }
 
     private func scheduleExpiry(of entry: QueuedMessage) {
-        guard let time = expiry(of: entry) else { return }
+        guard let time = expiry(of: entry), expiryTimer.deadline == nil || time < scheduledExpiry else { return }
+        scheduledExpiry = time
         // Cap the delay, because the wall clock may jump.
         let delay = min(max(time.milliseconds - engine.node.wallClock.milliseconds, 1), 60_000)
         expiryTimer.set(engine.loop.now + .milliseconds(delay))
     }
 
     /// Whether drop-head must discard the next message, regardless of its priority.
-    private var isTooLong: Bool {
+    private var exceedsLengthLimit: Bool {
         settings.overflow == .dropHead
             && (store.readyCount > settings.maxLength
                 || settings.maxBytes < .max && store.readyByteCount() ?? 0 > settings.maxBytes)

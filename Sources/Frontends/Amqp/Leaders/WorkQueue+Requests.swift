@@ -33,8 +33,8 @@ extension WorkQueue {
         _ request: QueueRequest, of broker: AttachedBroker, respond: @escaping (QueueResponse) -> Void
     ) -> Bool {
         switch request {
-        case .flush where broker.disposedCount > broker.storedCount:
-            broker.flushes.append((broker.disposedCount, { respond(QueueResponse()) }))
+        case .flush where broker.dispositionCount > broker.storedCount:
+            broker.flushes.append((broker.dispositionCount, { respond(QueueResponse()) }))
             flushNow {}
         case .sync, .flush: respond(QueueResponse())
         case .count:
@@ -60,7 +60,7 @@ extension WorkQueue {
             case .none: break
             case .found(let entry):
                 guard isReserved(entry) else { return false }
-                found = acquire(entry, by: broker.node, leaderConsumer: nil) ? entry : nil
+                found = acquire(entry, by: broker.node, consumer: nil) ? entry : nil
             }
             // Drop expired messages at the new head, so that the count excludes them.
             if found != nil { _ = head() }
@@ -102,7 +102,7 @@ extension WorkQueue {
             reject(rejected) { broker.send(.appended(number: number, .full(fitting: fitting))) }
             return true
         }
-        append(batch, number: number, reserving: (fitting.count, fittingBytes), isRepeated: false, from: broker)
+        append(batch, number: number, reserving: (fitting.count, fittingBytes), isRetry: false, from: broker)
         return true
     }
 
@@ -124,9 +124,9 @@ extension WorkQueue {
         let mustWait = deadLetterBytesInFlight >= WorkQueue.maxDeadLetterBytes
         gather(records.map { Message.of($0, in: queue.name) }) { message, done in
             deadLetterBytesInFlight += message.memoryBytes
-            if settings.deadLetterExchange != nil { engine.countDeadLetter(in: queue, reason: .length) }
+            if settings.deadLetterExchange != nil { engine.countDeadLetter(in: queue, reason: .maxLength) }
             let (deadLetter, route) =
-                engine.deadLetter(of: message, in: queue, reason: .length) ?? (message, Route(queues: []))
+                engine.deadLetter(of: message, in: queue, reason: .maxLength) ?? (message, Route(queues: []))
             engine.publish(deadLetter, by: route) { [self] _ in
                 deadLetterBytesInFlight -= message.memoryBytes
                 done(())
@@ -139,10 +139,10 @@ extension WorkQueue {
     }
 
     func append(
-        _ batch: ByteSlice, number: Int64, reserving: (count: Int, bytes: Int) = (0, 0), isRepeated: Bool,
+        _ batch: ByteSlice, number: Int64, reserving: (count: Int, bytes: Int) = (0, 0), isRetry: Bool,
         from broker: AttachedBroker
     ) {
-        if isRepeated, lastBatches[broker.node] == number { return broker.send(.appended(number: number, .stored)) }
+        if isRetry, lastBatches[broker.node] == number { return broker.send(.appended(number: number, .stored)) }
         appending = (appending.count + reserving.count, appending.bytes + reserving.bytes)
         appendsInFlight += 1
         store.append(batch) { [self] result in

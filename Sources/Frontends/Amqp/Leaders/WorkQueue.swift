@@ -46,7 +46,7 @@ final class WorkQueue: QueueLeader {
     var handovers: [NodeId: DeliveryBounds] = [:]
     /// A consumer could take the next message, but the delivery bounds do not cover it yet.
     var isAwaitingReservation = false
-    private var willReleaseReservation = false
+    private var isReservationReleaseScheduled = false
     /// The exact delivery bounds are final, so nothing more is delivered.
     var isHandingOver = false
     private var hasFinishedReattach = false
@@ -78,10 +78,12 @@ final class WorkQueue: QueueLeader {
         guard let self else { return }
         engine.leaders.markDue(queue.id)
     }
+    /// The wall-clock time for which `expiryTimer` was last set.
+    var scheduledExpiry = Timestamp.none
     private var lastUse: Instant
     private var nextUseCheck = Instant.distantFuture
     /// Live brokers that have consumers of the queue and cannot be reached. The queue counts as used until these times.
-    private var unreachable: [NodeId: Instant] = [:]
+    private var unreachableBrokers: [NodeId: Instant] = [:]
     var hadConsumer = false
     private var hadUnacked = false
     private(set) var isClosed = false
@@ -123,14 +125,14 @@ final class WorkQueue: QueueLeader {
 
     func receive(_ call: QueueCall, from broker: AttachedBroker) {
         switch call {
-        case .append(let number, let batch, let isRepeated) where !settings.rejectsWhenFull || isRepeated:
-            append(batch, number: number, isRepeated: isRepeated, from: broker)
+        case .append(let number, let batch, let isRetry) where !settings.rejectsWhenFull || isRetry:
+            append(batch, number: number, isRetry: isRetry, from: broker)
         case .append, .request: requests.append((call, broker))
-        case .attach, .dispose, .cancel, .setPrefetch: changes.append((broker.node, (call, broker)))
+        case .attach, .settle, .cancel, .setPrefetch: changes.append((broker.node, (call, broker)))
         }
     }
 
-    func forget(_ node: NodeId) {
+    func removeBroker(_ node: NodeId) {
         // Ask a live broker again, because the request or its response was dropped.
         if let epoch, awaitedBrokers.contains(node), engine.peerTransport.canSend(node) {
             engine.peerTransport.send(.reattachRequest(queue: queue.id, epoch), to: node)
@@ -156,20 +158,22 @@ final class WorkQueue: QueueLeader {
             for bounds in exchange(&handovers, with: [:]).values { store.reservation?.adopt(bounds) }
         }
         guard !deleteIfUnused() else { return }
-        let formerUse = lastUse
+        let previousUse = lastUse
         processRequests()
         // The first use of a new queue brings its expiry forward.
-        if lastUse < formerUse { engine.leaders.markDue(queue.id) }
+        if lastUse < previousUse { engine.leaders.markDue(queue.id) }
         dispatch()
         publishDeadLetters()
-        if consumers.isEmpty { releaseReservationLater() }
+        if consumers.isEmpty { scheduleReservationRelease() }
     }
 
     /// A queue without consumers needs no reservation, and without one a crash marks no additional messages.
-    private func releaseReservationLater() {
-        guard store.reservation?.isActive ?? false, !exchange(&willReleaseReservation, with: true) else { return }
+    private func scheduleReservationRelease() {
+        guard store.reservation?.isActive ?? false, !exchange(&isReservationReleaseScheduled, with: true) else {
+            return
+        }
         after(.seconds(1)) { [lastUse] queue in
-            queue.willReleaseReservation = false
+            queue.isReservationReleaseScheduled = false
             if queue.consumers.isEmpty, queue.requests.isEmpty, queue.lastUse == lastUse {
                 queue.store.reservation?.release {}
             }
@@ -189,8 +193,8 @@ final class WorkQueue: QueueLeader {
     private func apply(_ call: QueueCall, of broker: AttachedBroker) {
         switch call {
         case .attach(let attachment): replace(broker.node, by: (broker, attachment))
-        case .dispose(let ids, let consumer, let disposition):
-            dispose(ids, disposition: disposition, by: broker, consumer: consumer)
+        case .settle(let ids, let consumer, let disposition):
+            settle(ids, disposition: disposition, by: broker, consumer: consumer)
         case .cancel(let id):
             consumers.removeAll { $0.broker === broker && $0.options.id == id }
             markUsed()
@@ -203,9 +207,9 @@ final class WorkQueue: QueueLeader {
     /// Replaces a broker's state with its new attachment, and requeues the messages that it no longer claims.
     private func replace(_ node: NodeId, by new: (broker: AttachedBroker, attachment: Attachment)?) {
         var previous = unacked.filter { $0.value.node == node }
-        let order = consumers
+        let previousConsumers = consumers
         consumers.removeAll { $0.broker.node == node }
-        if consumers.count < order.count { markUsed() }
+        if consumers.count < previousConsumers.count { markUsed() }
         if let (broker, attachment) = new {
             for (ref, consumer) in attachment.claims
             where previous.removeValue(forKey: ref.id) != nil || store.acquire(ref) {
@@ -213,30 +217,30 @@ final class WorkQueue: QueueLeader {
             }
             for options in attachment.consumers {
                 restore(
-                    LeaderConsumer(broker, options: options, start: engine.node.wallClock),
-                    active: hasFinishedReattach ? order.first : nil)
+                    LeaderConsumer(broker, options: options, registeredAt: engine.node.wallClock),
+                    active: hasFinishedReattach ? previousConsumers.first : nil)
             }
             for (id, disposition) in attachment.unstored {
                 previous[id] = nil
-                dispose([id], disposition: disposition, by: broker, consumer: 0)
+                settle([id], disposition: disposition, by: broker, consumer: 0)
             }
         }
-        if new == nil, engine.peerTransport.isOnlyUnreachable(node),
-            consumers.count < order.count || unreachable[node] != nil
+        if new == nil, engine.peerTransport.isUnreachableButAlive(node),
+            consumers.count < previousConsumers.count || unreachableBrokers[node] != nil
         {
-            // `forget` is repeated while the broker stays unreachable.
-            unreachable[node] = engine.loop.now + PeerTransport.peerTimeout * 2
+            // `removeBroker` is repeated while the broker stays unreachable.
+            unreachableBrokers[node] = engine.loop.now + PeerTransport.peerTimeout * 2
             after(PeerTransport.peerTimeout * 2) { queue in
-                queue.unreachable = queue.unreachable.filter { $1 > queue.engine.loop.now }
+                queue.unreachableBrokers = queue.unreachableBrokers.filter { $1 > queue.engine.loop.now }
             }
         } else {
-            unreachable[node] = nil
+            unreachableBrokers[node] = nil
         }
         for id in previous.keys { unacked[id] = nil }
         requeue(previous.values.map(\.ref).sorted { $0.id < $1.id }, wereSent: true)
     }
 
-    private func dispose(_ ids: [Int64], disposition: Disposition, by broker: AttachedBroker, consumer: Int64) {
+    private func settle(_ ids: [Int64], disposition: Disposition, by broker: AttachedBroker, consumer: Int64) {
         var refs: [MessageRef] = []
         for id in ids {
             if let message = unacked[id] {
@@ -257,12 +261,12 @@ final class WorkQueue: QueueLeader {
         case .acknowledged: store.finish(refs.map(\.id), reason: nil)
         case .rejected:
             if settings.deadLetterExchange != nil {
-                for ref in refs { broker.rejections[ref.id] = broker.disposedCount }
+                for ref in refs { broker.rejections[ref.id] = broker.dispositionCount }
             }
             discard(refs.map(\.id), reason: .rejected)
         case .requeued, .unsent: requeue(refs, wereSent: disposition == .requeued)
         }
-        if disposition.mustBeStored { broker.disposedCount += ids.count }
+        if disposition.mustBeStored { broker.dispositionCount += ids.count }
         if disposition == .acknowledged {
             traffic.acknowledged.add(refs.count, at: engine.loop.now)
             traffic.finished.add(refs.count, at: engine.loop.now)
@@ -277,11 +281,11 @@ final class WorkQueue: QueueLeader {
             wereSent && settings.deliveryLimit < .max
             ? refs.partition { store.deliveryCount($0.id) > settings.deliveryLimit } : refs.count
         store.release(Array(refs[..<count]), wereSent: wereSent)
-        discard(refs[count...].map(\.id).sorted(), reason: .returns)
+        discard(refs[count...].map(\.id).sorted(), reason: .deliveryLimit)
         scheduleFlush(0)
     }
 
-    // MARK: Storing
+    // MARK: Persistence
 
     func scheduleFlush(_ count: Int) {
         guard queue.home == nil else { return flushNow {} }
@@ -291,7 +295,7 @@ final class WorkQueue: QueueLeader {
 
     /// Calls back once all changes so far are stored, unless this leader closes first.
     func flushNow(completion: @escaping () -> Void) {
-        let disposed = attachedBrokers.all.map { ($0, $0.rejections.values.min() ?? $0.disposedCount) }
+        let disposed = attachedBrokers.all.map { ($0, $0.rejections.values.min() ?? $0.dispositionCount) }
         unstoredCount = 0
         store.persist { [self] result in
             if case .failure(let error) = result {
@@ -318,18 +322,20 @@ final class WorkQueue: QueueLeader {
     /// Deletes an auto-delete queue after its last consumer, or a queue that was idle for `x-expires`. Returns whether
     /// deletion is pending; requests then wait until their senders see the deletion.
     private func deleteIfUnused() -> Bool {
-        guard consumers.isEmpty, unreachable.isEmpty, !queue.isPendingDeletion else { return queue.isPendingDeletion }
+        guard consumers.isEmpty, unreachableBrokers.isEmpty, !queue.isPendingDeletion else {
+            return queue.isPendingDeletion
+        }
         // An unacked basic.get keeps a quorum queue in use.
         if settings.kind == .quorum, exchange(&hadUnacked, with: !unacked.isEmpty) || hadUnacked { markUsed() }
-        let end = settings.idleExpiry.map { lastUse + $0 } ?? .distantFuture
+        let deadline = settings.idleExpiry.map { lastUse + $0 } ?? .distantFuture
         let hasPendingConsume = requests.contains { if case .request(_, .consume) = $0.call { true } else { false } }
         if queue.declaration.isAutoDelete && hadConsumer && !hasPendingConsume
-            || end <= engine.loop.now && requests.isEmpty && !mustDeadLetterFirst(expiredAt: end)
+            || deadline <= engine.loop.now && requests.isEmpty && !mustDeadLetterFirst(expiredAt: deadline)
         {
             engine.writer.discard([queue])
-        } else if end < .distantFuture {
-            // A policy may shorten the time.
-            let delay = end > engine.loop.now ? min(end - engine.loop.now, .seconds(60)) : .seconds(1)
+        } else if deadline < .distantFuture {
+            // Cap the delay, because a policy may shorten the expiry.
+            let delay = deadline > engine.loop.now ? min(deadline - engine.loop.now, .seconds(60)) : .seconds(1)
             if engine.loop.now + delay < nextUseCheck || nextUseCheck <= engine.loop.now {
                 nextUseCheck = engine.loop.now + delay
                 after(delay) { _ in }
@@ -340,10 +346,10 @@ final class WorkQueue: QueueLeader {
 
     /// Whether an expired queue must first dead-letter messages. Delay queues expire shortly after their messages, and
     /// replication or an election can reverse that order.
-    private func mustDeadLetterFirst(expiredAt end: Instant) -> Bool {
+    private func mustDeadLetterFirst(expiredAt deadline: Instant) -> Bool {
         guard settings.deadLetterExchange != nil else { return false }
-        // Publishing is not a use of the queue, so new messages can postpone its end only for a while.
-        let awaitsNewMessages = engine.loop.now < end + WorkQueue.expiryGrace
+        // Publishing does not count as using the queue, so new messages postpone its expiry only for the grace period.
+        let awaitsNewMessages = engine.loop.now < deadline + WorkQueue.expiryGrace
         if pendingDeadLetterCount > 0 || deadLetterBytesInFlight > 0 || appendsInFlight > 0 && awaitsNewMessages {
             return true
         }

@@ -14,15 +14,15 @@ extension AmqpEngine {
     /// on the peer link.
     private static let maxListBytes = 32 << 20
 
-    /// The names of the measures in `message_stats` and `churn_rates`, with the events that they count.
-    static let messageMeasures: KeyValuePairs<String, [AmqpSample.Event]> = [
-        "publish": [.received], "confirm": [.confirmed], "deliver": [.delivered], "deliver_no_ack": [.deliveredAsDone],
-        "get": [.got], "get_no_ack": [.gotAsDone], "get_empty": [.gotNothing],
-        "deliver_get": [.delivered, .deliveredAsDone, .got, .gotAsDone],
+    /// The metric names in `message_stats` and `churn_rates`, with the events that they count.
+    static let messageMetrics: KeyValuePairs<String, [AmqpSample.Event]> = [
+        "publish": [.received], "confirm": [.confirmed], "deliver": [.delivered], "deliver_no_ack": [.deliveredAutoAck],
+        "get": [.getManualAck], "get_no_ack": [.getAutoAck], "get_empty": [.getEmpty],
+        "deliver_get": [.delivered, .deliveredAutoAck, .getManualAck, .getAutoAck],
         "redeliver": [.redelivered], "ack": [.acknowledged], "drop_unroutable": [.dropped],
         "return_unroutable": [.returned],
     ]
-    static let churnMeasures: KeyValuePairs<String, [AmqpSample.Event]> = [
+    static let churnMetrics: KeyValuePairs<String, [AmqpSample.Event]> = [
         "connection_created": [.connectionOpened], "connection_closed": [.connectionClosed],
         "channel_created": [.channelOpened],
         "channel_closed": [.channelClosed], "queue_declared": [.queueDeclared], "queue_created": [.queueCreated],
@@ -33,45 +33,45 @@ extension AmqpEngine {
 
     func report(_ query: FieldTable) -> FieldTable {
         var report: FieldTable = [:]
-        if let wanted = query["queues"] {
+        if let filter = query["queues"] {
             let queues =
-                wanted.isTrue
+                filter.isTrue
                 ? Array(table.queues.values)
-                : [wanted.string.flatMap { Uuid($0) }.flatMap { table.queues[$0] }].compactMap(\.self)
+                : [filter.string.flatMap { Uuid($0) }.flatMap { table.queues[$0] }].compactMap(\.self)
             report["queues"] = .list(queues.compactMap(statistics))
         }
-        if let wanted = query["connections"]?.table {
-            report["connections"] = AmqpEngine.list(connections(like: wanted), report: \.report)
+        if let filter = query["connections"]?.table {
+            report["connections"] = AmqpEngine.list(connections(like: filter), report: \.report)
         }
-        if let wanted = query["channels"]?.table {
-            report["channels"] = AmqpEngine.list(connections(like: wanted).flatMap(\.sortedChannels), report: \.report)
+        if let filter = query["channels"]?.table {
+            report["channels"] = AmqpEngine.list(connections(like: filter).flatMap(\.sortedChannels), report: \.report)
         }
-        if let wanted = query["consumers"] {
-            let queue = wanted.string.flatMap { Uuid($0) }
+        if let filter = query["consumers"] {
+            let queue = filter.string.flatMap { Uuid($0) }
             let all = connections.flatMap(\.sortedChannels).flatMap(\.consumers.values).filter {
                 queue == nil || $0.handle.queue.id == queue
             }
             report["consumers"] = AmqpEngine.list(all.sorted { $0.options.id < $1.options.id }, report: \.report)
         }
         if query["node"] != nil { report["node"] = .table(nodeReport) }
-        if let wanted = query["requester"]?.table {
+        if let filter = query["requester"]?.table {
             report["requester"] = .bool(
-                table.hosts[wanted["vhost"]?.name ?? ""]?.replyChannels[wanted["name"]?.name ?? ""] != nil)
+                table.hosts[filter["vhost"]?.name ?? ""]?.replyChannels[filter["name"]?.name ?? ""] != nil)
         }
         if let closeRequest = query["close"]?.table {
-            let named = connections(like: closeRequest)
-            for client in named {
+            let matching = connections(like: closeRequest)
+            for client in matching {
                 client.end(.failed(AmqpError(.connectionForced, explanation: closeRequest["reason"]?.string ?? "")))
             }
-            report["closed"] = .long(named.count)
+            report["closed"] = .long(matching.count)
         }
         return report
     }
 
-    private func connections(like wanted: FieldTable) -> [AmqpConnectionState] {
+    private func connections(like filter: FieldTable) -> [AmqpConnectionState] {
         connections.filter { client in
-            (wanted["user"].map { $0.name == client.parameters.user } ?? true)
-                && (wanted["name"].map { $0 == client.name } ?? true)
+            (filter["user"].map { $0.name == client.parameters.user } ?? true)
+                && (filter["name"].map { $0 == client.name } ?? true)
         }
     }
 
@@ -87,7 +87,7 @@ extension AmqpEngine {
 
     private func statistics(of queue: QueueDefinition) -> FieldTable? {
         guard let length = leaders.length(of: queue) else { return nil }
-        let traffic = queue.knownTraffic ?? QueueTraffic()
+        let traffic = queue.recordedTraffic ?? QueueTraffic()
         let now = loop.now
         let stats = [
             traffic.published.fields("publish", at: now), traffic.delivered.fields("deliver_get", at: now),
@@ -105,12 +105,12 @@ extension AmqpEngine {
                     TimeExpression.text(Timestamp(milliseconds: node.wallClock.milliseconds - idle.wholeMilliseconds)))
             }
         }
-        return table + .measure("messages", count: length.ready + length.unacknowledged, rate: growth)
-            + .measure("messages_ready", count: length.ready, rate: growth)
-            + .measure("messages_unacknowledged", count: length.unacknowledged, rate: 0)
+        return table + .metric("messages", count: length.ready + length.unacknowledged, rate: growth)
+            + .metric("messages_ready", count: length.ready, rate: growth)
+            + .metric("messages_unacknowledged", count: length.unacknowledged, rate: 0)
     }
 
-    private func measures(_ names: KeyValuePairs<String, [AmqpSample.Event]>) -> FieldValue {
+    private func metrics(_ names: KeyValuePairs<String, [AmqpSample.Event]>) -> FieldValue {
         .table(
             names.reduce([:]) { all, pair in
                 all + .sum([pair.key], of: pair.value.compactMap { meters[$0]?.fields(pair.key, at: loop.now) })
@@ -136,8 +136,8 @@ extension AmqpEngine {
             "uptime": .long(usage.map { Int(node.wallClock.milliseconds - $0.startedAt.milliseconds) } ?? 0),
             "processors": .long(node.environment.loops.count), "connections": .long(connections.count),
             "channels": .long(channels.count), "consumers": .long(channels.reduce(0) { $0 + $1.consumers.count }),
-            "message_stats": measures(AmqpEngine.messageMeasures),
-            "churn_rates": measures(AmqpEngine.churnMeasures),
+            "message_stats": metrics(AmqpEngine.messageMetrics),
+            "churn_rates": metrics(AmqpEngine.churnMetrics),
             "listeners": .list(
                 listeners.map { name, listener in
                     [
@@ -190,9 +190,9 @@ extension AmqpConnectionState {
             "protocol": .text("AMQP 0-9-1"),
             "host": .text(origin.local.host), "port": .long(Int(origin.local.port)), "ssl": .bool(origin.isEncrypted),
             "auth_mechanism": .text(origin.mechanism), "timeout": .long(origin.heartbeatSeconds),
-            "frame_max": .long(parameters.maxFrame),
+            "frame_max": .long(parameters.maxFrameSize),
             "channel_max": .long(parameters.maxChannels), "channels": .long(sortedChannels.count),
-            "connected_at": .long(Int(origin.time.milliseconds)), "client_properties": .table(origin.properties),
+            "connected_at": .long(Int(origin.connectedAt.milliseconds)), "client_properties": .table(origin.properties),
         ] + (origin.properties["connection_name"].map { ["user_provided_name": $0] } ?? [:])
     }
 }

@@ -26,7 +26,7 @@ extension ApiCall {
             let statistics = ApiCall.statistics(in: reports)
             let rows = hosts.map { vhost in
                 object(ofHost: vhost.name) + ["tracing": .bool(false)]
-                    + .sum(ApiCall.lengthMeasures, of: vhost.queues.values.compactMap { statistics[$0.id] })
+                    + .sum(ApiCall.lengthMetrics, of: vhost.queues.values.compactMap { statistics[$0.id] })
             }
             if pathParameters.isEmpty { respond(rows: rows) } else { respond(rows[0]) }
         }
@@ -34,7 +34,7 @@ extension ApiCall {
 
     /// Creates or updates a virtual host. Its creator gets full permissions.
     func putHost() throws {
-        guard !pathParameters[0].isEmpty else { throw ManagementError.invalid("a virtual host needs a name") }
+        guard !pathParameters[0].isEmpty else { throw ManagementError.badRequest("a virtual host needs a name") }
         var change = DefinitionChange()
         let isNew = !accounts.exists(host: pathParameters[0])
         change.set(
@@ -50,7 +50,7 @@ extension ApiCall {
     func deleteHost() throws {
         let vhost = try virtualHost()
         guard !["/", accounts.defaultHost].contains(vhost.name) else {
-            throw ManagementError.invalid(
+            throw ManagementError.badRequest(
                 "the virtual host '\(vhost.name)' is always there; delete its queues and exchanges")
         }
         var change = DefinitionChange()
@@ -81,14 +81,14 @@ extension ApiCall {
 
     func listUsers() throws {
         let defined = engine.table.objects(.user)
-        let others = accounts.otherUsers.subtracting(defined.compactMap { $0["name"]?.name }).map {
+        let others = accounts.externalUsers.subtracting(defined.compactMap { $0["name"]?.name }).map {
             name -> FieldTable in
             ["name": .text(name), "tags": .array(accounts.tags(of: name).map { .text($0) })]
         }
         let rows = (defined + others).map(redacted)
         guard !pathParameters.isEmpty else { return respond(rows: rows) }
         guard let row = rows.first(where: { $0["name"]?.name == pathParameters[0] }) else {
-            throw ManagementError.missing("there is no user '\(pathParameters[0])'")
+            throw ManagementError.notFound("there is no user '\(pathParameters[0])'")
         }
         respond(row)
     }
@@ -100,24 +100,26 @@ extension ApiCall {
         let value = try StoredObject.value(
             .user, of: object + ["tags": .array(accounts.tags(of: name).map { .text($0) })])
         let hash = value["password_hash"]?.string
-        let isOther = accounts.hasClusterPassword(name) || accounts.isDefault(name)
+        let isExternal = accounts.hasClusterPassword(name) || accounts.isDefault(name)
         guard hash?.isEmpty ?? true else {
             guard accounts.hasFixedPassword(name) else { return value }
-            throw ManagementError.invalid(
+            throw ManagementError.badRequest(
                 "'\(name)' has its password from martlet user or from the configuration; send only its tags")
         }
-        guard isOther || hash == nil && keepsPassword else { return value }
+        guard isExternal || hash == nil && keepsPassword else { return value }
         return value.without("password_hash") + (previous?.without("name", "tags") ?? [:])
     }
 
     func putUser() throws {
-        guard !pathParameters[0].isEmpty else { throw ManagementError.invalid("a user needs a name") }
-        guard !accounts.isDisabled(pathParameters[0]) else { throw ManagementError.invalid(GuestAccess.disabledReason) }
+        guard !pathParameters[0].isEmpty else { throw ManagementError.badRequest("a user needs a name") }
+        guard !accounts.isDisabled(pathParameters[0]) else {
+            throw ManagementError.badRequest(GuestAccess.disabledReason)
+        }
         // HTTP tools echo the empty hash that they read, but from the CLI it means "clear the password".
         if caller.name.isEmpty, query["imported"] == nil, body["password_hash"]?.string == "",
-            accounts.otherUsers.contains(pathParameters[0])
+            accounts.externalUsers.contains(pathParameters[0])
         {
-            throw ManagementError.invalid(
+            throw ManagementError.badRequest(
                 "'\(pathParameters[0])' keeps its password: martlet user delete, or martlet.amqp.default.user, takes it away"
             )
         }
@@ -126,23 +128,23 @@ extension ApiCall {
         change.set(
             key.text,
             value: try definition(ofUser: pathParameters[0], object: body, keepsPassword: caller.name.isEmpty).text)
-        commit(change, isNew: engine.table.object(key) == nil && !accounts.otherUsers.contains(pathParameters[0]))
+        commit(change, isNew: engine.table.object(key) == nil && !accounts.externalUsers.contains(pathParameters[0]))
     }
 
     /// Also removes the user's permissions, which closes its connections. A cluster user loses only its AMQP
     /// definitions.
     func deleteUser() throws {
         guard !accounts.isDefault(pathParameters[0]) else {
-            throw ManagementError.invalid(
+            throw ManagementError.badRequest(
                 "'\(pathParameters[0])' is the default user: set martlet.amqp.default.user without a value on each broker, and then delete it again"
             )
         }
         let keys = [.user, .rights, .topicRights].flatMap(engine.table.keys).filter { $0.name == pathParameters[0] }
         guard !keys.isEmpty else {
             throw accounts.hasClusterPassword(pathParameters[0])
-                ? ManagementError.invalid(
+                ? ManagementError.badRequest(
                     "'\(pathParameters[0])' is a user of the cluster: martlet user delete removes it")
-                : ManagementError.missing("there is no user '\(pathParameters[0])'")
+                : ManagementError.notFound("there is no user '\(pathParameters[0])'")
         }
         var change = DefinitionChange()
         for key in keys { change.remove(key.text) }
@@ -166,7 +168,7 @@ extension ApiCall {
     private func existingKeys(_ kind: DefinitionKey.Kind) throws -> [DefinitionKey] {
         let found = try keys(kind)
         guard !found.isEmpty else {
-            throw ManagementError.missing(
+            throw ManagementError.notFound(
                 "found no \(kind.rawValue) for '\(pathParameters[1])' in the virtual host '\(pathParameters[0])'")
         }
         return found
@@ -176,7 +178,7 @@ extension ApiCall {
     func show(_ kind: DefinitionKey.Kind) throws { respond(engine.table.object(try existingKeys(kind)[0]) ?? [:]) }
 
     func put(_ kind: DefinitionKey.Kind) throws {
-        guard !pathParameters[1].isEmpty else { throw ManagementError.invalid("the name is empty") }
+        guard !pathParameters[1].isEmpty else { throw ManagementError.badRequest("the name is empty") }
         let key = DefinitionKey(
             kind, host: try virtualHost().name, name: pathParameters[1],
             exchange: kind == .topicRights ? try body.name("exchange") : nil)

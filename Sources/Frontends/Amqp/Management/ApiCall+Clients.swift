@@ -2,21 +2,21 @@
 // own connections and channels.
 
 extension ApiCall {
-    /// Queries all brokers for the connections that match `wanted`, or for their channels.
+    /// Queries all brokers for the connections that match `filter`, or for their channels.
     private func clients(
-        _ list: ShortString, like wanted: FieldTable, completion: @escaping ([FieldTable]) throws -> Void
+        _ list: ShortString, like filter: FieldTable, completion: @escaping ([FieldTable]) throws -> Void
     ) {
-        guard caller.has(.monitoring) || wanted["user"]?.name ?? caller.name == caller.name else {
+        guard caller.has(.monitoring) || filter["user"]?.name ?? caller.name == caller.name else {
             return attempt { try completion([]) }
         }
-        queryBrokers([list: .table(wanted + (caller.has(.monitoring) ? [:] : ["user": .text(caller.name)]))]) {
+        queryBrokers([list: .table(filter + (caller.has(.monitoring) ? [:] : ["user": .text(caller.name)]))]) {
             try completion($0.flatMap { $0.list(list) })
         }
     }
 
     func listClients(_ list: ShortString) throws {
-        let wanted = pathParameters.isEmpty ? nil : try virtualHost().name
-        clients(list, like: [:]) { self.respond(rows: $0.filter { wanted == nil || $0["vhost"]?.name == wanted }) }
+        let filter = pathParameters.isEmpty ? nil : try virtualHost().name
+        clients(list, like: [:]) { self.respond(rows: $0.filter { filter == nil || $0["vhost"]?.name == filter }) }
     }
 
     /// Filters by the connection `name` or `user` in the path.
@@ -24,16 +24,16 @@ extension ApiCall {
         clients(list, like: [field: .text(pathParameters[0])]) { self.respond(rows: $0) }
     }
 
-    private func named(_ rows: [FieldTable], list: ShortString) throws -> FieldTable {
+    private func findByName(_ rows: [FieldTable], list: ShortString) throws -> FieldTable {
         guard let found = rows.first(where: { $0["name"]?.name == pathParameters[0] }) else {
-            throw ManagementError.missing("'\(pathParameters[0])' is not among the open \(list)")
+            throw ManagementError.notFound("'\(pathParameters[0])' is not among the open \(list)")
         }
         return found
     }
 
     func showConnection() {
         clients("connections", like: ["name": .text(pathParameters[0])]) {
-            self.respond(try self.named($0, list: "connections"))
+            self.respond(try self.findByName($0, list: "connections"))
         }
     }
 
@@ -41,7 +41,7 @@ extension ApiCall {
     func showChannel() {
         let connection = pathParameters[0].bytes.prefix { $0 != UInt8(ascii: "(") }.dropLast()
         clients("channels", like: ["name": .text(Array(connection))]) { [self] rows in
-            let found = try named(rows, list: "channels")
+            let found = try findByName(rows, list: "channels")
             queryBrokers(
                 ["consumers": .bool(true), "queues": .bool(true)], of: found.count("consumer_count") > 0 ? nil : []
             ) {
@@ -78,7 +78,7 @@ extension ApiCall {
         }
     }
 
-    /// Only an administrator closes the connections of others.
+    /// Only an administrator may close other users' connections.
     func closeConnections(by field: ShortString) throws {
         var closeRequest: FieldTable = [
             field: .text(pathParameters[0]),
@@ -86,13 +86,13 @@ extension ApiCall {
         ]
         if !caller.has(.administrator) {
             guard field != "user" || pathParameters[0] == caller.name else {
-                throw ManagementError.refused("Not administrator user")
+                throw ManagementError.unauthorized("Not administrator user")
             }
             closeRequest["user"] = .text(caller.name)
         }
         queryBrokers(["close": .table(closeRequest)]) { [self] reports in
             guard field == "user" || reports.contains(where: { $0.count("closed") > 0 }) else {
-                throw ManagementError.missing("'\(pathParameters[0])' is not among the open connections")
+                throw ManagementError.notFound("'\(pathParameters[0])' is not among the open connections")
             }
             respond(isNew: false)
         }

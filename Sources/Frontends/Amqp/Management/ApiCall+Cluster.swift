@@ -31,12 +31,12 @@ extension ApiCall {
             let statistics = ApiCall.statistics(in: reports)
             let queues = hosts.flatMap(\.queues.values)
             let nodes = caller.has(.monitoring) ? reports.compactMap { $0["node"]?.table } : []
-            let own = queues.compactMap { statistics[$0.id] }
+            let queueStatistics = queues.compactMap { statistics[$0.id] }
             let total = { (name: String) in FieldValue.long(nodes.reduce(0) { $0 + $1.count(name) }) }
-            let stats = (caller.has(.monitoring) ? nodes : own).compactMap { $0["message_stats"]?.table }
+            let stats = (caller.has(.monitoring) ? nodes : queueStatistics).compactMap { $0["message_stats"]?.table }
             let objects: FieldTable = [
                 "connections": total("connections"), "channels": total("channels"),
-                "consumers": .long(own.reduce(0) { $0 + $1.count("consumers") }),
+                "consumers": .long(queueStatistics.reduce(0) { $0 + $1.count("consumers") }),
                 "queues": .long(queues.count), "exchanges": .long(hosts.reduce(0) { $0 + $1.exchanges.count + 1 }),
             ]
             let overview: FieldTable = [
@@ -44,10 +44,10 @@ extension ApiCall {
                 "erlang_full_version": .text("none"),
                 "cluster_name": clusterName, "node": AmqpEngine.name(of: engine.nodeId), "rates_mode": .text("basic"),
                 "statistics_db_event_queue": .long(0), "object_totals": .table(objects),
-                "queue_totals": .table(.sum(ApiCall.lengthMeasures, of: own)),
-                "message_stats": .table(.sum(AmqpEngine.messageMeasures.map(\.key), of: stats)),
+                "queue_totals": .table(.sum(ApiCall.lengthMetrics, of: queueStatistics)),
+                "message_stats": .table(.sum(AmqpEngine.messageMetrics.map(\.key), of: stats)),
                 "churn_rates": .table(
-                    .sum(AmqpEngine.churnMeasures.map(\.key), of: nodes.compactMap { $0["churn_rates"]?.table })),
+                    .sum(AmqpEngine.churnMetrics.map(\.key), of: nodes.compactMap { $0["churn_rates"]?.table })),
                 "listeners": .list(nodes.flatMap { $0.list("listeners") }),
                 "exchange_types": .list(
                     (Exchange.Kind.allCases.map(\.rawValue) + ["\(Exchange.delayedType)"]).map {
@@ -77,18 +77,18 @@ extension ApiCall {
             }
             guard !pathParameters.isEmpty else { return respond(rows: rows) }
             guard let row = rows.first(where: { $0["name"]?.name == pathParameters[0] }) else {
-                throw ManagementError.missing("there is no node '\(pathParameters[0])'")
+                throw ManagementError.notFound("there is no node '\(pathParameters[0])'")
             }
             respond(row)
         }
     }
 
-    // MARK: Checks
+    // MARK: Health checks
 
-    private func respond(failure: String?, more: FieldTable = [:]) {
+    private func respond(failure: String?, details: FieldTable = [:]) {
         let result: FieldTable =
             failure.map { ["status": .text("failed"), "reason": .text($0)] } ?? ["status": .text("ok")]
-        respond(Outcome(status: failure == nil ? 200 : 503, value: .table(result + more)))
+        respond(Outcome(status: failure == nil ? 200 : 503, value: .table(result + details)))
     }
 
     func checkAlarms(of nodes: [NodeId]?) {
@@ -102,7 +102,7 @@ extension ApiCall {
             }
             respond(
                 failure: alarms.isEmpty ? nil : "publishers wait for memory or for room on a disk",
-                more: alarms.isEmpty ? [:] : ["alarms": .list(alarms)])
+                details: alarms.isEmpty ? [:] : ["alarms": .list(alarms)])
         }
     }
 
@@ -114,19 +114,20 @@ extension ApiCall {
                 ? nil : "the broker is fenced, out of contact with the cluster, or shutting down")
     }
 
-    /// The path has a port, or protocols with commas between them.
+    /// Checks for an active listener. The path parameter is a port or a comma-separated list of protocols.
     func checkListener(_ field: ShortString) {
-        let wanted = pathParameters[0].description.split(separator: ",").map {
+        let requested = pathParameters[0].description.split(separator: ",").map {
             ["amqp091": "amqp", "amqps": "amqp/ssl"][$0] ?? String($0)
         }
         queryBrokers(["node": .bool(true)], of: [engine.nodeId]) { [self] reports in
             let open = reports.flatMap { $0["node"]?.table?.list("listeners") ?? [] }.compactMap { $0[field] }
-            let missing = wanted.first { name in !open.contains { $0.displayText == name } }
+            let missing = requested.first { name in !open.contains { $0.displayText == name } }
             let named = missing ?? pathParameters[0].description
             let value = Int(named).map(FieldValue.long) ?? .text(named)
             respond(
                 failure: missing.map { _ in "No active listener" },
-                more: missing == nil ? [field: value] : ["missing": value, ShortString("\(field)s".utf8): .array(open)])
+                details: missing == nil
+                    ? [field: value] : ["missing": value, ShortString("\(field)s".utf8): .array(open)])
         }
     }
 
@@ -135,18 +136,18 @@ extension ApiCall {
     /// Exports all durable definitions. A single virtual host's export omits its name and the users.
     func export() throws {
         let hosts = try virtualHosts()
-        let own = Set(hosts.map(\.name))
+        let hostNames = Set(hosts.map(\.name))
         func stored(_ kind: DefinitionKey.Kind) -> [FieldTable] {
-            engine.table.objects(kind).filter { $0["vhost"]?.name.map(own.contains) ?? false }
+            engine.table.objects(kind).filter { $0["vhost"]?.name.map(hostNames.contains) ?? false }
         }
-        let limits = stored(.operatorPolicy).map { policy -> FieldTable in
+        let operatorPolicies = stored(.operatorPolicy).map { policy -> FieldTable in
             [
                 "vhost": policy["vhost"] ?? .void, "component": .text("operator_policy"),
                 "name": policy["name"] ?? .void, "value": .table(policy.without("vhost", "name")),
             ]
         }
         var lists: [(ShortString, [FieldTable])] = [
-            ("parameters", limits), ("policies", stored(.policy)),
+            ("parameters", operatorPolicies), ("policies", stored(.policy)),
             ("queues", hosts.flatMap(\.queues.values).filter { $0.home == nil }.map(\.exported)),
             (
                 "exchanges",
@@ -185,7 +186,7 @@ extension QueueDefinition {
 }
 
 extension VirtualHost {
-    /// All but those to temporary queues.
+    /// All bindings except those to temporary queues.
     fileprivate var durableBindings: [Binding] {
         exchanges.values.flatMap(\.bindings).filter {
             if case .queue(let name) = $0.destination { queues[name]?.home == nil } else { true }

@@ -5,12 +5,12 @@ import Bytes
 import Environment
 
 extension ApiCall {
-    /// A get, or one step of a move, stops once it has fetched this many bytes.
+    /// A get, or one batch of a move, stops once it has fetched this many bytes.
     private static let maxFetchBytes = 4 << 20
     private static let maxFetchCount = 1000
-    private static let movedPerStep = 500
-    /// A move begins no further step after this time.
-    private static let moveTime = Duration.seconds(4)
+    private static let moveBatchSize = 500
+    /// A move starts no new batch after this time.
+    private static let moveTimeLimit = Duration.seconds(4)
 
     /// An unacked message on the internal channel.
     private struct FetchedMessage {
@@ -63,10 +63,10 @@ extension ApiCall {
         case "string": break
         case "base64":
             guard let decoded = Base64.decode(payload) else {
-                throw ManagementError.invalid("the payload is no Base64")
+                throw ManagementError.badRequest("the payload is no Base64")
             }
             payload = decoded
-        default: throw ManagementError.invalid("payload_encoding must be string or base64")
+        default: throw ManagementError.badRequest("payload_encoding must be string or base64")
         }
         let publication = ApiCall.publication(
             try exchangeName(), key: try body.name("routing_key"),
@@ -102,7 +102,7 @@ extension ApiCall {
             "reject_requeue_false": .rejected,
         ]
         guard let outcome = outcomes[try body.text("ackmode")] else {
-            throw ManagementError.invalid("ackmode must be one of \(outcomes.keys.sorted().joined(separator: ", "))")
+            throw ManagementError.badRequest("ackmode must be one of \(outcomes.keys.sorted().joined(separator: ", "))")
         }
         let count = try body.number("count", else: 1, in: 0...Int.max)
         let maxBytes = try body.number("truncate", else: .max, in: 0...Int.max)
@@ -131,36 +131,37 @@ extension ApiCall {
         let source = try queue()
         let destination = try body.name("destination")
         guard try virtualHost().queues[destination] != nil else {
-            throw ManagementError.missing("no \(ResourceTitle.queue(destination, in: pathParameters[0]))")
+            throw ManagementError.notFound("no \(ResourceTitle.queue(destination, in: pathParameters[0]))")
         }
         guard destination != source.name else {
-            throw ManagementError.invalid("the destination is the queue itself; name another")
+            throw ManagementError.badRequest("the destination is the queue itself; name another")
         }
         let count = try body.number("count", else: .max, in: 1...Int.max)
         try move(
             count, to: destination, by: openChannel(requeuesAsUndelivered: true), movedCount: 0,
-            until: engine.loop.now + ApiCall.moveTime)
+            until: engine.loop.now + ApiCall.moveTimeLimit)
     }
 
     /// Checks the ready count, because a get also returns nothing while the queue is at its unacked limit.
-    private func finishMove(_ movedCount: Int, wanted: Int) throws {
+    private func finishMove(_ movedCount: Int, requestedCount: Int) throws {
         engine.handle(of: try queue()).sendRequest(.count) { [self] reply in
-            let left = if case .responded(let response) = reply { min(wanted, response.readyCount) } else { 1 }
+            let remaining =
+                if case .responded(let response) = reply { min(requestedCount, response.readyCount) } else { 1 }
             attempt {
-                guard movedCount > 0 || left == 0 else {
+                guard movedCount > 0 || remaining == 0 else {
                     throw ManagementError.unavailable(
                         "the queue hands out no message now: try again when its consumers have acknowledged some")
                 }
-                respond(["moved": .long(movedCount), "remaining": .long(left)])
+                respond(["moved": .long(movedCount), "remaining": .long(remaining)])
             }
         }
     }
 
     private func move(
-        _ count: Int, to destination: ShortString, by channel: InternalChannel, movedCount: Int, until end: Instant
+        _ count: Int, to destination: ShortString, by channel: InternalChannel, movedCount: Int, until deadline: Instant
     ) throws {
-        try get(min(count, ApiCall.movedPerStep), by: channel) { [self] messages in
-            guard let last = messages.last else { return try finishMove(movedCount, wanted: count) }
+        try get(min(count, ApiCall.moveBatchSize), by: channel) { [self] messages in
+            guard let last = messages.last else { return try finishMove(movedCount, requestedCount: count) }
             let publications = messages.map { message in
                 var properties = message.properties
                 // These headers would route the message to other queues again, or carry over the old queue's delivery
@@ -171,17 +172,17 @@ extension ApiCall {
             try store(publications, in: ResourceTitle.queue(destination, in: pathParameters[0]), by: channel) {
                 [self] isRouted in
                 guard isRouted, engine.table.host(pathParameters[0]).queues[destination] != nil else {
-                    throw ManagementError.missing(
+                    throw ManagementError.notFound(
                         "\(ResourceTitle.queue(destination, in: pathParameters[0])) was deleted after \(movedCount) messages"
                     )
                 }
                 channel.run([ApiCall.acknowledgement(.acknowledged), InternalChannel.command(.commit)]) { [self] _ in
                     let moved = movedCount + messages.count
-                    let left = min(count - messages.count, last.readyCount)
-                    guard left > 0, engine.loop.now < end else {
-                        return respond(["moved": .long(moved), "remaining": .long(left)])
+                    let remaining = min(count - messages.count, last.readyCount)
+                    guard remaining > 0, engine.loop.now < deadline else {
+                        return respond(["moved": .long(moved), "remaining": .long(remaining)])
                     }
-                    try move(left, to: destination, by: channel, movedCount: moved, until: end)
+                    try move(remaining, to: destination, by: channel, movedCount: moved, until: deadline)
                 }
             }
         }
@@ -191,13 +192,12 @@ extension ApiCall {
 extension Properties {
     private static let names: [ShortString] = [
         "content_type", "content_encoding", "headers", "delivery_mode", "priority", "correlation_id", "reply_to",
-        "expiration", "message_id",
-        "timestamp", "type", "user_id", "app_id", "cluster_id",
+        "expiration", "message_id", "timestamp", "type", "user_id", "app_id", "cluster_id",
     ]
     /// Byte widths of the numeric properties.
     private static let widths: [Key: Int] = [.deliveryMode: 1, .priority: 1, .timestamp: 8]
     /// Keeps the properties within one frame, even with the longest names.
-    private static let maxHeaders = 100_000
+    private static let maxHeaderBytes = 100_000
 
     fileprivate init(object: FieldTable) throws {
         self.init()
@@ -211,8 +211,8 @@ extension Properties {
                 self[key] = try object[name]?.number.map { ShortString("\($0)".utf8) } ?? object.name(name)
             }
         }
-        guard encoded.count <= Properties.maxHeaders else {
-            throw ManagementError.invalid("headers may have \(Properties.maxHeaders) bytes")
+        guard encoded.count <= Properties.maxHeaderBytes else {
+            throw ManagementError.badRequest("headers may have \(Properties.maxHeaderBytes) bytes")
         }
     }
 

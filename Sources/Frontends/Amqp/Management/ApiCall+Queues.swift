@@ -7,12 +7,12 @@ import Environment
 import ReplicaManagement
 
 extension ApiCall {
-    static let lengthMeasures = ["messages", "messages_ready", "messages_unacknowledged"]
+    static let lengthMetrics = ["messages", "messages_ready", "messages_unacknowledged"]
 
     /// The queue that the path names.
     func queue() throws -> QueueDefinition {
         guard let queue = try virtualHost().queues[pathParameters[1]] else {
-            throw ManagementError.missing("no \(ResourceTitle.queue(pathParameters[1], in: pathParameters[0]))")
+            throw ManagementError.notFound("no \(ResourceTitle.queue(pathParameters[1], in: pathParameters[0]))")
         }
         return queue
     }
@@ -56,16 +56,16 @@ extension ApiCall {
         }
     }
 
-    /// Waits until `end` for a leader, because autoscalers treat a queue without statistics as empty.
-    func showQueue(until end: Instant) throws {
+    /// Waits until `deadline` for a leader, because autoscalers treat a queue without statistics as empty.
+    func showQueue(until deadline: Instant) throws {
         let queue = try queue()
         let id = FieldValue.text("\(queue.id)")
         // Query other brokers only if there are consumers, so that a hung broker does not delay an idle queue's
         // autoscaler.
         queryBrokers(["queues": id], of: engine.location(of: queue).map { [$0.node] } ?? []) { [self] found in
             let statistics = ApiCall.statistics(in: found)[queue.id]
-            guard statistics != nil || engine.loop.now >= end else {
-                _ = engine.after(.milliseconds(100)) { [self] in attempt { try showQueue(until: end) } }
+            guard statistics != nil || engine.loop.now >= deadline else {
+                _ = engine.after(.milliseconds(100)) { [self] in attempt { try showQueue(until: deadline) } }
                 return
             }
             queryBrokers(["consumers": id], of: statistics?.count("consumers") ?? 0 > 0 ? nil : []) { [self] reports in
@@ -79,7 +79,7 @@ extension ApiCall {
     static func queueDeclaration(_ name: ShortString, in host: ShortString, object: FieldTable) throws
         -> QueueDeclaration
     {
-        guard !name.isEmpty else { throw ManagementError.invalid("a queue needs a name") }
+        guard !name.isEmpty else { throw ManagementError.badRequest("a queue needs a name") }
         var arguments = try object.object("arguments")
         if arguments["x-queue-type"] == .text("undefined") { arguments["x-queue-type"] = nil }
         if arguments["x-queue-type"] == nil, let type = object["type"],

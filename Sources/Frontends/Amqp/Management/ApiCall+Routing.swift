@@ -54,13 +54,13 @@ extension ApiCall {
         respond(rows: (vhost.exchanges[name]?.bindings ?? vhost.queues.keys.map(Binding.init)).map(vhost.object))
     }
 
-    /// The path has virtual host, source, `q` or `e`, and destination.
+    /// Parses the path parameters: virtual host, source, destination type (`q` or `e`) and destination.
     private func endpoints() throws -> (source: ShortString, destination: Destination) {
         guard ["q", "e"].contains(pathParameters[2]) else {
-            throw ManagementError.missing("expected q or e before the destination")
+            throw ManagementError.notFound("expected q or e before the destination")
         }
         guard try pathParameters[2] == "e" || virtualHost().queues[pathParameters[3]] != nil else {
-            throw ManagementError.missing("no \(ResourceTitle.queue(pathParameters[3], in: pathParameters[0]))")
+            throw ManagementError.notFound("no \(ResourceTitle.queue(pathParameters[3], in: pathParameters[0]))")
         }
         return (
             try exchangeName(),
@@ -80,7 +80,7 @@ extension ApiCall {
             let found = all.first(where: { $0.propertiesKey == pathParameters[4].description })
                 ?? all.first(where: { $0.key == pathParameters[4] && $0.arguments.fields.isEmpty })
         else {
-            throw ManagementError.missing(
+            throw ManagementError.notFound(
                 "there is no binding '\(pathParameters[4])' from '\(pathParameters[1])' to '\(pathParameters[3])'")
         }
         return found
@@ -92,7 +92,7 @@ extension ApiCall {
             destination: destination, source: source, key: try body.name("routing_key", else: ""),
             arguments: try body.object("arguments"))
         let location = [pathParameters[3].bytes, Array(Binding(declaration).propertiesKey.utf8)].map {
-            Binding.encoded($0, but: "-._~")
+            Binding.percentEncoded($0, but: "-._~")
         }
         try perform(.bind(declaration), outcome: Outcome(status: 201, location: location.joined(separator: "/")))
     }
@@ -111,7 +111,7 @@ extension Binding {
         self.init(BindingDeclaration(destination: .queue(name), source: "", key: name, arguments: [:]))
     }
 
-    fileprivate static func encoded(_ bytes: [UInt8], but unreserved: String) -> String {
+    fileprivate static func percentEncoded(_ bytes: [UInt8], but unreserved: String) -> String {
         bytes.map { byte in
             let character = Character(Unicode.Scalar(byte))
             let isPlain =
@@ -123,7 +123,7 @@ extension Binding {
     /// Distinguishes bindings with the same source and destination. Long keys are hashed, because a path segment has at
     /// most 255 bytes.
     fileprivate var propertiesKey: String {
-        let text = Binding.encoded(key.bytes, but: "-._")
+        let text = Binding.percentEncoded(key.bytes, but: "-._")
         guard !arguments.fields.isEmpty || text.utf8.count > 255 else { return text.isEmpty ? "~" : text }
         return "\(text.utf8.count > 200 ? "" : text)~\(String(stableHash(key.bytes + arguments.text.utf8), radix: 36))"
     }
@@ -136,8 +136,8 @@ extension VirtualHost {
     var allBindings: [Binding] { queues.keys.map(Binding.init) + exchanges.values.flatMap(\.bindings) }
 
     fileprivate func bindings(to destination: Destination) -> [Binding] {
-        guard case .queue(let name) = destination else { return Array(incoming[destination] ?? []) }
-        return [Binding(toQueue: name)] + (incoming[destination] ?? [])
+        guard case .queue(let name) = destination else { return Array(bindingsByDestination[destination] ?? []) }
+        return [Binding(toQueue: name)] + (bindingsByDestination[destination] ?? [])
     }
 
     func object(_ exchange: ExchangeDeclaration) -> FieldTable {

@@ -15,13 +15,13 @@ final class ApiCall {
         var status = 200
         var value: FieldValue?
         var location: String?
-        /// The value is an object with lists, which are not sorted yet.
+        /// Whether the value is an object whose list fields still need sorting.
         var hasLists = false
     }
 
     /// The limit on concurrent requests.
-    private static let maxRunning = 256
-    /// A channel waits for 30 seconds for a leader, and for 60 for a commit.
+    private static let maxConcurrentCalls = 256
+    /// Longer than a channel's own timeouts: 30 seconds for a queue leader and 60 for a commit.
     private static let channelTimeout = Duration.seconds(70)
 
     let engine: AmqpEngine
@@ -51,16 +51,18 @@ final class ApiCall {
         completion: @escaping @Sendable (ManagementResponse) -> Void
     ) {
         guard caller.has(.management) else {
-            return completion(ManagementError.refused("Not management user").response)
+            return completion(ManagementError.unauthorized("Not management user").response)
         }
-        guard engine.runningCalls < maxRunning, engine.node.brokerEpoch >= 0 else {
+        guard engine.activeApiCallCount < maxConcurrentCalls, engine.node.brokerEpoch >= 0 else {
             return completion(
-                ManagementError.unavailable("the node starts, or has \(maxRunning) requests at work: try again")
+                ManagementError.unavailable("the node starts, or has \(maxConcurrentCalls) requests at work: try again")
                     .response)
         }
-        engine.runningCalls += 1
+        engine.activeApiCallCount += 1
         let respond = { (result: Result<Outcome, ManagementError>) in
-            engine.context.runOnPool({ completion(response(result, request: request)) }) { engine.runningCalls -= 1 }
+            engine.context.runOnPool({ completion(response(result, request: request)) }) {
+                engine.activeApiCallCount -= 1
+            }
         }
         engine.context.runOnPool({ Result { try object(request.body) }.mapError(ManagementError.of) }) { parsed in
             switch parsed {
@@ -80,10 +82,10 @@ final class ApiCall {
         do {
             value = try JsonReader.read(ByteSlice(Array(decodeText(bytes.array).utf8)))
         } catch {
-            throw ManagementError.invalid("the body is no JSON: \(error)")
+            throw ManagementError.badRequest("the body is no JSON: \(error)")
         }
         guard let table = try FieldValue(value).table else {
-            throw ManagementError.invalid("the body must be an object of JSON")
+            throw ManagementError.badRequest("the body must be an object of JSON")
         }
         return table
     }
@@ -96,7 +98,7 @@ final class ApiCall {
             var response = ManagementResponse(status: outcome.status, location: outcome.location)
             try outcome.value.map {
                 request.method == "GET"
-                    ? try Selection(query: request.query).apply(to: $0, hasLists: outcome.hasLists) : $0
+                    ? try ApiListOptions(query: request.query).apply(to: $0, hasLists: outcome.hasLists) : $0
             }?.json.append(
                 to: &response.body)
             return response
@@ -109,17 +111,18 @@ final class ApiCall {
         completion = onResult
         attempt {
             guard path.allSatisfy({ $0.count <= 255 }) else {
-                throw ManagementError.invalid("a name may have 255 bytes")
+                throw ManagementError.badRequest("a name may have 255 bytes")
             }
             let matching = ApiRoute.all.filter { $0.matches(path) }
             guard let route = matching.first(where: { $0.method == method }) else {
                 guard matching.isEmpty else {
-                    throw ManagementError.wrongMethod("expected \(matching.map(\.method).joined(separator: ", "))")
+                    throw ManagementError.methodNotAllowed("expected \(matching.map(\.method).joined(separator: ", "))")
                 }
-                throw ManagementError.missing("Martlet has no such part of the management API")
+                throw ManagementError.notFound("Martlet has no such part of the management API")
             }
             guard caller.has(route.role) || caller.name.isEmpty && method == "GET" else {
-                throw ManagementError.refused("Not \(route.role == .monitoring ? "monitor" : route.role.rawValue) user")
+                throw ManagementError.unauthorized(
+                    "Not \(route.role == .monitoring ? "monitor" : route.role.rawValue) user")
             }
             pathParameters = zip(route.parts, path).filter { $0.0 == "*" }.map { ShortString($1) }
             try route.handle(self)
@@ -157,7 +160,7 @@ final class ApiCall {
             == nil
     }
 
-    func maySee(_ name: ShortString) -> Bool { caller.has(.monitoring) || isAdmitted(to: name) }
+    func canView(_ name: ShortString) -> Bool { caller.has(.monitoring) || isAdmitted(to: name) }
 
     var hostNames: [ShortString] {
         Array(Set(["/", accounts.defaultHost] + engine.table.objects(.host).compactMap { $0["name"]?.name }))
@@ -167,21 +170,21 @@ final class ApiCall {
     /// users.
     func virtualHost() throws -> VirtualHost {
         guard accounts.exists(host: pathParameters[0]) else {
-            throw ManagementError.missing(
+            throw ManagementError.notFound(
                 "there is no virtual host '\(pathParameters[0])'; martlet amqp vhost add makes it")
         }
         guard
             caller.has(.administrator)
-                || (method == "GET" ? maySee(pathParameters[0]) : isAdmitted(to: pathParameters[0]))
+                || (method == "GET" ? canView(pathParameters[0]) : isAdmitted(to: pathParameters[0]))
         else {
-            throw ManagementError.refused("User not authorised to access virtual host")
+            throw ManagementError.unauthorized("User not authorised to access virtual host")
         }
         return engine.table.host(pathParameters[0])
     }
 
     /// The virtual host in the path or, if there is none, all that are visible to the caller.
     func virtualHosts() throws -> [VirtualHost] {
-        pathParameters.isEmpty ? hostNames.filter(maySee).map(engine.table.host) : [try virtualHost()]
+        pathParameters.isEmpty ? hostNames.filter(canView).map(engine.table.host) : [try virtualHost()]
     }
 
     // MARK: Operations

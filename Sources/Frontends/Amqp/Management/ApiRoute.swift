@@ -143,10 +143,10 @@ struct ApiRoute: Sendable {
                 + " federation-links federation-links/* feature-flags deprecated-features deprecated-features/used"
         ) { $0.respond(rows: []) },
         routes("PUT", paths: "parameters/*/*/* global-parameters/*") { _ in
-            throw ManagementError.invalid(DefinitionsImport.noParameters)
+            throw ManagementError.badRequest(DefinitionsImport.parametersUnsupportedMessage)
         },
         routes("PUT", paths: "vhost-limits/*/* user-limits/*/*") { _ in
-            throw ManagementError.invalid(DefinitionsImport.noLimits)
+            throw ManagementError.badRequest(DefinitionsImport.limitsUnsupportedMessage)
         },
     ]
 }

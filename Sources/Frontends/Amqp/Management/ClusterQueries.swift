@@ -16,11 +16,11 @@ import Bytes
 import Environment
 
 final class ClusterQueries {
-    /// A broker that has not answered by then is left out.
+    /// Brokers that do not respond within this time are omitted from the result.
     private static let timeout = Duration.seconds(2)
 
     private struct PendingQuery {
-        var awaited: Set<NodeId>
+        var pendingBrokers: Set<NodeId>
         var reports: [FieldTable] = []
         let timer: TimerToken
         let completion: ([FieldTable]) -> Void
@@ -37,14 +37,14 @@ final class ClusterQueries {
         let targets = (nodes ?? engine.peerTransport.otherBrokers + [engine.nodeId]).filter(
             engine.peerTransport.canSend)
         let timer = engine.after(targets.isEmpty ? .zero : ClusterQueries.timeout) { [self] in finish(number) }
-        pending[number] = PendingQuery(awaited: Set(targets), timer: timer, completion: completion)
+        pending[number] = PendingQuery(pendingBrokers: Set(targets), timer: timer, completion: completion)
         for node in targets { engine.peerTransport.send(.query(number: number, query), to: node) }
     }
 
     func receive(_ report: FieldTable, number: Int64, from node: NodeId) {
-        guard pending[number]?.awaited.remove(node) != nil else { return }
+        guard pending[number]?.pendingBrokers.remove(node) != nil else { return }
         pending[number]?.reports.append(report)
-        if pending[number]?.awaited.isEmpty ?? false { finish(number) }
+        if pending[number]?.pendingBrokers.isEmpty ?? false { finish(number) }
     }
 
     private func finish(_ number: Int64) {

@@ -8,8 +8,8 @@ import Basics
 import Environment
 
 final class DefinitionsImport {
-    static let noParameters = "Martlet has no shovels, federation or other parameters"
-    static let noLimits =
+    static let parametersUnsupportedMessage = "Martlet has no shovels, federation or other parameters"
+    static let limitsUnsupportedMessage =
         "Martlet has no limits for virtual hosts and users; see max.connections and max.connections.per.ip"
 
     private enum Action: String {
@@ -36,17 +36,17 @@ final class DefinitionsImport {
         var body: FieldTable = [:]
     }
 
-    /// In import order.
+    /// The file's top-level lists, in import order.
     private static let lists: [ShortString] = [
         "vhosts", "users", "permissions", "topic_permissions", "global_parameters", "parameters", "policies",
         "exchanges", "queues", "bindings",
     ]
-    private static let maxRunning = 16
+    private static let maxConcurrentSteps = 16
     private static let plannedPerIteration = 100
 
     private let call: ApiCall
     private var steps: [Step] = []
-    /// The queues and exchanges that earlier steps make.
+    /// The queues and exchanges that earlier steps will create, by virtual host.
     private var planned: [ShortString: Set<Destination>] = [:]
     /// Placeholders for virtual hosts without definitions.
     private var emptyHosts: [ShortString: VirtualHost] = [:]
@@ -59,13 +59,13 @@ final class DefinitionsImport {
 
     func start() throws {
         guard DefinitionsImport.lists.contains(where: { call.body[$0] != nil }) else {
-            throw ManagementError.invalid(
+            throw ManagementError.badRequest(
                 "these are no definitions: expected lists such as queues, exchanges, users and vhosts")
         }
         var objects: [(list: ShortString, index: Int, value: FieldValue)] = []
         for list in DefinitionsImport.lists {
             guard case .array(let values) = call.body[list].flatMap({ $0 == .void ? nil : $0 }) ?? .array([]) else {
-                throw ManagementError.invalid("'\(list)' must be an array of objects")
+                throw ManagementError.badRequest("'\(list)' must be an array of objects")
             }
             objects += values.enumerated().map { (list, $0, $1) }
         }
@@ -89,16 +89,16 @@ final class DefinitionsImport {
                 step(
                     "vhosts", index: -1, value: .table(["name": .text($0), "metadata": call.body["metadata"] ?? .void]))
             }, at: 0)
-        if call.query["plan"] == "true" { call.respond(rows: rows) } else { proceed() }
+        if call.query["plan"] == "true" { call.respond(rows: rows) } else { runSteps() }
     }
 
-    // MARK: The plan
+    // MARK: Planning
 
     private func step(_ list: ShortString, index: Int, value: FieldValue) -> Step {
         var step = Step(list: list, index: index, body: value.table ?? [:])
         step.title = (step.body["name"] ?? step.body["user"])?.string ?? "number \(index + 1)"
         do {
-            guard value.table != nil else { throw ManagementError.invalid("expected an object") }
+            guard value.table != nil else { throw ManagementError.badRequest("expected an object") }
             if !["vhosts", "users", "global_parameters"].contains(list) {
                 step.host = try call.pathParameters.first ?? step.body.name("vhost", else: "/")
             }
@@ -117,13 +117,13 @@ final class DefinitionsImport {
             step.list == "users"
             ? object["name"] : ["permissions", "topic_permissions"].contains(step.list) ? object["user"] : nil
         if user?.name == "guest", [.disabled, .legacy].contains(call.accounts.guestAccess) {
-            throw ManagementError.invalid(
+            throw ManagementError.badRequest(
                 "a secured node does not import guest; set martlet.amqp.default.user=guest to keep it")
         }
         switch step.list {
         case "vhosts":
             if object["limits"].map({ !$0.items.isEmpty || $0.table?.fields.isEmpty == false }) ?? false {
-                step.note = DefinitionsImport.noLimits
+                step.note = DefinitionsImport.limitsUnsupportedMessage
             }
             try planStored(&step, key: DefinitionKey(.host, host: object.name("name")), at: "vhosts")
         case "users": try planUser(&step)
@@ -142,7 +142,7 @@ final class DefinitionsImport {
             guard
                 ["cluster_name", "internal_cluster_id", "cluster_tags", "imported_definition_hash"].contains(step.title)
             else {
-                throw ManagementError.invalid(DefinitionsImport.noParameters)
+                throw ManagementError.badRequest(DefinitionsImport.parametersUnsupportedMessage)
             }
             step.action = .ignore
             step.note = "it describes the cluster of RabbitMQ"
@@ -150,8 +150,9 @@ final class DefinitionsImport {
             let component = try object.text("component")
             step.title = "\(component) \(step.title)"
             guard component == "operator_policy" else {
-                throw ManagementError.invalid(
-                    component == "vhost-limits" ? DefinitionsImport.noLimits : DefinitionsImport.noParameters)
+                throw ManagementError.badRequest(
+                    component == "vhost-limits"
+                        ? DefinitionsImport.limitsUnsupportedMessage : DefinitionsImport.parametersUnsupportedMessage)
             }
             step.body = try object.object("value")
             try planPolicy(
@@ -172,17 +173,19 @@ final class DefinitionsImport {
             ? try call.definition(ofUser: key.name, object: step.body, keepsPassword: true)
             : try StoredObject.value(key.kind, of: step.body)
         let value = fields.text
-        let known = table.value(key.text)
+        let existing = table.value(key.text)
         step.path = [path] + (key.kind == .user ? [] : [key.host]) + key.names.prefix(1)
         let exists = key.kind == .host && call.accounts.exists(host: key.host)
         step.action =
-            known == value
-            ? .keep : known != nil ? .change : !exists ? .create : step.body.hasDefaultHostMetadata ? .keep : .change
+            existing == value
+            ? .keep : existing != nil ? .change : !exists ? .create : step.body.hasDefaultHostMetadata ? .keep : .change
     }
 
     private func planUser(_ step: inout Step) throws {
         let name = try step.body.name("name")
-        if step.body["limits"]?.table?.fields.isEmpty == false { step.note = DefinitionsImport.noLimits }
+        if step.body["limits"]?.table?.fields.isEmpty == false {
+            step.note = DefinitionsImport.limitsUnsupportedMessage
+        }
         if call.accounts.hasFixedPassword(name) {
             step.body = step.body.without("password", "password_hash")
             step.note = "it keeps the password that it has here"
@@ -198,15 +201,15 @@ final class DefinitionsImport {
         let fields = try step.body.object("definition").fields
         let unknown = fields.filter { !Policy.isKnownKey($0.name) }.map { "'\($0.name)'" }.joined(separator: ", ")
         guard fields.isEmpty || fields.contains(where: { Policy.isKnownKey($0.name) }) else {
-            throw ManagementError.invalid("Martlet has no \(unknown)")
+            throw ManagementError.badRequest("Martlet has no \(unknown)")
         }
         if !unknown.isEmpty { step.note = "without \(unknown), which Martlet does not have" }
         step.body["definition"] = .table(FieldTable(fields.filter { Policy.isKnownKey($0.name) }))
         try planStored(&step, key: key, at: path)
     }
 
-    private func home(_ name: ShortString) -> VirtualHost {
-        if let known = table.hosts[name] ?? emptyHosts[name] { return known }
+    private func virtualHost(_ name: ShortString) -> VirtualHost {
+        if let existing = table.hosts[name] ?? emptyHosts[name] { return existing }
         let created = VirtualHost(name)
         emptyHosts[name] = created
         return created
@@ -214,47 +217,49 @@ final class DefinitionsImport {
 
     private func planExchange(_ step: inout Step) throws {
         let declaration = try ApiCall.exchangeDeclaration(step.body.name("name"), in: step.host, object: step.body)
-        let home = home(step.host)
+        let virtualHost = virtualHost(step.host)
         guard !declaration.name.isEmpty, !declaration.name.hasPrefix("amq.") else {
             step.action = .ignore
             step.note = "the broker makes those whose names begin with amq."
             return
         }
         _ = try Exchange(declaration)
-        if let known = home.exchanges[declaration.name] { try home.requireEqual(declaration, exchange: known) }
-        step.action = home.exchanges[declaration.name] == nil ? .create : .keep
+        if let existing = virtualHost.exchanges[declaration.name] {
+            try virtualHost.requireEqual(declaration, exchange: existing)
+        }
+        step.action = virtualHost.exchanges[declaration.name] == nil ? .create : .keep
         step.path = ["exchanges", step.host, declaration.name]
         planned[step.host, default: []].insert(.exchange(declaration.name))
     }
 
     private func planQueue(_ step: inout Step) throws {
-        let given = try ApiCall.queueDeclaration(step.body.name("name"), in: step.host, object: step.body)
-        let home = home(step.host)
-        let declaration = home.withDefaultType(given)
+        let requested = try ApiCall.queueDeclaration(step.body.name("name"), in: step.host, object: step.body)
+        let virtualHost = virtualHost(step.host)
+        let declaration = virtualHost.withDefaultType(requested)
         guard !declaration.isTemporary, !declaration.name.hasPrefix("amq.") else {
             step.action = .ignore
             step.note = "it is temporary: its client declares it"
             return
         }
         let settings = try QueueSettings(declared: declaration, isNamed: true)
-        if let known = home.queues[declaration.name] {
-            try home.requireEqual(declaration, kind: settings.kind, queue: known)
+        if let existing = virtualHost.queues[declaration.name] {
+            try virtualHost.requireEqual(declaration, kind: settings.kind, queue: existing)
         }
-        step.action = home.queues[declaration.name] == nil ? .create : .keep
+        step.action = virtualHost.queues[declaration.name] == nil ? .create : .keep
         step.path = ["queues", step.host, declaration.name]
         planned[step.host, default: []].insert(.queue(declaration.name))
     }
 
     private func planBinding(_ step: inout Step) throws {
         let object = step.body
-        let home = home(step.host)
+        let virtualHost = virtualHost(step.host)
         let source = try object.name("source")
         let name = try object.name("destination")
         let type = try object.text("destination_type", else: "queue")
         let key = try object.name("routing_key", else: "")
         step.title = "\(source) to \(name)" + (key.isEmpty ? "" : " by \(key)")
         guard ["queue", "exchange"].contains(type) else {
-            throw ManagementError.invalid("destination_type must be queue or exchange")
+            throw ManagementError.badRequest("destination_type must be queue or exchange")
         }
         guard !source.isEmpty else {
             step.action = .ignore
@@ -262,18 +267,18 @@ final class DefinitionsImport {
             return
         }
         let destination: Destination = type == "queue" ? .queue(name) : .exchange(name)
-        for (end, title) in [
+        for (endpoint, title) in [
             (Destination.exchange(source), "exchange '\(source)'"), (destination, "\(type) '\(name)'"),
         ]
-        where home.id(of: end) == nil && planned[step.host]?.contains(end) != true {
-            throw ManagementError.invalid("there will be no \(title)")
+        where virtualHost.id(of: endpoint) == nil && planned[step.host]?.contains(endpoint) != true {
+            throw ManagementError.badRequest("there will be no \(title)")
         }
         let binding = Binding(
             BindingDeclaration(
                 destination: destination, source: source, key: key, arguments: try object.object("arguments")))
         step.method = "POST"
         step.path = ["bindings", step.host, "e", source, type == "queue" ? "q" : "e", name]
-        step.action = home.exchanges[source]?.has(binding) ?? false ? .keep : .create
+        step.action = virtualHost.exchanges[source]?.has(binding) ?? false ? .keep : .create
     }
 
     private var rows: [FieldTable] {
@@ -288,8 +293,8 @@ final class DefinitionsImport {
     // MARK: Execution
 
     /// Steps from the same list run concurrently.
-    private func proceed() {
-        while nextIndex < steps.count, runningCount < DefinitionsImport.maxRunning {
+    private func runSteps() {
+        while nextIndex < steps.count, runningCount < DefinitionsImport.maxConcurrentSteps {
             guard runningCount == 0 || steps[nextIndex].list == steps[nextIndex - 1].list else { return }
             let index = nextIndex
             let step = steps[nextIndex]
@@ -297,7 +302,7 @@ final class DefinitionsImport {
             guard step.action == .create || step.action == .change else { continue }
             runningCount += 1
             ApiCall(
-                step.method, query: ["imported": "true"], body: step.body, by: ApiUser(mayChange: true),
+                step.method, query: ["imported": "true"], body: step.body, by: ApiUser(canModify: true),
                 engine: call.engine
             ).start(
                 step.path.map(\.bytes)
@@ -309,7 +314,7 @@ final class DefinitionsImport {
                 }
                 call.engine.after(.zero) { [self] in
                     runningCount -= 1
-                    proceed()
+                    runSteps()
                 }
             }
         }
@@ -320,10 +325,10 @@ final class DefinitionsImport {
     /// cannot miss it.
     private func finish() throws {
         guard call.query["report"] != "true" else { return call.respond(rows: rows) }
-        let open = steps.filter { $0.action == .skip || $0.action == .fail }
-        guard !open.isEmpty else { return call.respond(isNew: false) }
-        let texts = open.prefix(20).map { "\($0.list) '\($0.title)': \($0.note)" }
-        throw ManagementError.invalid("all is imported but \(open.count): \(texts.joined(separator: "; "))")
+        let unimported = steps.filter { $0.action == .skip || $0.action == .fail }
+        guard !unimported.isEmpty else { return call.respond(isNew: false) }
+        let texts = unimported.prefix(20).map { "\($0.list) '\($0.title)': \($0.note)" }
+        throw ManagementError.badRequest("all is imported but \(unimported.count): \(texts.joined(separator: "; "))")
     }
 }
 

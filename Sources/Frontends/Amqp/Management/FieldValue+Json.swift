@@ -11,7 +11,7 @@ extension FieldValue {
     static func double(_ number: Double) -> FieldValue {
         .opaque(
             (0..<8).reversed().map { UInt8(truncatingIfNeeded: number.bitPattern >> ($0 * 8)) },
-            letter: UInt8(ascii: "d"))
+            typeCode: UInt8(ascii: "d"))
     }
 
     /// The value of any numeric type.
@@ -44,9 +44,11 @@ extension FieldValue {
         }
     }
 
-    /// Throws for a value that is too deep to be stored, or has a name that is too long.
+    /// Throws if the value is nested too deeply to store or has a key longer than 255 bytes.
     init(_ value: Json, depth: Int = 0) throws {
-        guard depth < 24 else { throw ManagementError.invalid("objects and arrays may lie 24 deep within each other") }
+        guard depth < 24 else {
+            throw ManagementError.badRequest("objects and arrays may lie 24 deep within each other")
+        }
         switch value {
         case .null: self = .void
         case .bool(let value): self = .bool(value)
@@ -58,7 +60,7 @@ extension FieldValue {
         case .array(let values): self = .array(try values.map { try FieldValue($0, depth: depth + 1) })
         case .members(let fields):
             guard fields.allSatisfy({ $0.name.utf8.count <= 255 }) else {
-                throw ManagementError.invalid("a key may have 255 bytes")
+                throw ManagementError.badRequest("a key may have 255 bytes")
             }
             self = .table(
                 FieldTable(
@@ -82,7 +84,7 @@ extension FieldTable {
     {
         let value = self[key] ?? .void
         guard let found = value == .void ? defaultValue : read(value) else {
-            throw ManagementError.invalid(
+            throw ManagementError.badRequest(
                 "'\(key)' \(value == .void ? "is missing" : "is wrong"); expected \(expected)")
         }
         return found

@@ -18,7 +18,7 @@ final class InternalChannel {
         case channelClosed(AmqpError)
     }
 
-    private static let maxFrame = 128 << 10
+    private static let maxFrameSize = 128 << 10
 
     /// Rewords a channel error for the API user.
     var mapError: (AmqpError) -> AmqpError = { $0 }
@@ -31,7 +31,7 @@ final class InternalChannel {
     /// After calling `fail` the channel does nothing more. Its owner must call `end`.
     init(_ parameters: ConnectionParameters, engine: AmqpEngine, fail: @escaping (any Error) -> Void) {
         var parameters = parameters
-        parameters.maxFrame = InternalChannel.maxFrame
+        parameters.maxFrameSize = InternalChannel.maxFrameSize
         parameters.maxChannels = 1
         self.engine = engine
         self.fail = fail

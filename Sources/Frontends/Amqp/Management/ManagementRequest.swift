@@ -31,7 +31,7 @@ package struct ManagementRequest: Sendable {
         query = Dictionary(pairs) { first, _ in first }
     }
 
-    /// The path in its canonical encoding, with each part cut to the longest valid name.
+    /// The canonically encoded path, with each segment truncated to the maximum name length.
     var auditedPath: String {
         "/api/" + path.map { DefinitionKey.escaped(Array($0.prefix(255))) }.joined(separator: "/")
     }
@@ -39,7 +39,7 @@ package struct ManagementRequest: Sendable {
 
 package struct ManagementResponse: Sendable {
     package var status: Int
-    /// JSON, or nothing.
+    /// The JSON body, or empty.
     package var body: [UInt8] = []
     /// The `Location` header for a new binding.
     package var location: String?
@@ -51,21 +51,25 @@ package struct ManagementError: Error {
     private var error: String
     var reason: String
 
-    static func invalid(_ reason: String) -> Self { Self(status: 400, error: "bad_request", reason: reason) }
-    static func missing(_ reason: String) -> Self { Self(status: 404, error: "Object Not Found", reason: reason) }
-    static func wrongMethod(_ reason: String) -> Self { Self(status: 405, error: "method_not_allowed", reason: reason) }
-    package static func refused(_ reason: String) -> Self { Self(status: 401, error: "not_authorized", reason: reason) }
+    static func badRequest(_ reason: String) -> Self { Self(status: 400, error: "bad_request", reason: reason) }
+    static func notFound(_ reason: String) -> Self { Self(status: 404, error: "Object Not Found", reason: reason) }
+    static func methodNotAllowed(_ reason: String) -> Self {
+        Self(status: 405, error: "method_not_allowed", reason: reason)
+    }
+    package static func unauthorized(_ reason: String) -> Self {
+        Self(status: 401, error: "not_authorized", reason: reason)
+    }
     package static func unavailable(_ reason: String) -> Self {
         Self(status: 503, error: "service_unavailable", reason: reason)
     }
 
     static func of(_ error: any Error) -> Self {
-        guard let error = error as? AmqpError else { return error as? Self ?? .invalid("\(error)") }
+        guard let error = error as? AmqpError else { return error as? Self ?? .badRequest("\(error)") }
         switch error.code {
-        case .notFound: return .missing(error.explanation)
-        case .accessRefused, .notAllowed: return .refused(error.explanation)
+        case .notFound: return .notFound(error.explanation)
+        case .accessRefused, .notAllowed: return .unauthorized(error.explanation)
         case .resourceError, .connectionForced: return .unavailable(error.explanation)
-        default: return .invalid(error.explanation)
+        default: return .badRequest(error.explanation)
         }
     }
 
@@ -92,8 +96,8 @@ package struct ApiUser: Sendable {
     /// Nil for a Kafka client, whose request the authorizer has audited.
     var audit: AmqpAudit?
 
-    /// A Kafka client. Without `mayChange` it can read everything except password hashes.
-    package init(mayChange: Bool) { tags = [mayChange ? Role.administrator.rawValue : Role.monitoring.rawValue] }
+    /// A Kafka client. Without `canModify` it can read everything except password hashes.
+    package init(canModify: Bool) { tags = [canModify ? Role.administrator.rawValue : Role.monitoring.rawValue] }
 
     init(_ name: ShortString, accounts: Accounts, audit: AmqpAudit) {
         self.audit = audit

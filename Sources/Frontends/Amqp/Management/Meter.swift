@@ -3,7 +3,7 @@
 import Basics
 
 struct Meter {
-    private static let step: Int64 = 5_000_000_000
+    private static let windowNanoseconds: Int64 = 5_000_000_000
 
     private(set) var count = 0
     /// The current window's index. `startCounts` has the counts at the start of this window and the previous one.
@@ -11,10 +11,10 @@ struct Meter {
     private var startCounts = (present: 0, former: 0)
 
     mutating func add(_ added: Int, at now: Instant) {
-        let step = now.nanoseconds / Meter.step
-        if step != currentWindow {
-            startCounts = (count, step == currentWindow + 1 ? startCounts.present : count)
-            currentWindow = step
+        let window = now.nanoseconds / Meter.windowNanoseconds
+        if window != currentWindow {
+            startCounts = (count, window == currentWindow + 1 ? startCounts.present : count)
+            currentWindow = window
         }
         count += added
     }
@@ -23,8 +23,8 @@ struct Meter {
     func fields(_ name: String, at now: Instant) -> FieldTable {
         var meter = self
         meter.add(0, at: now)
-        let seconds = Double(Meter.step + now.nanoseconds % Meter.step) / 1e9
-        return .measure(
+        let seconds = Double(Meter.windowNanoseconds + now.nanoseconds % Meter.windowNanoseconds) / 1e9
+        return .metric(
             name, count: count, rate: (Double(count - meter.startCounts.former) / seconds * 10).rounded() / 10)
     }
 }
@@ -35,26 +35,26 @@ final class QueueTraffic {
     var delivered = Meter()
     var redelivered = Meter()
     var acknowledged = Meter()
-    /// Messages that are gone for any reason.
+    /// Messages that were acknowledged or discarded.
     var finished = Meter()
     var deadLetterCount = 0
     var lastUse = Instant.distantFuture
 }
 
 extension FieldTable {
-    static func measure(_ name: String, count: Int, rate: Double) -> FieldTable {
+    static func metric(_ name: String, count: Int, rate: Double) -> FieldTable {
         [ShortString(name.utf8): .long(count), ShortString("\(name)_details".utf8): .table(["rate": .double(rate)])]
     }
 
     func count(_ name: String) -> Int { self[ShortString(name.utf8)]?.number ?? 0 }
     func rate(_ name: String) -> Double { self[ShortString("\(name)_details".utf8)]?.table?["rate"]?.double ?? 0 }
 
-    /// The sums of measures in several tables.
+    /// Sums the counts and rates of the named metrics across tables.
     static func sum(_ names: [String], of tables: [FieldTable]) -> FieldTable {
         names.reduce([:]) { all, name in
             let rate = tables.reduce(0) { $0 + $1.rate(name) }
             return all
-                + .measure(name, count: tables.reduce(0) { $0 &+ $1.count(name) }, rate: (rate * 10).rounded() / 10)
+                + .metric(name, count: tables.reduce(0) { $0 &+ $1.count(name) }, rate: (rate * 10).rounded() / 10)
         }
     }
 }

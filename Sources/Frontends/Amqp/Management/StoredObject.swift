@@ -19,8 +19,8 @@ enum StoredObject {
             case .policy, .operatorPolicy: return try policy(object)
             case .exchange, .queue, .binding: preconditionFailure("channels make these")
             }
-        } catch let problem as NamePatternProblem {
-            throw ManagementError.invalid(problem.reason)
+        } catch let problem as PatternError {
+            throw ManagementError.badRequest(problem.reason)
         }
     }
 
@@ -32,7 +32,7 @@ enum StoredObject {
         let type = try object.text("default_queue_type", else: "undefined")
         guard !["undefined", "classic", ""].contains(type) else { return table }
         guard QueueSettings.Kind(rawValue: type) != nil else {
-            throw ManagementError.invalid("default_queue_type must be classic, quorum or stream")
+            throw ManagementError.badRequest("default_queue_type must be classic, quorum or stream")
         }
         table["default_queue_type"] = .text(type)
         return table
@@ -53,7 +53,7 @@ enum StoredObject {
             salted = SaltedPassword(base64: hash)
         }
         guard let salted else {
-            throw ManagementError.invalid(
+            throw ManagementError.badRequest(
                 "password_hash must be Base64 of 4 bytes of salt and a digest by SHA-256, SHA-512 or MD5")
         }
         return [
@@ -69,7 +69,7 @@ enum StoredObject {
             "priority": .long(try object.number("priority", else: 0, in: Int(Int32.min)...Int(Int32.max))),
         ]
         _ = try Policy(table)
-        if let text = Policy.validationError(with: table) { throw ManagementError.invalid(text) }
+        if let text = Policy.validationError(with: table) { throw ManagementError.badRequest(text) }
         return table
     }
 }

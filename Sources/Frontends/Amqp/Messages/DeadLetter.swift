@@ -7,8 +7,8 @@ struct DeadLetter {
     enum Reason: String {
         case rejected
         case expired
-        case length = "maxlen"
-        case returns = "delivery_limit"
+        case maxLength = "maxlen"
+        case deliveryLimit = "delivery_limit"
     }
 
     let original: Message
@@ -18,7 +18,7 @@ struct DeadLetter {
     /// The dead-letter routing key, or nil to keep the original keys.
     let key: ShortString?
 
-    /// The message to route, with its properties; nil if its headers have become so deep that they cannot be read.
+    /// Builds the message to route and its properties. Returns nil if the headers are nested too deeply to decode.
     func message(at time: Timestamp) -> (Message, Properties)? {
         guard var properties = try? Properties(original.properties) else { return nil }
         var headers = properties.headers ?? [:]

@@ -1,8 +1,7 @@
 // Implements `x-delayed-message` exchanges. A message with an `x-delay` header is stored in a delay log and routed when
 // due, using the bindings at that time. Its record has an extra header, `amqp-wait`:
-// has come, by the bindings of that moment. Its record has one more header than in a queue, `amqp-wait`:
 //
-//     virtual host (short string) | exchange (short string) | keys, with those of BCC (short strings)
+//     virtual host (short string) | exchange (short string) | routing keys, including BCC (short strings)
 //
 // Topic-backed queues deduplicate by the release's producer ID and sequence number. A temporary queue can get a
 // duplicate if the delay log's leader changes during the release.
@@ -36,20 +35,20 @@ final class DelayedMessages {
 
     // MARK: Storing
 
-    func add(_ message: Message, wait: Route.Delay, completion: @escaping (PublishOutcome) -> Void) {
+    func add(_ message: Message, delay: Route.Delay, completion: @escaping (PublishOutcome) -> Void) {
         guard var properties = try? Properties(message.properties) else { return completion(.failed) }
         // Negate the delay, as RabbitMQ does, so that the message is not delayed again.
-        properties.headers?[Exchange.delayHeader] = .long(-wait.milliseconds)
+        properties.headers?[Exchange.delayHeader] = .long(-delay.milliseconds)
         var writer = ByteWriter(capacity: 128)
-        for name in [wait.exchange.declaration.host, wait.exchange.name] + wait.keys { writer.write(name: name) }
-        let later = Message(
+        for name in [delay.exchange.declaration.host, delay.exchange.name] + delay.keys { writer.write(name: name) }
+        let delayedMessage = Message(
             exchange: message.exchange, keys: message.keys, properties: properties, body: message.body,
             from: message.source)
         // Add 1 because the clock truncates to milliseconds.
-        let due = Timestamp(milliseconds: engine.node.wallClock.milliseconds + Int64(wait.milliseconds) + 1)
-        let id = wait.exchange.id
-        let isFirst = waiting[wait.exchange.id] == nil
-        waiting[id, default: []].append((later, due, writer.finishSlice(), completion))
+        let due = Timestamp(milliseconds: engine.node.wallClock.milliseconds + Int64(delay.milliseconds) + 1)
+        let id = delay.exchange.id
+        let isFirst = waiting[delay.exchange.id] == nil
+        waiting[id, default: []].append((delayedMessage, due, writer.finishSlice(), completion))
         if isFirst { engine.after(.zero) { self.send(id) } }
     }
 
@@ -59,8 +58,8 @@ final class DelayedMessages {
             return
         }
         guard let producerId else {
-            return engine.producerIds.next { [self, engine] given in
-                producerId = producerId ?? given
+            return engine.producerIds.next { [self, engine] allocatedId in
+                producerId = producerId ?? allocatedId
                 guard !engine.isClosed else { return }
                 if producerId == nil {
                     finish([], of: id, isStored: false)
@@ -113,9 +112,9 @@ final class DelayedMessages {
 
     // MARK: Routing
 
-    /// One attempt to put due messages into their queues. Those of a deleted exchange are dropped.
-    func route(_ batch: RecordBatch, of id: Uuid, knownAt: Offset, completion: @escaping (DelayReply) -> Void) {
-        guard !engine.isClosed, engine.hasSession, engine.table.endOffset >= knownAt,
+    /// Makes one attempt to route due messages to their queues. Messages of a deleted exchange are dropped.
+    func route(_ batch: RecordBatch, of id: Uuid, metadataOffset: Offset, completion: @escaping (DelayReply) -> Void) {
+        guard !engine.isClosed, engine.hasSession, engine.table.endOffset >= metadataOffset,
             var reader = try? RecordReader(batch, maxDecompressedBytes: .max)
         else {
             return completion(.retry)
@@ -123,7 +122,9 @@ final class DelayedMessages {
         var copies: [Uuid: (queue: QueueDefinition, messages: [Message])] = [:]
         while let record = try? reader.next() {
             let message = Message.of(record, in: "")
-            for queue in queues(for: message, wait: record.header(DelayedMessages.headerName) ?? .empty, of: id) {
+            for queue in queues(
+                for: message, routingHeader: record.header(DelayedMessages.headerName) ?? .empty, of: id)
+            {
                 copies[queue.id, default: (queue, [])].messages.append(message)
             }
         }
@@ -144,10 +145,10 @@ final class DelayedMessages {
         }
     }
 
-    private func queues(for message: Message, wait: ByteSlice, of id: Uuid) -> [QueueDefinition] {
-        var reader = FieldReader(wait)
+    private func queues(for message: Message, routingHeader: ByteSlice, of id: Uuid) -> [QueueDefinition] {
+        var reader = FieldReader(routingHeader)
         var names: [ShortString] = []
-        while !reader.isAtEnd, let name = try? reader.name() { names.append(name) }
+        while !reader.isAtEnd, let name = try? reader.shortString() { names.append(name) }
         guard names.count > 2, let virtualHost = engine.table.hosts[names[0]],
             virtualHost.exchanges[names[1]]?.id == id,
             let properties = try? Properties(message.properties)

@@ -23,7 +23,7 @@ final class Message: Sendable {
     /// The longest TTL: ten years.
     static let maxTtlMilliseconds = 315_360_000_000
     private static let headerName = "amqp"
-    private static let lifetimeHeader = "amqp-ttl"
+    private static let ttlHeader = "amqp-ttl"
     private static let republishedHeader = "amqp-republished"
     /// A Kafka record's headers must fit in one frame. Those beyond this size are omitted.
     private static let maxKafkaHeaderBytes = 100_000
@@ -36,7 +36,7 @@ final class Message: Sendable {
     let properties: ByteSlice
     let body: ByteSlice
     let priority: Int?
-    /// Milliseconds after its arrival in a queue at which it expires.
+    /// The TTL in milliseconds, measured from the message's arrival in a queue.
     let timeToLive: Int?
     let source: Source
     /// Approximate memory use, and an upper bound on the size in a batch.
@@ -53,16 +53,19 @@ final class Message: Sendable {
         priority = properties.priority
         self.source = source
         memoryBytes = keys.reduce(512 + self.properties.count + body.count) { $0 + 48 + 2 * $1.bytes.count }
-        let own = properties[.expiration].flatMap { Int($0.description) }
+        let expiration = properties[.expiration].flatMap { Int($0.description) }
         // Clamp, because a Kafka producer can write any value.
-        self.timeToLive = (timeToLive ?? own).map { max(0, min($0, own ?? .max, Message.maxTtlMilliseconds)) }
+        self.timeToLive = (timeToLive ?? expiration).map {
+            max(0, min($0, expiration ?? .max, Message.maxTtlMilliseconds))
+        }
     }
 
     /// Returns nil if `envelope` is malformed.
     convenience init?(envelope: ByteSlice, body: ByteSlice, from source: Source = .amqp, timeToLive: Int? = nil) {
         var reader = FieldReader(envelope)
-        guard let exchange = try? reader.name(), let count = try? reader.integer(UInt8.self), count > 0,
-            let keys = try? (0..<count).map({ _ in try reader.name() }), let properties = try? Properties(reader.rest)
+        guard let exchange = try? reader.shortString(), let count = try? reader.integer(UInt8.self), count > 0,
+            let keys = try? (0..<count).map({ _ in try reader.shortString() }),
+            let properties = try? Properties(reader.rest)
         else { return nil }
         self.init(
             exchange: exchange, keys: keys, properties: properties, body: body, from: source, timeToLive: timeToLive)
@@ -85,8 +88,8 @@ final class Message: Sendable {
         var reader = FieldReader(envelope(of: record) ?? .empty)
         do throws(AmqpError) {
             guard !reader.isAtEnd else { return nil }
-            try reader.skipName()
-            for _ in 0..<(try reader.integer(UInt8.self)) { try reader.skipName() }
+            try reader.skipShortString()
+            for _ in 0..<(try reader.integer(UInt8.self)) { try reader.skipShortString() }
             return try Properties.priority(&reader)
         } catch {
             return nil
@@ -96,14 +99,16 @@ final class Message: Sendable {
     /// Decodes a record from the queue `name`.
     static func of(_ record: Record, in name: ShortString) -> Message {
         let body = record.value ?? .empty
-        if let own = envelope(of: record) {
+        if let envelopeBytes = envelope(of: record) {
             var source = Source.amqp
-            var lifetime: Int?
+            var ttl: Int?
             if record.headerCount > 1 {
                 if record.header(republishedHeader) != nil { source = .republished }
-                lifetime = record.header(lifetimeHeader).flatMap { Int(ShortString($0).description) }
+                ttl = record.header(ttlHeader).flatMap { Int(ShortString($0).description) }
             }
-            if let message = Message(envelope: own, body: body, from: source, timeToLive: lifetime) { return message }
+            if let message = Message(envelope: envelopeBytes, body: body, from: source, timeToLive: ttl) {
+                return message
+            }
         }
         var fields: [FieldTable.Field] = []
         var memoryBytes = 0
@@ -118,12 +123,12 @@ final class Message: Sendable {
         var properties = Properties()
         properties.headers = fields.isEmpty ? nil : FieldTable(fields)
         properties[.deliveryMode] = ShortString([2])
-        let lifetime = RecordTraits(record).expiry.map { Int($0.milliseconds - max(0, record.timestamp.milliseconds)) }
+        let ttl = RecordTraits(record).expiry.map { Int($0.milliseconds - max(0, record.timestamp.milliseconds)) }
         return Message(
-            exchange: "", keys: [name], properties: properties, body: body, from: .kafka, timeToLive: lifetime)
+            exchange: "", keys: [name], properties: properties, body: body, from: .kafka, timeToLive: ttl)
     }
 
-    /// All but the body.
+    /// The encoded exchange, routing keys and properties.
     var envelope: ByteSlice {
         var writer = ByteWriter(capacity: 64 + properties.count)
         writer.write(name: exchange)
@@ -136,15 +141,15 @@ final class Message: Sendable {
     /// Extra record headers for messages that enter `queue` now.
     static func headers(for queue: QueueDefinition) -> [RecordHeader] {
         queue.settings.policyTimeToLive.map {
-            [RecordHeader(key: lifetimeHeader, value: ByteSlice(Array("\($0)".utf8)))]
+            [RecordHeader(key: ttlHeader, value: ByteSlice(Array("\($0)".utf8)))]
         } ?? []
     }
 
-    func append(to builder: inout RecordBatchBuilder, at time: Timestamp, adding more: [RecordHeader]) {
+    func append(to builder: inout RecordBatchBuilder, at time: Timestamp, adding extraHeaders: [RecordHeader]) {
         let envelope = envelope
         let headers =
             source == .republished
-            ? more + [RecordHeader(key: Message.republishedHeader, value: ByteSlice.empty)] : more
+            ? extraHeaders + [RecordHeader(key: Message.republishedHeader, value: ByteSlice.empty)] : extraHeaders
         builder.append(
             timestamp: time, key: envelope.dropFirst(exchange.bytes.count + 3).prefix(keys[0].bytes.count), value: body,
             headers: [RecordHeader(key: Message.headerName, value: envelope)] + headers)

@@ -70,7 +70,7 @@ struct PeerMessageReader {
         switch try number() {
         case 0: try .attach(attachment(nil))
         case 1: try .append(number: number(), bytes(), isRepeated: number() != 0)
-        case 2: try .dispose(list { try $0.id() }, consumer: number(), disposition())
+        case 2: try .settle(list { try $0.id() }, consumer: number(), disposition())
         case 3: try .cancel(consumer: number())
         case 4: try .setPrefetch(consumer: number(), prefetch: count())
         case 5: try .request(number: number(), request())
@@ -197,8 +197,8 @@ extension ByteWriter {
         case .report(let number, let table): put(9, number: number, table: table)
         case .handover(let queue, let bounds):
             put(10, queue: queue, number: bounds.commonEnd)
-            put(bounds.reservationId, Int64(bounds.overtakingLevels.count))
-            for level in bounds.overtakingLevels { put(Int64(level), bounds.end(of: level)) }
+            put(bounds.reservationId, Int64(bounds.levelsAboveCommonEnd.count))
+            for level in bounds.levelsAboveCommonEnd { put(Int64(level), bounds.end(of: level)) }
         }
     }
 
@@ -218,7 +218,7 @@ extension ByteWriter {
             put(1, number)
             put(bytes: batch)
             put(isRepeated ? 1 : 0)
-        case .dispose(let ids, let consumer, let disposition):
+        case .settle(let ids, let consumer, let disposition):
             put(counts: 2, ids.count)
             for id in ids { put(id) }
             put(consumer, disposition.rawValue)

@@ -16,9 +16,9 @@ enum PeerMessage {
     case handover(queue: Uuid, DeliveryBounds)
     /// Returns flow-control credit for delivery bytes that a client has read.
     case credit(client: UInt64, byteCount: Int)
-    /// For the channel that waits for direct replies at `address`.
+    /// A direct reply for the channel that owns the reply-to `address`.
     case reply(host: ShortString, address: ShortString, Message)
-    /// Asks for `caughtUp` when the receiver has the definitions below an offset of the metadata log.
+    /// Asks the receiver to send `caughtUp` once it has applied the metadata log up to this offset (exclusive).
     case catchUp(Offset)
     case caughtUp(Offset)
     /// For the management API (`ClusterQueries`).
@@ -39,7 +39,7 @@ enum Disposition: Int64 {
     var mustBeStored: Bool { self == .acknowledged || self == .rejected }
 }
 
-/// Where a consumer of a stream begins.
+/// The starting position of a stream consumer.
 enum StreamStart {
     case next
     /// The last batch.
@@ -50,7 +50,7 @@ enum StreamStart {
 
 /// The consumer settings that a queue leader needs.
 struct ConsumerOptions {
-    /// Unique at its broker, and above 0.
+    /// Positive, and unique within the consumer's broker.
     let id: Int64
     let client: UInt64
     /// The limit on unacked messages. Zero means unlimited.
@@ -83,11 +83,12 @@ enum QueueRequest {
     case flush
 }
 
+/// A message from a `QueueHandle` to the queue leader.
 enum QueueCall {
     case attach(Attachment)
-    /// A record batch. `isRepeated`: the log may have it already.
+    /// Appends a record batch. The flag marks a retry of a batch that the log may already contain.
     case append(number: Int64, ByteSlice, isRepeated: Bool)
-    case dispose([Int64], consumer: Int64, Disposition)
+    case settle([Int64], consumer: Int64, Disposition)
     case cancel(consumer: Int64)
     case setPrefetch(consumer: Int64, prefetch: Int)
     case request(number: Int64, QueueRequest)
@@ -101,7 +102,7 @@ struct QueueResponse {
 
     var readyCount = 0
     var consumerCount = 0
-    /// Where a consumer of a stream begins, or the rank of a consumer of a queue.
+    /// A stream consumer's start offset, or a queue consumer's rank.
     var start: Int64 = 0
     var rejection: Rejection?
     /// The message returned by basic.get.
@@ -120,8 +121,9 @@ enum QueueAppendResult {
     case failed
 }
 
+/// A message from the queue leader to a `QueueHandle`.
 enum QueueEvent {
-    /// The broker does not lead the queue, or knows nothing of this term. Attach again.
+    /// The sender does not lead the queue or does not recognize this term. The handle must reattach.
     case detached
     case appended(number: Int64, QueueAppendResult)
     case deliver(consumer: Int64, client: UInt64, QueuedMessage)
@@ -130,6 +132,7 @@ enum QueueEvent {
     case stored(count: Int)
     /// Another consumer has become the exclusive or active one. Needs `ClusterFeature.queueRecovery`.
     case displaced(consumer: Int64)
-    /// Rejects an attachment with messages from this offset on, which the log has lost. Forget them, and attach again.
+    /// Rejects an attachment that refers to messages at or after `end`, which were truncated from the log. The handle
+    /// must drop them and reattach.
     case truncated(end: Int64)
 }

@@ -62,7 +62,7 @@ final class PeerTransport {
     func supportsQueueRecovery(_ id: NodeId) -> Bool { image.brokers[id]?.supports(.queueRecovery) ?? false }
 
     /// Whether the last generation ended for lack of contact, although the broker was neither fenced nor restarted.
-    func isOnlyUnreachable(_ id: NodeId) -> Bool {
+    func isUnreachableButAlive(_ id: NodeId) -> Bool {
         canSend(id) && peers[id]?.generation ?? 0 > firstGeneration(with: id)
     }
 
@@ -78,13 +78,14 @@ final class PeerTransport {
 
     // MARK: Generations
 
-    /// The first generation of the two processes. Each start of a broker has a higher epoch than all before it.
+    /// The initial generation for the current incarnations of both brokers. It increases with each restart, because a
+    /// restarted broker gets a higher epoch than any assigned before.
     private func firstGeneration(with id: NodeId) -> Int64 {
         max(engine.node.brokerEpoch, image.brokers[id]?.epoch ?? 0, 0) << 20
     }
 
     private func peer(_ id: NodeId) -> Peer {
-        if let known = peers[id] { return known }
+        if let existing = peers[id] { return existing }
         let created = Peer(id)
         created.generation = firstGeneration(with: id)
         peers[id] = created
@@ -100,7 +101,7 @@ final class PeerTransport {
         peer.mustAnnounceGeneration = true
         peer.failingSince = nil
         inbox.removeAll { $0.sender == peer.id }
-        engine.forget(peer.id)
+        engine.resetPeer(peer.id)
     }
 
     func updateView() {

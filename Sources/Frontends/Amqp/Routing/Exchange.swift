@@ -79,11 +79,11 @@ final class Exchange {
         self.declaration = declaration
         self.kind = kind
         alternate = declaration.arguments["alternate-exchange"]?.name
-        if let given = declaration.arguments["alternate-exchange"], alternate == nil {
+        if let value = declaration.arguments["alternate-exchange"], alternate == nil {
             throw AmqpError(
                 .preconditionFailed,
                 explanation:
-                    "invalid arg 'alternate-exchange' for \(ResourceTitle.exchange(declaration.name, in: declaration.host)): expected a name, got \(given.typeName)"
+                    "invalid arg 'alternate-exchange' for \(ResourceTitle.exchange(declaration.name, in: declaration.host)): expected a name, got \(value.typeName)"
             )
         }
     }
@@ -95,7 +95,7 @@ final class Exchange {
     var isBound: Bool { !byKey.isEmpty || !filters.isEmpty }
     var bindings: [Binding] { byKey.values.flatMap(\.self) + filters.keys }
 
-    /// The milliseconds for which a message waits here; nil if it does not.
+    /// The message's delay on this exchange in milliseconds, or nil if it is routed immediately.
     func delay(of properties: Properties) -> Int? {
         guard isDelayed, let value = properties.headers?[Exchange.delayHeader] else { return nil }
         return (value.number ?? value.string.flatMap { Int($0) }).flatMap {
@@ -107,7 +107,7 @@ final class Exchange {
         filters[binding] != nil || byKey[indexKey(binding)]?.contains(binding) ?? false
     }
 
-    /// Nil for a binding that is found by its key.
+    /// Returns nil for an exact-match binding.
     private func filter(_ binding: Binding) throws(AmqpError) -> Filter? {
         switch kind {
         case .direct, .fanout: nil
@@ -118,8 +118,8 @@ final class Exchange {
         }
     }
 
-    /// Throws if the exchange cannot have the binding.
-    func check(_ binding: Binding) throws(AmqpError) {
+    /// Throws if the binding is invalid for this exchange or would exceed `maxMatchCost`.
+    func validate(_ binding: Binding) throws(AmqpError) {
         guard try filter(binding) != nil, totalMatchCost + binding.matchCost > Exchange.maxMatchCost else { return }
         throw AmqpError(
             .preconditionFailed,
@@ -151,10 +151,12 @@ final class Exchange {
             case let other: return Array((other?.displayText ?? "").utf8)
             }
         }
-        let known: [ShortString: Properties.Key] = [
+        let hashableProperties: [ShortString: Properties.Key] = [
             "message_id": .messageId, "correlation_id": .correlationId, "timestamp": .timestamp,
         ]
-        return declaration.arguments["hash-property"]?.name.flatMap { known[$0] }.map { properties[$0]?.bytes ?? [] }
+        return declaration.arguments["hash-property"]?.name.flatMap { hashableProperties[$0] }.map {
+            properties[$0]?.bytes ?? []
+        }
             ?? key.bytes
     }
 

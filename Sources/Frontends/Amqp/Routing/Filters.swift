@@ -2,22 +2,24 @@
 
 import ClusterImage
 
-/// Words between dots: `*` stands for one word, `#` for none or more.
+/// A topic binding key of dot-separated words. `*` matches exactly one word and `#` matches zero or more.
 package struct TopicPattern {
     package typealias Word = ArraySlice<UInt8>
 
-    private static let one: Word = [UInt8(ascii: "*")]
-    private static let many: Word = [UInt8(ascii: "#")]
+    private static let singleWordWildcard: Word = [UInt8(ascii: "*")]
+    private static let multiWordWildcard: Word = [UInt8(ascii: "#")]
 
     private let words: [Word]
 
-    /// Nil for a key that matches only itself.
+    /// Returns nil if the key has no wildcards.
     package init?(_ key: ShortString) {
         words = TopicPattern.words(key)
-        guard words.contains(TopicPattern.one) || words.contains(TopicPattern.many) else { return nil }
+        guard words.contains(TopicPattern.singleWordWildcard) || words.contains(TopicPattern.multiWordWildcard) else {
+            return nil
+        }
     }
 
-    /// A word may be empty, but the empty key has none.
+    /// Splits a key at its dots. Words may be empty, but an empty key has no words.
     package static func words(_ key: ShortString) -> [Word] {
         key.isEmpty ? [] : key.bytes.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
     }
@@ -29,11 +31,11 @@ package struct TopicPattern {
         // consume more.
         var backtrack: (own: Int, next: Int)?
         while keyIndex < key.count {
-            if patternIndex < words.count, words[patternIndex] == TopicPattern.many {
+            if patternIndex < words.count, words[patternIndex] == TopicPattern.multiWordWildcard {
                 backtrack = (patternIndex, keyIndex)
                 patternIndex += 1
             } else if patternIndex < words.count,
-                words[patternIndex] == TopicPattern.one || words[patternIndex] == key[keyIndex]
+                words[patternIndex] == TopicPattern.singleWordWildcard || words[patternIndex] == key[keyIndex]
             {
                 patternIndex += 1
                 keyIndex += 1
@@ -45,14 +47,14 @@ package struct TopicPattern {
                 return false
             }
         }
-        return words[patternIndex...].allSatisfy { $0 == TopicPattern.many }
+        return words[patternIndex...].allSatisfy { $0 == TopicPattern.multiWordWildcard }
     }
 }
 
 /// Matches all or any of a set of headers. A void value only requires the header to be present.
 struct HeaderFilter {
     private let needsAll: Bool
-    private let wanted: [FieldTable.Field]
+    private let requiredFields: [FieldTable.Field]
 
     init(_ arguments: FieldTable) throws(AmqpError) {
         let mode = arguments["x-match"]?.displayText ?? "all"
@@ -63,7 +65,7 @@ struct HeaderFilter {
             )
         }
         needsAll = mode.hasPrefix("all")
-        wanted = arguments.fields.filter {
+        requiredFields = arguments.fields.filter {
             $0.name != "x-match" && (mode.hasSuffix("-with-x") || !$0.name.hasPrefix("x-"))
         }
         .map { FieldTable.Field(name: $0.name, value: $0.value.normalized) }
@@ -74,7 +76,7 @@ struct HeaderFilter {
         func has(_ field: FieldTable.Field) -> Bool {
             headers[field.name].map { field.value == .void || field.value == $0 } ?? false
         }
-        return needsAll ? wanted.allSatisfy(has) : wanted.contains(where: has)
+        return needsAll ? requiredFields.allSatisfy(has) : requiredFields.contains(where: has)
     }
 }
 
@@ -84,7 +86,7 @@ struct HashShare {
     private let weight: Double
     private let name: [UInt8]
 
-    /// The key of the binding is its weight.
+    /// Parses the binding key as the weight.
     init(weighing binding: Binding) throws(AmqpError) {
         guard let weight = Int(binding.key.description) else {
             throw AmqpError(

@@ -4,18 +4,18 @@ extension VirtualHost {
     static let defaultExchangeError = AmqpError(
         .accessRefused, explanation: "operation not permitted on the default exchange")
 
-    func exchange(_ given: ShortString) throws(AmqpError) -> Exchange {
-        guard !given.isEmpty else { throw VirtualHost.defaultExchangeError }
-        guard let exchange = exchanges[given] else {
-            throw AmqpError(.notFound, explanation: "no \(ResourceTitle.exchange(given, in: name))")
+    func exchange(_ requestedName: ShortString) throws(AmqpError) -> Exchange {
+        guard !requestedName.isEmpty else { throw VirtualHost.defaultExchangeError }
+        guard let exchange = exchanges[requestedName] else {
+            throw AmqpError(.notFound, explanation: "no \(ResourceTitle.exchange(requestedName, in: name))")
         }
         return exchange
     }
 
     /// Returns a queue that `client` may use.
-    func queue(_ given: ShortString, for client: AmqpConnectionState) throws(AmqpError) -> QueueDefinition {
-        guard let queue = queues[given] else {
-            throw AmqpError(.notFound, explanation: "no \(ResourceTitle.queue(given, in: name))")
+    func queue(_ requestedName: ShortString, for client: AmqpConnectionState) throws(AmqpError) -> QueueDefinition {
+        guard let queue = queues[requestedName] else {
+            throw AmqpError(.notFound, explanation: "no \(ResourceTitle.queue(requestedName, in: name))")
         }
         guard !queue.declaration.isExclusive || client.owns(queue) else { throw VirtualHost.locked(queue) }
         return queue
@@ -102,7 +102,7 @@ extension VirtualHost {
 
 extension ShortString {
     /// Strips CR and LF, as RabbitMQ does for queue and exchange names.
-    var withoutLineEnds: ShortString {
+    var withoutLineBreaks: ShortString {
         bytes.contains { $0 == 10 || $0 == 13 } ? ShortString(bytes.filter { $0 != 10 && $0 != 13 }) : self
     }
 }

@@ -5,7 +5,7 @@
 
 import Basics
 
-/// Where a message goes.
+/// The destinations of a message.
 struct Route {
     /// A delayed exchange that will route the message later with these keys.
     struct Delay {
@@ -26,14 +26,14 @@ struct Route {
 }
 
 final class VirtualHost {
-    /// Keys of one message: its own, and those in the headers CC and BCC.
+    /// The maximum number of routing keys per message, including those in the CC and BCC headers.
     static let maxKeys = 100
 
     let name: ShortString
     var exchanges: [ShortString: Exchange] = [:]
     var queues: [ShortString: QueueDefinition] = [:]
     /// Bindings by destination, so that they can be removed with it.
-    var incoming: [Destination: Set<Binding>] = [:]
+    var bindingsByDestination: [Destination: Set<Binding>] = [:]
     var policies: [ShortString: Policy] = [:]
     var operatorPolicies: [ShortString: Policy] = [:]
     var permissions: [ShortString: Permissions] = [:]
@@ -43,7 +43,7 @@ final class VirtualHost {
     var defaultQueueType: FieldValue?
     /// Incremented whenever permissions change.
     var permissionsRevision = 0
-    /// The channels of this broker that wait for direct replies, by their addresses.
+    /// This broker's channels with a direct reply-to consumer, by reply address.
     var replyChannels: [ShortString: AmqpChannel] = [:]
 
     init(_ name: ShortString) {
@@ -52,10 +52,10 @@ final class VirtualHost {
             ("amq.direct", "direct"), ("amq.fanout", "fanout"), ("amq.topic", "topic"), ("amq.headers", "headers"),
             ("amq.match", "headers"), ("amq.rabbitmq.trace", "topic"),
         ]
-        for (own, type) in builtIn {
+        for (exchangeName, type) in builtIn {
             let declaration = ExchangeDeclaration(
-                host: name, name: ShortString(own.utf8), type: ShortString(type.utf8),
-                isInternal: own.hasSuffix("trace"))
+                host: name, name: ShortString(exchangeName.utf8), type: ShortString(type.utf8),
+                isInternal: exchangeName.hasSuffix("trace"))
             exchanges[declaration.name] = try? Exchange(declaration)
         }
     }
@@ -74,7 +74,9 @@ final class VirtualHost {
 
     // MARK: Policies
 
-    private static func best(_ policies: [ShortString: Policy], name: ShortString, kind: QueueSettings.Kind?) -> (
+    private static func highestPriorityMatch(
+        _ policies: [ShortString: Policy], name: ShortString, kind: QueueSettings.Kind?
+    ) -> (
         name: ShortString, definition: FieldTable
     )? {
         let matching = policies.filter { $0.value.applies(to: name, kind: kind) }
@@ -85,7 +87,7 @@ final class VirtualHost {
 
     /// `kind` is nil for an exchange.
     func policy(for name: ShortString, kind: QueueSettings.Kind?) -> (name: ShortString, definition: FieldTable)? {
-        VirtualHost.best(policies, name: name, kind: kind)
+        VirtualHost.highestPriorityMatch(policies, name: name, kind: kind)
     }
 
     /// The queue's policy merged with its operator policy.
@@ -99,7 +101,7 @@ final class VirtualHost {
         let kind = queue.declared.kind
         queue.policies = (
             policy(for: queue.name, kind: kind)?.name,
-            VirtualHost.best(operatorPolicies, name: queue.name, kind: kind)?.name
+            VirtualHost.highestPriorityMatch(operatorPolicies, name: queue.name, kind: kind)?.name
         )
         queue.settings = queue.declared
         if queue.policies != (nil, nil) {
@@ -108,13 +110,14 @@ final class VirtualHost {
     }
 
     /// Fills in a missing `x-queue-type` for eligible queues: the existing queue's type, or else the default.
-    func withDefaultType(_ given: QueueDeclaration) -> QueueDeclaration {
-        guard let defaultQueueType, given.arguments["x-queue-type"] == nil, given.isDurable, !given.isExclusive,
-            !given.isAutoDelete, !given.name.isEmpty
-        else { return given }
-        var declaration = given
+    func withDefaultType(_ requested: QueueDeclaration) -> QueueDeclaration {
+        guard let defaultQueueType, requested.arguments["x-queue-type"] == nil, requested.isDurable,
+            !requested.isExclusive,
+            !requested.isAutoDelete, !requested.name.isEmpty
+        else { return requested }
+        var declaration = requested
         declaration.arguments["x-queue-type"] =
-            queues[given.name].map { .text($0.declared.kind.rawValue) } ?? defaultQueueType
+            queues[requested.name].map { .text($0.declared.kind.rawValue) } ?? defaultQueueType
         return declaration
     }
 
@@ -126,20 +129,20 @@ final class VirtualHost {
 
     // MARK: Routing
 
-    /// The queues that get a message, each once, in the same order at every broker. `steps` rises by one for each
-    /// destination, and for each word or header that is compared.
+    /// Returns a message's destinations without duplicates, in the same order on every broker. Increments `steps` for
+    /// each destination visited and each word or header compared.
     func route(from name: ShortString, keys: [ShortString], properties: Properties, steps: inout Int) -> Route {
         steps += 1
         if name.isEmpty, keys.count == 1 { return Route(queues: queues[keys[0]].map { [$0] } ?? []) }
         var visited = Set<Destination>()
-        var open = [Destination.exchange(name)]
+        var pending = [Destination.exchange(name)]
         var found = Route(queues: [])
-        while let next = open.popLast() {
+        while let next = pending.popLast() {
             steps += 1
             guard visited.insert(next).inserted else { continue }
             switch next {
             case .queue(let name): if let queue = queues[name] { found.queues.append(queue) }
-            case .exchange(""): open += keys.map { .queue($0) }
+            case .exchange(""): pending += keys.map { .queue($0) }
             case .exchange(let name):
                 guard let exchange = exchanges[name] else { continue }
                 if let milliseconds = exchange.delay(of: properties) {
@@ -148,7 +151,7 @@ final class VirtualHost {
                 }
                 steps += exchange.totalMatchCost * keys.count
                 let destinations = exchange.destinations(keys, properties: properties, seed: steps)
-                open += destinations.isEmpty ? exchange.alternate.map { [.exchange($0)] } ?? [] : destinations
+                pending += destinations.isEmpty ? exchange.alternate.map { [.exchange($0)] } ?? [] : destinations
             }
         }
         found.queues.sort { $0.id < $1.id }

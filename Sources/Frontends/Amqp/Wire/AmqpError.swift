@@ -1,5 +1,5 @@
-// Why a channel or a connection is closed. Clients and people match on the texts, so they are RabbitMQ's wherever it
-// has the same error.
+// An error that closes an AMQP channel or connection. Clients and operators match on the error text, so it follows
+// RabbitMQ's wording wherever RabbitMQ has the same error.
 
 package struct AmqpError: Error, Hashable, Sendable {
     package enum Code: UInt16, Sendable {
@@ -36,7 +36,7 @@ package struct AmqpError: Error, Hashable, Sendable {
 
     package let code: Code
     let explanation: String
-    /// The method at fault; zeros if there is none.
+    /// The method that caused the error, if any.
     var method = MethodId.unspecified
 
     init(_ code: Code, explanation: String) {
@@ -45,7 +45,7 @@ package struct AmqpError: Error, Hashable, Sendable {
     }
 
     package var text: String { "\(code.name) - \(explanation)" }
-    /// Whether it ends the whole connection, and not one channel.
+    /// Whether this is a hard error, which closes the connection instead of just the channel.
     var isHard: Bool { !(403...406).contains(code.rawValue) }
 
     func at(_ method: MethodId) -> AmqpError {

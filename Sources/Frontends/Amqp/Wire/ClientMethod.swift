@@ -23,13 +23,13 @@ struct QueueDeclaration: Sendable {
     var arguments: FieldTable
 }
 
-/// Where a binding leads.
+/// The destination of a binding.
 enum Destination: Hashable, Sendable {
     case queue(ShortString)
     case exchange(ShortString)
 }
 
-/// A queue or an exchange that gets what `source` routes.
+/// The arguments of a queue or exchange bind or unbind.
 struct BindingDeclaration: Sendable {
     var destination: Destination
     var source: ShortString
@@ -37,6 +37,7 @@ struct BindingDeclaration: Sendable {
     var arguments: FieldTable
 }
 
+/// The arguments of basic.consume.
 struct Subscription: Sendable {
     var queue: ShortString
     var tag: ShortString
@@ -45,6 +46,7 @@ struct Subscription: Sendable {
     var arguments: FieldTable
 }
 
+/// The arguments of basic.publish.
 struct Publication: Sendable {
     var exchange: ShortString
     var key: ShortString
@@ -69,7 +71,7 @@ struct Acknowledgement: Sendable {
 package struct ClientMethod: Sendable {
     enum Kind: Sendable {
         case startOk(properties: FieldTable, mechanism: ShortString, response: [UInt8])
-        case tuneOk(channelsMax: UInt16, frameMax: UInt32, heartbeatSeconds: UInt16)
+        case tuneOk(maxChannels: UInt16, maxFrame: UInt32, heartbeatSeconds: UInt16)
         case open(virtualHost: ShortString)
         case close, closeOk, updateSecret
         case openChannel, closeChannel, closeChannelOk
@@ -89,7 +91,7 @@ package struct ClientMethod: Sendable {
         case acknowledge(Acknowledgement)
         case recover(requeues: Bool)
         case selectConfirms, selectTransactions, commit, rollback
-        /// The response to something that the broker has sent and does not wait for.
+        /// A client response that the broker does not wait for: channel.flow-ok or basic.cancel-ok.
         case ignored
     }
 
@@ -125,12 +127,13 @@ package struct ClientMethod: Sendable {
         switch (id.classId, id.methodId) {
         case (10, 11):
             .startOk(
-                properties: try reader.table(), mechanism: try reader.name(), response: try reader.longText().array)
+                properties: try reader.table(), mechanism: try reader.shortString(),
+                response: try reader.longString().array)
         case (10, 31):
             .tuneOk(
-                channelsMax: try reader.integer(), frameMax: try reader.integer(),
+                maxChannels: try reader.integer(), maxFrame: try reader.integer(),
                 heartbeatSeconds: try reader.integer())
-        case (10, 40): .open(virtualHost: try reader.name())
+        case (10, 40): .open(virtualHost: try reader.shortString())
         case (10, 50): .close
         case (10, 51): .closeOk
         case (10, 70): .updateSecret
@@ -145,10 +148,10 @@ package struct ClientMethod: Sendable {
 
     private mutating func definitionMethod(_ reader: inout FieldReader) throws(AmqpError) -> Kind? {
         _ = try reader.integer(UInt16.self)
-        let name = try reader.name()
+        let name = try reader.shortString()
         switch (id.classId, id.methodId) {
         case (40, 10):
-            let type = try reader.name()
+            let type = try reader.shortString()
             let bits = try bits(&reader, noWaitAt: 4)
             return .declareExchange(
                 ExchangeDeclaration(
@@ -156,8 +159,8 @@ package struct ClientMethod: Sendable {
                     isInternal: bits[3], arguments: try reader.table()))
         case (40, 20): return .deleteExchange(name, ifUnused: try bits(&reader, noWaitAt: 1)[0])
         case (40, 30), (40, 40), (50, 20), (50, 50):
-            let source = try reader.name()
-            let key = try reader.name()
+            let source = try reader.shortString()
+            let key = try reader.shortString()
             if id.methodId != 50 { _ = try bits(&reader, noWaitAt: 0) }
             let binding = BindingDeclaration(
                 destination: id.classId == 40 ? .exchange(name) : .queue(name), source: source, key: key,
@@ -185,24 +188,24 @@ package struct ClientMethod: Sendable {
         case (60, 10):
             return .qos(size: try reader.integer(), count: try reader.integer(), isGlobal: try reader.bits()[0])
         case (60, 20):
-            let queue = try reader.name()
-            let tag = try reader.name()
+            let queue = try reader.shortString()
+            let tag = try reader.shortString()
             let bits = try bits(&reader, noWaitAt: 3)
             return .consume(
                 Subscription(
                     queue: queue, tag: tag, needsAcknowledgements: !bits[1], isExclusive: bits[2],
                     arguments: try reader.table()))
         case (60, 30):
-            let tag = try reader.name()
+            let tag = try reader.shortString()
             _ = try bits(&reader, noWaitAt: 0)
             return .cancel(tag: tag)
         case (60, 31): return .ignored
         case (60, 40):
-            let exchange = try reader.name()
-            let key = try reader.name()
+            let exchange = try reader.shortString()
+            let key = try reader.shortString()
             let bits = try reader.bits()
             return .publish(Publication(exchange: exchange, key: key, isMandatory: bits[0], isImmediate: bits[1]))
-        case (60, 70): return .get(try reader.name(), needsAcknowledgement: !(try reader.bits()[0]))
+        case (60, 70): return .get(try reader.shortString(), needsAcknowledgement: !(try reader.bits()[0]))
         case (60, 80):
             return .acknowledge(
                 Acknowledgement(tag: try reader.integer(), isMultiple: try reader.bits()[0], outcome: .acknowledged))
@@ -235,6 +238,6 @@ package struct ClientMethod: Sendable {
         return bits
     }
 
-    /// The method that responds to this one.
+    /// The ID of the corresponding response method.
     var responseId: MethodId { MethodId(classId: id.classId, methodId: id == .exchangeUnbind ? 51 : id.methodId + 1) }
 }

@@ -1,4 +1,5 @@
-// Joins a publish with its content header and its body frames. The frames of other channels may come between them.
+// Assembles basic.publish, its content header and its body frames into one command. Frames from different channels may
+// be interleaved.
 
 import Bytes
 
@@ -6,7 +7,7 @@ import Bytes
 package struct Command: Sendable {
     enum Content: Sendable {
         case message(Properties, body: ByteSlice)
-        /// The body is longer than a message may be. Its frames are dropped.
+        /// The body exceeds the maximum message size. Its frames are discarded.
         case tooLarge(UInt64)
     }
 
@@ -19,19 +20,19 @@ package struct Command: Sendable {
 
 package struct CommandAssembler {
     static let maxBodyBytes = 16 << 20
-    /// Bytes of the incomplete messages of all channels together.
+    /// The limit on the total size of incomplete messages across all channels.
     private static let maxIncompleteBytes = 2 * maxBodyBytes
     /// Fixed memory overhead per command.
     private static let commandOverheadBytes = 128
 
-    private enum Awaited {
+    private enum AssemblyState {
         case header(Command)
         case body(Command, Properties, Memory?, size: Int, received: Int)
         case dropped(remaining: UInt64)
     }
 
-    private var channels: [UInt16: Awaited] = [:]
-    /// Bytes that the incomplete messages will have.
+    private var channels: [UInt16: AssemblyState] = [:]
+    /// The total size that the incomplete messages will have once received.
     private(set) var expectedBytes = 0
 
     package init() {}
@@ -54,9 +55,9 @@ package struct CommandAssembler {
             channels[frame.channel] = .header(command)
             return nil
         case (.contentHeader, .header(let command)): return try begin(command, header: frame.payload)
-        case (.body, .body(let command, let properties, let known, let size, let received)):
-            guard frame.payload.count <= size - received else { throw CommandAssembler.longBody }
-            let memory = known ?? Memory(capacity: size)
+        case (.body, .body(let command, let properties, let buffer, let size, let received)):
+            guard frame.payload.count <= size - received else { throw CommandAssembler.bodyTooLongError }
+            let memory = buffer ?? Memory(capacity: size)
             memory.copy(frame.payload, to: received)
             guard received + frame.payload.count < size else {
                 return finish(command, content: .message(properties, body: ByteSlice(memory, offset: 0, count: size)))
@@ -65,7 +66,7 @@ package struct CommandAssembler {
                 command, properties, memory, size: size, received: received + frame.payload.count)
             return nil
         case (.body, .dropped(let remaining)):
-            guard frame.payload.count <= remaining else { throw CommandAssembler.longBody }
+            guard frame.payload.count <= remaining else { throw CommandAssembler.bodyTooLongError }
             channels[frame.channel] =
                 frame.payload.count == remaining ? nil : .dropped(remaining: remaining - UInt64(frame.payload.count))
             return nil
@@ -82,8 +83,10 @@ package struct CommandAssembler {
         }
     }
 
-    private static let longBody = AmqpError(.frameError, explanation: "a body is longer than its content header says")
-        .at(.basicPublish)
+    private static let bodyTooLongError = AmqpError(
+        .frameError, explanation: "a body is longer than its content header says"
+    )
+    .at(.basicPublish)
 
     private mutating func begin(_ publish: Command, header: ByteSlice) throws(AmqpError) -> Command? {
         var reader = FieldReader(header)

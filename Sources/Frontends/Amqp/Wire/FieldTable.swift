@@ -24,19 +24,19 @@ package struct ShortString: Hashable, Sendable, ExpressibleByStringLiteral, Cust
 package enum FieldValue: Hashable, Sendable {
     case bool(Bool)
     /// The type code determines the width on the wire.
-    case integer(Int64, letter: UInt8)
-    /// A value that the broker only passes on and compares: a float, a decimal number, a time, bytes.
-    case opaque([UInt8], letter: UInt8)
+    case integer(Int64, typeCode: UInt8)
+    /// A value that the broker only forwards and compares: a float, decimal, timestamp or byte array.
+    case opaque([UInt8], typeCode: UInt8)
     case text([UInt8])
     case void
     case array([FieldValue])
     case table(FieldTable)
 
-    static func long(_ number: Int) -> FieldValue { .integer(Int64(number), letter: UInt8(ascii: "l")) }
+    static func long(_ number: Int) -> FieldValue { .integer(Int64(number), typeCode: UInt8(ascii: "l")) }
     static func text(_ text: String) -> FieldValue { .text(Array(text.utf8)) }
 
     static func time(seconds: Int64) -> FieldValue {
-        .opaque(bytes(of: UInt64(bitPattern: seconds)), letter: UInt8(ascii: "T"))
+        .opaque(bytes(of: UInt64(bitPattern: seconds)), typeCode: UInt8(ascii: "T"))
     }
 
     var number: Int? { if case .integer(let number, _) = self { Int(number) } else { nil } }
@@ -46,7 +46,7 @@ package enum FieldValue: Hashable, Sendable {
     /// The string value, if it fits a short string.
     var name: ShortString? { if case .text(let bytes) = self, bytes.count <= 255 { ShortString(bytes) } else { nil } }
 
-    /// Numbers are equal whatever their widths.
+    /// Compares integers by value, regardless of their encoded width.
     func isEquivalent(to other: FieldValue) -> Bool { self == other || (number != nil && number == other.number) }
 
     /// The value as exchanges compare it: timestamps become integers, byte arrays become strings, and numbers are
@@ -59,7 +59,7 @@ package enum FieldValue: Hashable, Sendable {
         case "T": return .long(Int(truncatingIfNeeded: bits))
         case "f":
             let wide = Double(Float(bitPattern: UInt32(truncatingIfNeeded: bits))).bitPattern
-            return .opaque(FieldValue.bytes(of: wide), letter: UInt8(ascii: "d"))
+            return .opaque(FieldValue.bytes(of: wide), typeCode: UInt8(ascii: "d"))
         default: return self
         }
     }
@@ -135,7 +135,7 @@ extension FieldValue {
     }
 }
 
-/// Reads the fields of a frame. Whatever cannot be read is a frame error.
+/// Decodes the fields of a frame. Malformed input throws a frame error.
 package struct FieldReader {
     /// The nesting limit for tables and arrays.
     private static let maxDepth = 32
@@ -162,11 +162,13 @@ package struct FieldReader {
         try slice(MemoryLayout<Value>.size).load(Value.self, at: 0)
     }
 
-    mutating func name() throws(AmqpError) -> ShortString { ShortString(try slice(Int(try integer(UInt8.self)))) }
+    mutating func shortString() throws(AmqpError) -> ShortString {
+        ShortString(try slice(Int(try integer(UInt8.self))))
+    }
 
-    mutating func skipName() throws(AmqpError) { _ = try slice(Int(try integer(UInt8.self))) }
+    mutating func skipShortString() throws(AmqpError) { _ = try slice(Int(try integer(UInt8.self))) }
 
-    mutating func longText() throws(AmqpError) -> ByteSlice { try slice(Int(try integer(UInt32.self))) }
+    mutating func longString() throws(AmqpError) -> ByteSlice { try slice(Int(try integer(UInt32.self))) }
 
     /// Reads up to eight packed bits, least significant first.
     mutating func bits() throws(AmqpError) -> [Bool] {
@@ -179,10 +181,10 @@ package struct FieldReader {
         return try inner.fields()
     }
 
-    /// Reads a table that has no length before it.
+    /// Reads a table without a length prefix.
     mutating func fields() throws(AmqpError) -> FieldTable {
         var fields: [FieldTable.Field] = []
-        while !isAtEnd { fields.append(FieldTable.Field(name: try name(), value: try value())) }
+        while !isAtEnd { fields.append(FieldTable.Field(name: try shortString(), value: try value())) }
         return FieldTable(fields)
     }
 
@@ -192,25 +194,25 @@ package struct FieldReader {
                 .frameError,
                 explanation: "tables and arrays lie more than \(FieldReader.maxDepth) deep within each other")
         }
-        return FieldReader(try longText(), depth: depth + 1)
+        return FieldReader(try longString(), depth: depth + 1)
     }
 
     private mutating func value() throws(AmqpError) -> FieldValue {
         let typeCode: UInt8 = try integer()
         switch Unicode.Scalar(typeCode) {
         case "t": return .bool(try integer(UInt8.self) != 0)
-        case "b": return .integer(Int64(try integer(Int8.self)), letter: typeCode)
-        case "B": return .integer(Int64(try integer(UInt8.self)), letter: typeCode)
-        case "s": return .integer(Int64(try integer(Int16.self)), letter: typeCode)
-        case "u": return .integer(Int64(try integer(UInt16.self)), letter: typeCode)
-        case "I": return .integer(Int64(try integer(Int32.self)), letter: typeCode)
-        case "i": return .integer(Int64(try integer(UInt32.self)), letter: typeCode)
-        case "l", "L": return .integer(try integer(), letter: UInt8(ascii: "l"))
-        case "f": return .opaque(try slice(4).array, letter: typeCode)
-        case "D": return .opaque(try slice(5).array, letter: typeCode)
-        case "d", "T": return .opaque(try slice(8).array, letter: typeCode)
-        case "x": return .opaque(try longText().array, letter: typeCode)
-        case "S": return .text(try longText().array)
+        case "b": return .integer(Int64(try integer(Int8.self)), typeCode: typeCode)
+        case "B": return .integer(Int64(try integer(UInt8.self)), typeCode: typeCode)
+        case "s": return .integer(Int64(try integer(Int16.self)), typeCode: typeCode)
+        case "u": return .integer(Int64(try integer(UInt16.self)), typeCode: typeCode)
+        case "I": return .integer(Int64(try integer(Int32.self)), typeCode: typeCode)
+        case "i": return .integer(Int64(try integer(UInt32.self)), typeCode: typeCode)
+        case "l", "L": return .integer(try integer(), typeCode: UInt8(ascii: "l"))
+        case "f": return .opaque(try slice(4).array, typeCode: typeCode)
+        case "D": return .opaque(try slice(5).array, typeCode: typeCode)
+        case "d", "T": return .opaque(try slice(8).array, typeCode: typeCode)
+        case "x": return .opaque(try longString().array, typeCode: typeCode)
+        case "S": return .text(try longString().array)
         case "V": return .void
         case "F": return .table(try table())
         case "A":

@@ -16,11 +16,11 @@ package struct Frame {
 
     /// The first bytes from a client. Also the response to any other protocol header.
     static let protocolHeader = ByteSlice(Array("AMQP".utf8) + [0, 0, 9, 1])
-    static let heartbeat = ByteSlice([8, 0, 0, 0, 0, 0, 0, end])
-    /// Bytes of a frame beside its payload.
+    static let heartbeat = ByteSlice([8, 0, 0, 0, 0, 0, 0, frameEnd])
+    /// The bytes in a frame other than its payload.
     static let overhead = 8
     fileprivate static let headerBytes = 7
-    fileprivate static let end: UInt8 = 0xCE
+    fileprivate static let frameEnd: UInt8 = 0xCE
 
     let kind: Kind
     let channel: UInt16
@@ -29,17 +29,17 @@ package struct Frame {
 
     static func method(_ id: MethodId, on channel: UInt16, fields: (inout ByteWriter) -> Void = { _ in }) -> ByteSlice {
         var writer = ByteWriter(capacity: 64)
-        writer.writeHead(.method, channel: channel, size: 0)
+        writer.writeFrameHeader(.method, channel: channel, size: 0)
         writer.writeInteger(id.classId)
         writer.writeInteger(id.methodId)
         fields(&writer)
-        writer.writeInteger(end)
+        writer.writeInteger(frameEnd)
         let frame = writer.finishSlice()
         frame.patch(UInt32(clamping: frame.count - overhead), at: 3)
         return frame
     }
 
-    /// The method that closes a channel, or on channel 0 the connection.
+    /// Encodes channel.close, or connection.close if `channel` is 0.
     static func close(_ error: AmqpError, on channel: UInt16) -> ByteSlice {
         method(channel == 0 ? .connectionClose : .channelClose, on: channel) {
             $0.writeInteger(error.code.rawValue)
@@ -49,26 +49,26 @@ package struct Frame {
         }
     }
 
-    /// The frames that follow a method with content. Large parts of the body are not copied.
-    static func content(_ properties: ByteSlice, body: ByteSlice, on channel: UInt16, maxFrame: Int) -> [Outgoing] {
+    /// Encodes the content header and body frames of a message. Large body chunks are not copied.
+    static func content(_ properties: ByteSlice, body: ByteSlice, on channel: UInt16, maxFrameSize: Int) -> [Outgoing] {
         var writer = ByteWriter(capacity: 40 + properties.count + min(body.count, ByteWriter.maxCopiedSplice))
-        writer.writeHead(.contentHeader, channel: channel, size: 12 + properties.count)
+        writer.writeFrameHeader(.contentHeader, channel: channel, size: 12 + properties.count)
         writer.writeInteger(UInt32(60) << 16)
         writer.writeInteger(Int64(body.count))
         writer.write(properties)
-        writer.writeInteger(end)
-        for start in stride(from: 0, to: body.count, by: maxFrame - overhead) {
-            let part = body.dropFirst(start).prefix(maxFrame - overhead)
-            writer.writeHead(.body, channel: channel, size: part.count)
+        writer.writeInteger(frameEnd)
+        for start in stride(from: 0, to: body.count, by: maxFrameSize - overhead) {
+            let part = body.dropFirst(start).prefix(maxFrameSize - overhead)
+            writer.writeFrameHeader(.body, channel: channel, size: part.count)
             writer.splice(part)
-            writer.writeInteger(end)
+            writer.writeInteger(frameEnd)
         }
         return writer.finish()
     }
 }
 
 extension ByteWriter {
-    fileprivate mutating func writeHead(_ kind: Frame.Kind, channel: UInt16, size: Int) {
+    fileprivate mutating func writeFrameHeader(_ kind: Frame.Kind, channel: UInt16, size: Int) {
         writeInteger(kind.rawValue)
         writeInteger(channel)
         writeInteger(UInt32(clamping: size))
@@ -84,17 +84,17 @@ extension ShortString {
     }
 }
 
-/// Cuts received bytes into frames. It keeps a copy of an incomplete one, which is never longer than `maxFrame`.
+/// Splits received bytes into frames, buffering an incomplete frame of at most `maxFrameSize` bytes.
 package struct FrameReader {
-    /// The longest frame, with its head and end.
-    var maxFrame: Int
+    /// The maximum frame size, including the header and frame-end byte.
+    var maxFrameSize: Int
     private var partial: [UInt8] = []
-    /// The length of the incomplete frame; 0 if there is none, or if its head is incomplete.
+    /// The length of the incomplete frame; 0 if there is none or its header is incomplete.
     private(set) var expectedBytes = 0
 
-    package init(maxFrame: Int) { self.maxFrame = maxFrame }
+    package init(maxFrameSize: Int) { self.maxFrameSize = maxFrameSize }
 
-    /// Takes the next frame from `bytes`; nil if they end before that.
+    /// Consumes the next frame from `bytes`. Returns nil if more bytes are needed.
     package mutating func next(from bytes: inout ByteSlice) throws(AmqpError) -> Frame? {
         if partial.isEmpty, bytes.count >= Frame.headerBytes {
             let count = try length(bytes)
@@ -122,17 +122,17 @@ package struct FrameReader {
         return partial.count == count
     }
 
-    private func length(_ head: ByteSlice) throws(AmqpError) -> Int {
-        let count = Int(head.load(UInt32.self, at: 3)) + Frame.overhead
-        guard count <= maxFrame else {
+    private func length(_ header: ByteSlice) throws(AmqpError) -> Int {
+        let count = Int(header.load(UInt32.self, at: 3)) + Frame.overhead
+        guard count <= maxFrameSize else {
             throw AmqpError(
-                .frameError, explanation: "a frame has \(count) bytes, and may have \(maxFrame) (frame_max)")
+                .frameError, explanation: "a frame has \(count) bytes, and may have \(maxFrameSize) (frame_max)")
         }
         return count
     }
 
     private func frame(_ bytes: ByteSlice) throws(AmqpError) -> Frame {
-        guard bytes[bytes.count - 1] == Frame.end else {
+        guard bytes[bytes.count - 1] == Frame.frameEnd else {
             throw AmqpError(.frameError, explanation: "a frame does not end with the byte 0xCE")
         }
         guard let kind = Frame.Kind(rawValue: bytes[0]) else {

@@ -33,7 +33,7 @@ package struct Properties: Equatable, Sendable {
 
     init() {}
 
-    /// Reads the flags and what follows them in a content header. It keeps `bytes`.
+    /// Decodes the property flags and values of a content header. Retains `bytes`.
     package init(_ bytes: ByteSlice) throws(AmqpError) {
         var reader = FieldReader(bytes)
         let flags: UInt16 = try reader.integer()
@@ -42,7 +42,7 @@ package struct Properties: Equatable, Sendable {
             case .headers: headers = try reader.table()
             case .deliveryMode, .priority: values.append((key, ShortString(try reader.slice(1))))
             case .timestamp: values.append((key, ShortString(try reader.slice(8))))
-            default: values.append((key, try reader.name()))
+            default: values.append((key, try reader.shortString()))
             }
         }
         guard reader.isAtEnd else {
@@ -51,12 +51,12 @@ package struct Properties: Equatable, Sendable {
         originalBytes = bytes
     }
 
-    /// Reads the priority alone.
+    /// Decodes only the priority.
     static func priority(_ reader: inout FieldReader) throws(AmqpError) -> Int? {
         let flags: UInt16 = try reader.integer()
         guard flags & Key.priority.flag != 0 else { return nil }
-        for key in [Key.contentType, .contentEncoding] where flags & key.flag != 0 { try reader.skipName() }
-        if flags & Key.headers.flag != 0 { _ = try reader.longText() }
+        for key in [Key.contentType, .contentEncoding] where flags & key.flag != 0 { try reader.skipShortString() }
+        if flags & Key.headers.flag != 0 { _ = try reader.longString() }
         if flags & Key.deliveryMode.flag != 0 { _ = try reader.slice(1) }
         return Int(try reader.integer(UInt8.self))
     }

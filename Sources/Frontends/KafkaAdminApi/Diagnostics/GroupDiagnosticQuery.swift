@@ -35,7 +35,7 @@ enum GroupDiagnosticQuery {
                 case .failure(let error): add(Result(type, name: name, code: error.code, message: nil))
                 }
             }
-        } done: {
+        } completion: {
             completion($0)
         }
     }

@@ -37,21 +37,21 @@ package struct PortReport: Sendable {
         self.port = port
         switch port.service {
         case .kafka, .controller:
-            isEncrypted = node.encryptedListeners.contains(name)
+            isEncrypted = node.tlsListeners.contains(name)
             access = PortReport.kafkaAccess(name, node: node)
         case .admin:
             isEncrypted = false
             let console = consoleListener == nil ? "off" : isConsoleAnonymous ? "anyone" : "SASL users"
             access = "metrics and health: anyone; console: \(console)"
-            if isConsoleAnonymous, !port.listener.isLocal {
+            if isConsoleAnonymous, !port.listener.isLoopback {
                 problem = Problem(
                     kind: "open-console", text: "other machines can use the console without a login",
                     remedy: "on each broker, set martlet.console=local, or add a SASL listener for the console's users")
             }
         case .amqp, .management:
-            isEncrypted = port.service == .amqp && node.encryptedListeners.contains(name)
+            isEncrypted = port.service == .amqp && node.tlsListeners.contains(name)
             let guest = AmqpServer.guestStatus(of: replicas)
-            let isRemote = node[BrokerKeys.amqpGuestRemote] && !port.listener.isLocal
+            let isRemote = node[BrokerKeys.amqpGuestRemote] && !port.listener.isLoopback
             let users =
                 isEncrypted && node.requiresAuthentication(name) ? "AMQP users with a client certificate" : "AMQP users"
             let guestNote = !guest.canLogIn ? "" : isRemote ? ", including guest" : ", including guest on this machine"
@@ -87,7 +87,7 @@ package struct PortReport: Sendable {
     ) {
         let entries = call.shard.server.listeners.openPorts.map { port -> (name: String, value: String) in
             let report = PortReport(port, of: call.shard.replicas)
-            var fields = [port.service.rawValue, "\(port.listener.isLocal)", "\(report.isEncrypted)", report.access]
+            var fields = [port.service.rawValue, "\(port.listener.isLoopback)", "\(report.isEncrypted)", report.access]
             if let problem = report.problem { fields += [problem.kind, problem.text, problem.remedy] }
             return ("\(port.address)", DiagnosticRpc.row(fields))
         }

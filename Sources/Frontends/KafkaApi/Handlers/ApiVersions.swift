@@ -19,7 +19,8 @@ extension ClientSoftware {
 enum ApiVersionsHandler {
     static func handle(_ request: ApiVersionsRequest, call: Call) {
         if call.version >= 3 {
-            guard isSoftwareName(request.clientSoftwareName), isSoftwareName(request.clientSoftwareVersion) else {
+            guard isValidSoftwareName(request.clientSoftwareName), isValidSoftwareName(request.clientSoftwareVersion)
+            else {
                 return call.respond(ApiVersionsResponse { $0.errorCode = .invalidRequest })
             }
             call.software = ClientSoftware(request, clientId: call.context.clientId)
@@ -47,8 +48,8 @@ enum ApiVersionsHandler {
         )
     }
 
-    /// Responds to an unknown version of ApiVersions: in the format of version 0, and with the versions of this API
-    /// only (KIP-511).
+    /// Rejects an unsupported ApiVersions version with a version 0 response that lists only this API's versions
+    /// (KIP-511).
     static func rejectVersion(_ call: Call) { call.respond(rejection(call.shard), version: 0) }
 
     private static func rejection(_ shard: Shard) -> ApiVersionsResponse {
@@ -100,7 +101,7 @@ enum ApiVersionsHandler {
     }
 
     /// Whether `text` has only letters, digits, dots and dashes, and begins and ends with a letter or digit (KIP-511).
-    private static func isSoftwareName(_ text: String) -> Bool {
+    private static func isValidSoftwareName(_ text: String) -> Bool {
         guard let first = text.utf8.first, let last = text.utf8.last, isAlphanumeric(first), isAlphanumeric(last) else {
             return false
         }

@@ -50,7 +50,7 @@ package enum ControllerHandler {
         }
     }
 
-    /// Handles the request if this node has the active controller; otherwise responds NOT_CONTROLLER.
+    /// Handles the request if this node is the active controller; otherwise responds with NOT_CONTROLLER.
     private static func handleAsController<Request: ControllerRequest>(_ request: Request, call: Call) {
         let node = call.shard.node
         let completion = Confined({ (response: Request.Response) in call.respond(response) }, to: call.loop)
@@ -85,12 +85,12 @@ extension RequestingClient {
     /// if the client disconnects.
     init(parking call: Call, version: Int16) {
         self.init(of: call, version: version)
-        let withdrawal = RequestCancellation()
-        self.cancellation = withdrawal
+        let requestCancellation = RequestCancellation()
+        self.cancellation = requestCancellation
         if call.canRespond {
-            call.park { reason in if reason == .disconnected { withdrawal.cancel() } }
+            call.park { reason in if reason == .disconnected { requestCancellation.cancel() } }
         } else {
-            withdrawal.cancel()
+            requestCancellation.cancel()
         }
     }
 }

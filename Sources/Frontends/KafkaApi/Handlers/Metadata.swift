@@ -10,7 +10,7 @@ import ReplicaManagement
 
 enum MetadataHandler {
     static func handle(_ request: MetadataRequest, call: Call) {
-        let missing = missingTopics(request, call: call)
+        let missing = topicsToAutoCreate(request, call: call)
         guard !missing.isEmpty else { return call.respond(response(request, call: call)) }
         let configuration = call.shard.node.configuration
         let creation = CreateTopicsRequest {
@@ -24,8 +24,8 @@ enum MetadataHandler {
         }
     }
 
-    /// Returns the unknown topics that the request names and that both client and broker allow to create.
-    private static func missingTopics(_ request: MetadataRequest, call: Call) -> [String] {
+    /// Returns the requested topics to auto-create, if both the client and the broker allow it.
+    private static func topicsToAutoCreate(_ request: MetadataRequest, call: Call) -> [String] {
         guard request.allowAutoTopicCreation || call.version < 4, let topics = request.topics,
             call.shard.node.configuration[BrokerKeys.autoCreateTopicsEnable]
         else { return [] }
@@ -67,8 +67,8 @@ enum MetadataHandler {
         guard let requested = request.topics, call.version > 0 || !requested.isEmpty else {
             return view.byId.values.sorted { $0.name < $1.name }.map { topic($0, request: request, call: call) }
         }
-        // As in Kafka, a repeated topic is described once. Otherwise a small request could ask for a response without
-        // limit.
+        // As in Kafka, a duplicate topic is described once. Otherwise a small request could produce an unbounded
+        // response.
         var names: Set<String> = []
         var ids: Set<Uuid> = []
         return requested.compactMap { entry in

@@ -1,5 +1,5 @@
-// Requests of the metadata quorum on a controller listener: Vote, BeginQuorumEpoch, EndQuorumEpoch, and Fetch and
-// FetchSnapshot of the metadata log. The quorum responds when everything that the response relies on is durable.
+// Handles Raft requests on a controller listener: Vote, BeginQuorumEpoch, EndQuorumEpoch, and Fetch and FetchSnapshot
+// for the metadata log. A response is sent only after the state it depends on is durable.
 
 import Basics
 import Environment

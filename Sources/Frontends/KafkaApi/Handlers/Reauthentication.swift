@@ -19,14 +19,14 @@ enum ReauthenticationHandler {
     }
 
     static func authenticate(_ request: SaslAuthenticateRequest, call: Call) {
-        guard let gate = call.saslTransport else {
+        guard let sasl = call.saslTransport else {
             return call.respond(
                 SaslAuthenticateResponse {
                     $0.errorCode = .illegalSaslState
                     $0.errorMessage = "The listener has no logins."
                 })
         }
-        gate.handleReauthentication(request) { response in
+        sasl.handleReauthentication(request) { response in
             if response.errorCode == .saslAuthenticationFailed {
                 call.respondAndClose(response)
             } else {

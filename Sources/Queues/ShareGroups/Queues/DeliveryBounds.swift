@@ -1,5 +1,5 @@
-// Tells which messages of a queue AMQP consumers may have received. The messages of one priority level are first
-// delivered in offset order, so one offset per level is enough.
+// Tracks which of a queue's messages may have been delivered to AMQP consumers. Within a priority level, first
+// deliveries happen in offset order, so one offset per level is enough.
 
 package struct DeliveryBounds: Equatable, Sendable {
     private static let levels = 0...255
@@ -19,7 +19,7 @@ package struct DeliveryBounds: Equatable, Sendable {
     package var highestEnd: Int64 { max(commonEnd, levelEnds.max() ?? 0) }
 
     /// The levels whose bound is above `commonEnd`.
-    package var overtakingLevels: [Int] { levelEnds.indices.filter { levelEnds[$0] > commonEnd } }
+    package var levelsAboveCommonEnd: [Int] { levelEnds.indices.filter { levelEnds[$0] > commonEnd } }
 
     package mutating func raise(level: Int, to end: Int64) {
         guard DeliveryBounds.levels.contains(level) else { return }
@@ -27,7 +27,7 @@ package struct DeliveryBounds: Equatable, Sendable {
         levelEnds[level] = max(levelEnds[level], end)
     }
 
-    /// Takes back the delivery of the message at `offset`, if it was the last one of its level.
+    /// Reverts the delivery of the message at `offset`, if it was the last one delivered at its level.
     package mutating func withdraw(_ offset: Int64, level: Int) {
         if level < levelEnds.count, levelEnds[level] == offset + 1 { levelEnds[level] = offset }
     }

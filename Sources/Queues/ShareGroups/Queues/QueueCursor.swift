@@ -46,8 +46,8 @@ package final class QueueCursor {
 
     /// Returns whether this broker is certainly still the leader. If not, starts a check that ends with `onChange`.
     package func confirmLeadership() -> Bool {
-        if !partition.isConfirmed { partition.confirm() }
-        return partition.isConfirmed
+        if !partition.isLeadershipConfirmed { partition.confirmLeadership() }
+        return partition.isLeadershipConfirmed
     }
 
     /// The end offset of the deliverable records.
@@ -60,7 +60,7 @@ package final class QueueCursor {
 
     /// The stored state always fits this many acquired records plus as many other runs, whatever their outcomes.
     package var maxAcquired: Int { min(10_000, partition.window.settings.maxUnfinished * 2 / 3) }
-    package var hasFewRuns: Bool { partition.window.runs.count < maxAcquired }
+    package var hasRunCapacity: Bool { partition.window.runs.count < maxAcquired }
 
     /// Returns nil if the record is not ready.
     package func deliveryCount(ofReady offset: Int64) -> Int? {
@@ -114,7 +114,7 @@ package final class QueueCursor {
     /// The bounds that the next write stores; nil if they are unknown.
     package var deliveryBounds: DeliveryBounds? {
         get { partition.checkpoint.deliveries }
-        set { partition.changeCheckpoint { $0.deliveries = newValue } }
+        set { partition.updateCheckpoint { $0.deliveries = newValue } }
     }
 
     /// Writes the changes so far.

@@ -26,7 +26,7 @@ final class QueueRetention {
     private lazy var timer = EarliestTimer(on: partition.loop) { [weak self] in self?.check() }
     private var isChecking = false
     private var retryTime = Instant.none
-    /// The records whose bytes were counted last.
+    /// The offset range whose size was last measured.
     private var measured: Range<Offset>?
     private var isMeasuring = false
     /// Ascending ranges below `scannedEnd` without deliverable records. Ranges among dropped records are removed.
@@ -73,11 +73,11 @@ final class QueueRetention {
 
     /// Transaction markers and aborted records occupy offsets, but do not count toward the limit.
     private func dropOldest(keeping maximum: Int64) {
-        let passed = partition.window.backlogStart
+        let backlogStart = partition.window.backlogStart
         let end = partition.readableEnd.rawValue
-        guard end - passed > maximum else { return }
-        while let first = skippedRanges.first, first.upperBound <= passed { removeFirstSkippedRange() }
-        guard scan(max(scannedEnd, passed), upTo: end) else { return }
+        guard end - backlogStart > maximum else { return }
+        while let first = skippedRanges.first, first.upperBound <= backlogStart { removeFirstSkippedRange() }
+        guard scan(max(scannedEnd, backlogStart), upTo: end) else { return }
         while let first = skippedRanges.first, first.lowerBound < end - maximum - skippedCount {
             removeFirstSkippedRange()
         }
@@ -121,32 +121,33 @@ final class QueueRetention {
 
     /// Finds the backlog's position in the log, and the records that exceed the byte limit.
     private struct Measurement: Sendable {
-        typealias Found = (place: LogBytePosition, firstKept: Offset)
+        typealias Found = (position: LogBytePosition, firstKept: Offset)
 
         let log: PartitionLog
-        let waiting: Range<Offset>
+        let backlog: Range<Offset>
         /// Nil if the queue rejects new records instead of dropping old ones.
         let maxBytes: Int?
 
-        func run(_ wait: DiskAccess) throws(LogReadError) -> Found {
-            let place = try log.bytePosition(of: waiting.lowerBound, access: wait)
-            guard let maxBytes, log.byteCount(from: place) > maxBytes else { return (place, waiting.lowerBound) }
-            let end = try log.bytePosition(of: waiting.upperBound, access: wait)
-            let excess = log.byteCount(from: place) - log.byteCount(from: end) - maxBytes
+        func run(_ access: DiskAccess) throws(LogReadError) -> Found {
+            let position = try log.bytePosition(of: backlog.lowerBound, access: access)
+            guard let maxBytes, log.byteCount(from: position) > maxBytes else { return (position, backlog.lowerBound) }
+            let end = try log.bytePosition(of: backlog.upperBound, access: access)
+            let excess = log.byteCount(from: position) - log.byteCount(from: end) - maxBytes
             return (
-                place, try log.offset(excess, bytesAfter: waiting.lowerBound, limit: waiting.upperBound, access: wait)
+                position,
+                try log.offset(excess, bytesAfter: backlog.lowerBound, limit: backlog.upperBound, access: access)
             )
         }
     }
 
     private func measure() {
         let first = Offset(partition.window.backlogStart)
-        let waiting = first..<(queue.rejectsOnOverflow ? first : max(first, partition.readableEnd))
-        guard !isMeasuring, waiting != measured else { return }
-        measured = waiting
+        let backlog = first..<(queue.rejectsOnOverflow ? first : max(first, partition.readableEnd))
+        guard !isMeasuring, backlog != measured else { return }
+        measured = backlog
         let measurement = Measurement(
-            log: log, waiting: waiting, maxBytes: queue.rejectsOnOverflow ? nil : queue.maxBytes)
-        if let found = try? measurement.run(.memoryOnly) { return apply(found, of: waiting) }
+            log: log, backlog: backlog, maxBytes: queue.rejectsOnOverflow ? nil : queue.maxBytes)
+        if let found = try? measurement.run(.memoryOnly) { return apply(found, of: backlog) }
         isMeasuring = true
         partition.runOnPool {
             try? measurement.run(.mayBlock)
@@ -154,14 +155,14 @@ final class QueueRetention {
             isMeasuring = false
             guard !isClosed else { return }
             // After a failure, the next update measures again.
-            if let found { apply(found, of: waiting) }
+            if let found { apply(found, of: backlog) }
             partition.update()
         }
     }
 
-    private func apply(_ found: Measurement.Found, of waiting: Range<Offset>) {
-        progress.bytePosition = found.place
-        if found.firstKept > waiting.lowerBound { partition.window.dropOldest(until: found.firstKept.rawValue) }
+    private func apply(_ found: Measurement.Found, of backlog: Range<Offset>) {
+        progress.bytePosition = found.position
+        if found.firstKept > backlog.lowerBound { partition.window.dropOldest(until: found.firstKept.rawValue) }
     }
 
     // MARK: Deletion
@@ -179,24 +180,25 @@ final class QueueRetention {
 
     /// Whether an unnoticed offset reset could make the partition wrongly delete or reject records. With members, a
     /// reset is noticed when they join.
-    private var isReliedOn: Bool {
-        let refuses =
+    private var needsResetCheck: Bool {
+        let mayReject =
             queue.rejectsOnOverflow && queue.hasLimit && progress.backlogStart < partition.replica.highWatermark
-        return progress.deletableEnd > log.startOffset || (refuses && partition.group.sessions.isEmpty)
+        return progress.deletableEnd > log.startOffset || (mayReject && partition.group.sessions.isEmpty)
     }
 
     private func scheduleTimer() {
         let due = completionMarks.first.map { max($0.time + queue.processedRetention, retryTime) } ?? .distantFuture
-        let deadline = isReliedOn ? min(due, now + QueueRetention.checkInterval) : due
+        let deadline = needsResetCheck ? min(due, now + QueueRetention.checkInterval) : due
         if !isChecking { timer.set(deadline) }
     }
 
-    /// Asks the share coordinator whether the group has been reset, and releases the records whose keep time is over.
+    /// Asks the share coordinator whether the group has been reset. If not, marks records as deletable once
+    /// `martlet.queue.keep.ms` has passed.
     private func check() {
         isChecking = true
         let requestTime = now
         let hadStart = partition.window.hasStoredStart
-        partition.states.summarize(partition.stateKey) { [self, partition] result in
+        partition.stateClient.summarize(partition.stateKey) { [self, partition] result in
             isChecking = false
             guard !isClosed else { return }
             guard let stored = try? result.get() else { return checkLater() }
@@ -211,7 +213,7 @@ final class QueueRetention {
         }
     }
 
-    /// Nothing is deleted while the coordinator does not respond.
+    /// Schedules another check, and suspends deletion until the coordinator responds.
     private func checkLater() {
         if progress.deletableEnd > .zero {
             completionMarks.insert((progress.deletableEnd, now + (.zero - queue.processedRetention)), at: 0)

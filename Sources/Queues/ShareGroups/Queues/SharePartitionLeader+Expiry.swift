@@ -14,7 +14,7 @@ import Records
 import ReplicaManagement
 
 extension SharePartitionLeader {
-    /// How many waiting records have their expiry read ahead, without and with members.
+    /// The number of backlog records whose expiry times are read ahead, for a group without and with members.
     private static let lookahead = (alone: 64, withMembers: 1000)
 
     func readExpiries() {
@@ -26,11 +26,11 @@ extension SharePartitionLeader {
         window.updateLogStart(replica.log.startOffset.rawValue)
         let count =
             group.sessions.isEmpty ? SharePartitionLeader.lookahead.alone : SharePartitionLeader.lookahead.withMembers
-        guard let next = window.nextExpiries(for: count) else { return }
+        guard let next = window.nextExpiryReadOffset(for: count) else { return }
         window.skipExpiries(upTo: next)
         // If everything read so far has expired, read a larger chunk.
         let wanted =
-            window.counts.fresh == 0 && window.expiriesEnd <= window.endOffset && hasReadTraits
+            window.counts.undelivered == 0 && window.expiriesEnd <= window.endOffset && hasReadTraits
             ? TraitReader.maxRecords : count
         readTraits(from: next, count: min(wanted, max(window.capacity, Int(window.endOffset - next))))
     }
@@ -46,7 +46,7 @@ extension SharePartitionLeader {
         isReadingTraits = true
         let reader = TraitReader(
             log: replica.log, range: Offset(next)..<limit, maxRecords: min(count, TraitReader.maxRecords),
-            isReadCommitted: group.settings.isCommittedOnly, ttl: ttl)
+            isReadCommitted: group.settings.isReadCommitted, ttl: ttl)
         runOnPool(reader.read) { [self] found in
             if case .failure(.log(.storage(.notDownloaded))) = found {
                 _ = loop.schedule(at: loop.now + LoopContext.remoteRetryDelay) { [self] in
@@ -73,7 +73,7 @@ extension SharePartitionLeader {
 
     private func add(_ found: TraitReader.TraitReadResult, from first: Int64) {
         guard found.last >= first else { return handle(.log(.offsetOutOfRange)) }
-        if let next = window.nextTraits, first <= next { window.add(found.records, through: found.last) }
+        if let next = window.nextTraitReadOffset, first <= next { window.add(found.records, through: found.last) }
         guard first <= window.expiriesEnd else { return }
         var moment = moment
         moment.expiryClock = context.replicas.local.maintenance.time()

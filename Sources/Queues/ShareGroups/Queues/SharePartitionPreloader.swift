@@ -29,7 +29,7 @@ final class SharePartitionPreloader {
     /// This loop's groups that have a dead-letter topic, except those of queues.
     private var deadLetterGroups: Set<String> = []
     /// Non-queue topics with expiring records and a local leader.
-    private var expiring: Set<Uuid> = []
+    private var expiringTopics: Set<Uuid> = []
     /// Topics with a partition that this node is about to lead. The view update after the role change does not list
     /// them as changed.
     private(set) var pendingLeaderTopics: Set<Uuid> = []
@@ -53,13 +53,13 @@ final class SharePartitionPreloader {
         }
         guard deadLetterGroups.count < SharePartitionPreloader.maxDeadLetterGroups, deadLetterGroups.insert(id).inserted
         else { return }
-        for topic in expiring.sorted().compactMap(context.view.topic) { preload([id], of: topic) }
+        for topic in expiringTopics.sorted().compactMap(context.view.topic) { preload([id], of: topic) }
     }
 
     /// Applies the configuration and the leaders of a topic.
     func updateTopic(_ id: Uuid) {
         pendingLeaderTopics.remove(id)
-        expiring.remove(id)
+        expiringTopics.remove(id)
         guard let topic = context.view.topic(id) else { return }
         let queue = topic.configuration.queue
         let expires = queue.ttl != nil || topic.replicas.values.contains { $0.hasSeenTtl.load(ordering: .relaxed) }
@@ -69,11 +69,11 @@ final class SharePartitionPreloader {
                 continue
             }
             if replica.leaderEpoch != partition.leaderEpoch { pendingLeaderTopics.insert(id) }
-            if expires, !queue.isQueue { expiring.insert(id) }
+            if expires, !queue.isQueue { expiringTopics.insert(id) }
         }
         preload(
             queue.groups(ofTopic: topic.name).filter(groups.owns)
-                + (expiring.contains(id) ? deadLetterGroups.sorted() : []), of: topic)
+                + (expiringTopics.contains(id) ? deadLetterGroups.sorted() : []), of: topic)
     }
 
     private func preload(_ ids: [String], of topic: TopicView) {
@@ -90,15 +90,16 @@ final class SharePartitionPreloader {
             let replica = topic.replicas[key.partition], replica.leaderEpoch != nil,
             groups.groups[key.groupId]?.partitions[TopicIdPartition(key.topicId, partition: key.partition)] == nil
         else { return nil }
-        let isNamed = topic.configuration.queue.groups(ofTopic: topic.name).contains(key.groupId)
-        return isNamed || (expiring.contains(key.topicId) && deadLetterGroups.contains(key.groupId)) ? replica : nil
+        let isRequiredGroup = topic.configuration.queue.groups(ofTopic: topic.name).contains(key.groupId)
+        return isRequiredGroup || (expiringTopics.contains(key.topicId) && deadLetterGroups.contains(key.groupId))
+            ? replica : nil
     }
 
     /// Queues the share partition for loading, now or when its log has records.
     func preload(_ key: SharePartitionKey) {
         guard let replica = replica(key) else { return }
         if !replica.hasRecords, watched.contains(key) || watch(replica, key: key) { return }
-        if limiter.add(key) { loadSoon() }
+        if limiter.add(key) { scheduleLoad() }
     }
 
     /// Returns false if the log already has records. A leader change also triggers the watch.
@@ -114,13 +115,13 @@ final class SharePartitionPreloader {
         return token != nil
     }
 
-    private func loadSoon() {
+    private func scheduleLoad() {
         guard !isLoadScheduled, limiter.hasNext else { return }
         isLoadScheduled = true
         context.loop.runNext { [self, groups] in
             isLoadScheduled = false
             for key in limiter.takeNext() { load(key, groups: groups) }
-            loadSoon()
+            scheduleLoad()
         }
     }
 
@@ -141,11 +142,11 @@ final class SharePartitionPreloader {
     }
 
     /// Frees the loading slot, after success or failure.
-    func finishLoading(_ key: SharePartitionKey) { if limiter.finish(key) { loadSoon() } }
+    func finishLoading(_ key: SharePartitionKey) { if limiter.finish(key) { scheduleLoad() } }
 
     /// Reloads an unloaded share partition that still has work. After a failure, only a required group is retried, with
     /// a delay.
-    func handleEnd(of partition: SharePartitionLeader, hasFailed: Bool) {
+    func handleUnload(of partition: SharePartitionLeader, hasFailed: Bool) {
         let key = partition.stateKey
         guard hasFailed else {
             if partition.hasBackgroundWork {

@@ -15,7 +15,7 @@ package struct ShareCheckpoint: Equatable, Sendable {
     static let maxBytes = 4096
     private static let maxEpochs = 4
 
-    /// Rises with each change, so that the coordinator can recognize a delayed or repeated write.
+    /// Incremented on each change, so that the coordinator can recognize a delayed or duplicate write.
     package var revision: Int64 = 0
     private(set) var epochs: [LeaderEpochs.Entry] = []
     /// Nil if a leader without checkpoints may have delivered messages.
@@ -84,7 +84,7 @@ package struct ShareCheckpoint: Equatable, Sendable {
         if let deliveries {
             data.deliveryEnd = deliveries.commonEnd
             data.reservationId = deliveries.reservationId
-            data.priorityEnds = deliveries.overtakingLevels.map { level in
+            data.priorityEnds = deliveries.levelsAboveCommonEnd.map { level in
                 ShareCheckpointData.PriorityEnd {
                     $0.level = Int16(clamping: level)
                     $0.deliveryEnd = deliveries.end(of: level)

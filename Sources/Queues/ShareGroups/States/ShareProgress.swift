@@ -42,7 +42,7 @@ extension LocalShareGroups {
             let started = summaries.filter {
                 (try? $1.get()).map { $0.startOffset != nil && $0.completeCount != nil } ?? false
             }
-            self.findEnds(of: started.keys.compactMap(partition)) { ends in
+            self.findHighWatermarks(of: started.keys.compactMap(partition)) { ends in
                 completion(
                     summaries.reduce(into: [:]) {
                         $0[$1.key] = ShareProgress($1.value, end: partition($1.key).flatMap { ends[$0] })
@@ -56,25 +56,26 @@ extension LocalShareGroups {
         guard !keys.isEmpty else { return completion([:]) }
         var summaries: [SharePartitionKey: Summary] = [:]
         for key in keys.sorted() {
-            states.summarize(key) { result in
+            stateClient.summarize(key) { result in
                 summaries[key] = result
                 if summaries.count == keys.count { completion(summaries) }
             }
         }
     }
 
-    /// Finds the high watermarks of partitions, at this broker or at the brokers that lead them.
-    private func findEnds(of partitions: [TopicPartition], completion: @escaping ([TopicPartition: PeerOffset]) -> Void)
-    {
-        var own: [TopicPartition: PeerOffset] = [:]
+    /// Looks up the partitions' high watermarks, locally or from their leaders.
+    private func findHighWatermarks(
+        of partitions: [TopicPartition], completion: @escaping ([TopicPartition: PeerOffset]) -> Void
+    ) {
+        var local: [TopicPartition: PeerOffset] = [:]
         for id in partitions {
             let topic = context.view.topic(id.topic)
-            if topic == nil { own[id] = PeerOffset(.unknownTopicOrPartition) }
+            if topic == nil { local[id] = PeerOffset(.unknownTopicOrPartition) }
             guard let replica = topic?.replicas[id.partition], replica.leader != nil else { continue }
-            own[id] = PeerOffset(.none, offset: replica.highWatermark)
+            local[id] = PeerOffset(.none, offset: replica.highWatermark)
         }
-        context.peers.listOffsets(.end, of: partitions.filter { own[$0] == nil }, timeout: .seconds(10)) {
-            completion(own.merging($0) { $1 })
+        context.peers.listOffsets(.end, of: partitions.filter { local[$0] == nil }, timeout: .seconds(10)) {
+            completion(local.merging($0) { $1 })
         }
     }
 }

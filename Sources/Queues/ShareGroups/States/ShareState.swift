@@ -4,7 +4,7 @@
 package import Basics
 package import Bytes
 
-/// A range of records with the same state and number of deliveries.
+/// A range of records with the same state and delivery count.
 package struct ShareStateBatch: Hashable, Sendable {
     package var first: Int64
     package var last: Int64
@@ -39,9 +39,9 @@ package enum ShareRecordState: Int8, CaseIterable, Sendable {
     case acquired
     /// A member has accepted it.
     case acknowledged
-    /// Rejected or delivered too often; its dead letter is not written yet.
+    /// Undeliverable, and waiting to be written to the dead-letter topic.
     case archiving
-    /// Rejected or delivered too often, or not in the log.
+    /// Rejected, over the delivery limit, or missing from the log.
     case archived
 
     /// Whether the record is never delivered again.
@@ -59,7 +59,7 @@ package struct ShareState: Equatable, Sendable {
     package var startOffset: Int64?
     /// The number of complete records from `startOffset` on; nil if unknown.
     package var completeCount: Int32?
-    /// In order, without overlap.
+    /// Ascending and disjoint.
     package var batches: [ShareStateBatch]
     /// The encoded `ShareCheckpoint`; empty if the last leader or coordinator did not maintain one.
     package var checkpoint = ByteSlice.empty
@@ -71,7 +71,7 @@ package struct ShareState: Equatable, Sendable {
         self.batches = batches
     }
 
-    /// The state says nothing about the records from this offset on.
+    /// The offset after the last record that the state covers.
     var endOffset: Int64 { max(startOffset ?? 0, batches.last.map { $0.last + 1 } ?? 0) }
 
     /// Discards the state of all records from `end` on.

@@ -18,9 +18,9 @@ import ReplicaManagement
 /// A share partition's progress, without per-record state.
 struct ShareStateSummary: Hashable, Sendable {
     var stateEpoch: Int32
-    /// The epoch of the leader that has read the state last.
+    /// The epoch of the last leader that read the state.
     var leaderEpoch: Int32
-    /// Nil if no record was delivered yet.
+    /// Nil if no record has been delivered yet.
     var startOffset: Int64?
     var completeCount: Int32?
 }
@@ -135,7 +135,7 @@ private final class ShareStateSender<Request: ShareStateRequest> {
     typealias Operation = Request.Topic.Partition
     typealias Outcome = Result<Request.Response.Topic.Partition, ShareStateError>
 
-    private final class Pending {
+    private final class PendingCall {
         let key: SharePartitionKey
         let operation: Operation
         let deadline: Instant
@@ -153,7 +153,7 @@ private final class ShareStateSender<Request: ShareStateRequest> {
 
     private struct Destination: Hashable, Comparable {
         var broker: NodeId
-        /// Empty for all groups.
+        /// Empty if the request combines all groups.
         var groupId: String
 
         static func < (left: Destination, right: Destination) -> Bool {
@@ -170,11 +170,11 @@ private final class ShareStateSender<Request: ShareStateRequest> {
     private let context: LoopContext
     private unowned let client: ShareStateClient
     /// The calls of each partition; the first one is in flight.
-    private var queues: [SharePartitionKey: [Pending]] = [:]
+    private var queues: [SharePartitionKey: [PendingCall]] = [:]
     /// The number of calls in `queues`. `0 <= waitingCount <= maxWaiting`.
     private var waitingCount = 0
     /// The calls to send at the end of this loop iteration, each the head of its queue.
-    private var outgoing: [Pending] = []
+    private var outgoing: [PendingCall] = []
 
     init(_ client: ShareStateClient) {
         self.client = client
@@ -189,13 +189,13 @@ private final class ShareStateSender<Request: ShareStateRequest> {
         waitingCount += 1
         var operation = operation
         operation.partition = key.partition
-        let pending = Pending(
+        let pending = PendingCall(
             key, operation: operation, deadline: context.loop.now + ShareStateSender.timeout, completion: completion)
         queues[key, default: []].append(pending)
         if queues[key]?.count == 1 { begin(pending) }
     }
 
-    private func begin(_ pending: Pending) {
+    private func begin(_ pending: PendingCall) {
         assert(queues[pending.key]?.first === pending, "only the first call for a partition is in flight")
         outgoing.append(pending)
         guard outgoing.count == 1 else { return }
@@ -205,7 +205,7 @@ private final class ShareStateSender<Request: ShareStateRequest> {
     private func sendOutgoing() {
         let calls = outgoing
         outgoing = []
-        var byDestination: [Destination: [Pending]] = [:]
+        var byDestination: [Destination: [PendingCall]] = [:]
         for pending in calls {
             if let broker = client.coordinator(of: pending.key) {
                 let brokers = context.view.image.brokers
@@ -228,7 +228,7 @@ private final class ShareStateSender<Request: ShareStateRequest> {
         }
     }
 
-    private func send(_ calls: [Pending], to destination: Destination) {
+    private func send(_ calls: [PendingCall], to destination: Destination) {
         let request = Request(calls.map { ($0.key, $0.operation) })
         context.peers.send(
             destination.broker, request: request, lane: .shares, timeout: .seconds(10),
@@ -239,7 +239,7 @@ private final class ShareStateSender<Request: ShareStateRequest> {
         }
     }
 
-    private func handle(_ results: [SharePartitionKey: Request.Response.Topic.Partition], to calls: [Pending]) {
+    private func handle(_ results: [SharePartitionKey: Request.Response.Topic.Partition], to calls: [PendingCall]) {
         for pending in calls {
             let result = results[pending.key]
             switch result?.errorCode ?? .coordinatorNotAvailable {
@@ -253,8 +253,8 @@ private final class ShareStateSender<Request: ShareStateRequest> {
         }
     }
 
-    /// Tries again after a delay, or gives up at the deadline.
-    private func retry(_ pending: Pending, code: ErrorCode) {
+    /// Retries after a backoff, or fails the call at its deadline.
+    private func retry(_ pending: PendingCall, code: ErrorCode) {
         let loop = context.loop
         let delay = pending.backoff.next()
         guard loop.now + delay < pending.deadline else {
@@ -263,7 +263,7 @@ private final class ShareStateSender<Request: ShareStateRequest> {
         _ = loop.schedule(at: loop.now + delay) { [weak self] in self?.begin(pending) }
     }
 
-    private func finish(_ pending: Pending, result: Outcome) {
+    private func finish(_ pending: PendingCall, result: Outcome) {
         let key = pending.key
         waitingCount -= 1
         var queue = queues[key] ?? []
@@ -304,7 +304,7 @@ extension ShareStateRequest {
         self.topics = topics
     }
 
-    /// The results of the partitions. For several groups, `response` has the topics in the order of the request.
+    /// Indexes the response's results by share partition. A multi-group response lists its topics in request order.
     fileprivate func results(in response: Response) -> [SharePartitionKey: Response.Topic.Partition] {
         var found: [SharePartitionKey: Response.Topic.Partition] = [:]
         for (index, topic) in response.results.enumerated() {

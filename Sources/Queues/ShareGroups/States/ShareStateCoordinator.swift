@@ -21,7 +21,7 @@ package enum ShareStateReply: Sendable, Equatable {
 
 /// I/O that the driver must perform.
 package enum ShareStateEffect: Hashable, Sendable {
-    /// No state needs the records of the log below this offset.
+    /// Delete the log below this offset, which no state needs anymore.
     case prune(below: Offset)
 }
 
@@ -93,7 +93,7 @@ package struct ShareStateCoordinator: CoordinatorCore {
         return effects
     }
 
-    // MARK: Time
+    // MARK: Timers
 
     package mutating func loaded(_ moment: Moment) -> ShareStateResult {
         nextPrune = moment.now + settings.pruneInterval
@@ -107,7 +107,7 @@ package struct ShareStateCoordinator: CoordinatorCore {
 
     package mutating func tick(_ moment: Moment) -> ShareStateResult {
         var result = ShareStateResult()
-        if let due = nextSnapshots, due <= moment.now { writeOldSnapshots(&result, moment: moment) }
+        if let due = nextSnapshots, due <= moment.now { refreshOldSnapshots(&result, moment: moment) }
         if let due = nextPrune, due <= moment.now {
             nextPrune = moment.now + settings.pruneInterval
             if let offset = offsets.oldestNeeded, offset > lastPruned {
@@ -120,30 +120,30 @@ package struct ShareStateCoordinator: CoordinatorCore {
 
     /// Rewrites the snapshots of idle states, which would otherwise prevent pruning. Writes nothing if the whole
     /// partition is idle.
-    private mutating func writeOldSnapshots(_ result: inout ShareStateResult, moment: Moment) {
+    private mutating func refreshOldSnapshots(_ result: inout ShareStateResult, moment: Moment) {
         if outdated.isEmpty, hasNewRecords {
             let limit = moment.wallClock.milliseconds - settings.snapshotInterval.wholeMilliseconds
             outdated = states.filter { $0.value.snapshotMs <= limit }.keys.sorted(by: >)
             hasNewRecords = false
         }
-        let wasQuiet = !hasNewRecords
+        let wasIdle = !hasNewRecords
         for key in outdated.suffix(ShareStateCoordinator.maxSnapshotsPerTick).reversed() {
             guard let stored = states[key] else { continue }
             emit(.snapshot(key, stored.nextSnapshot(at: moment.wallClock)), result: &result, moment: moment)
         }
-        if wasQuiet { hasNewRecords = false }
+        if wasIdle { hasNewRecords = false }
         outdated.removeLast(min(outdated.count, ShareStateCoordinator.maxSnapshotsPerTick))
         nextSnapshots = moment.now + (outdated.isEmpty ? settings.snapshotInterval : .milliseconds(10))
     }
 
     // MARK: Topics
 
-    /// Deletes the states of topics that are gone.
-    package mutating func removeTopics(_ moment: Moment, where isGone: (Uuid) -> Bool) -> ShareStateResult {
+    /// Deletes the states of deleted topics.
+    package mutating func removeTopics(_ moment: Moment, where isDeleted: (Uuid) -> Bool) -> ShareStateResult {
         var result = ShareStateResult()
-        let gone = Set(topics.keys.filter(isGone))
-        guard !gone.isEmpty else { return result }
-        for key in states.keys.filter({ gone.contains($0.topicId) }).sorted() {
+        let deleted = Set(topics.keys.filter(isDeleted))
+        guard !deleted.isEmpty else { return result }
+        for key in states.keys.filter({ deleted.contains($0.topicId) }).sorted() {
             emit(.snapshot(key, nil), result: &result, moment: moment)
         }
         return result

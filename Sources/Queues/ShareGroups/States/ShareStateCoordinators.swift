@@ -24,7 +24,7 @@ package final class ShareStateCoordinators {
     init(_ context: LoopContext, among drivers: PerLoop<CoordinatorDriver<ShareStateCoordinator>>) {
         self.context = context
         driver = CoordinatorDriver(.shares(context.node.configuration), context: context, among: drivers)
-        driver.perform = { [unowned self] effect, term in
+        driver.effectHandler = { [unowned self] effect, term in
             if case .prune(let offset) = effect, let replica = driver.replica(term) {
                 prune(replica.log, below: offset)
             }
@@ -65,15 +65,15 @@ package final class ShareStateCoordinators {
         var remaining = count
         // Iterate by index, here and for the response, because generic iterators look up type metadata in each step.
         let topics = request.topics
-        for first in 0..<topics.count {
-            let groupId = request.group(at: first)
-            let topicId = topics[first].topicId
-            let operations = topics[first].partitions
-            for second in 0..<operations.count {
-                let operation = operations[second]
+        for topicIndex in 0..<topics.count {
+            let groupId = request.group(at: topicIndex)
+            let topicId = topics[topicIndex].topicId
+            let operations = topics[topicIndex].partitions
+            for partitionIndex in 0..<operations.count {
+                let operation = operations[partitionIndex]
                 let key = SharePartitionKey(groupId: groupId, topicId: topicId, partition: operation.partition)
                 submit(operation, about: key) {
-                    replies[first][second] = $0
+                    replies[topicIndex][partitionIndex] = $0
                     remaining -= 1
                     if remaining == 0 { completion(Request.Response(request.topics, replies: replies)) }
                 }
@@ -136,12 +136,13 @@ extension CoordinatorKind<ShareStateCoordinator> {
 extension ShareStateResponse {
     fileprivate init(_ topics: [some ShareStateTopic], replies: [[ShareStateReply]]) {
         self.init()
-        for first in 0..<topics.count {
-            let operations = topics[first].partitions
+        for topicIndex in 0..<topics.count {
+            let operations = topics[topicIndex].partitions
             var result = Topic()
-            result.topicId = topics[first].topicId
-            for second in 0..<operations.count {
-                result.partitions.append(Topic.Partition(operations[second].partition, reply: replies[first][second]))
+            result.topicId = topics[topicIndex].topicId
+            for partitionIndex in 0..<operations.count {
+                result.partitions.append(
+                    Topic.Partition(operations[partitionIndex].partition, reply: replies[topicIndex][partitionIndex]))
             }
             results.append(result)
         }
@@ -149,7 +150,7 @@ extension ShareStateResponse {
 }
 
 extension ShareStatePartitionResult {
-    /// Most calls return nothing.
+    /// The default for responses that carry only an error code.
     package mutating func fill(_ reply: ShareStateReply) {}
 
     fileprivate init(_ partition: Int32, reply: ShareStateReply) {

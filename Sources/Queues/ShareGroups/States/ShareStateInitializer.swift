@@ -10,14 +10,14 @@ package import KafkaProtocol
 /// Owner: a loop.
 package struct ShareStateInitializer {
     let groups: GroupCoordinators
-    let states: ShareStateClient
+    let stateClient: ShareStateClient
     let logger: Logger
 
     /// Initializes states, and reports the result for each partition.
     package func initialize(
         _ initialization: ShareInitialization, completion: @escaping ([SharePartitionKey: ErrorCode]) -> Void
     ) {
-        let starts = initialization.starts.flatMap { topicId, partitions in
+        let starts = initialization.startOffsets.flatMap { topicId, partitions in
             partitions.map { partition, start in
                 (SharePartitionKey(groupId: initialization.groupId, topicId: topicId, partition: partition), start)
             }
@@ -25,12 +25,13 @@ package struct ShareStateInitializer {
         guard !starts.isEmpty else { return completion([:]) }
         var codes: [SharePartitionKey: ErrorCode] = [:]
         for (key, start) in starts {
-            states.initialize(key, stateEpoch: initialization.epoch, startOffset: start) { code in
+            stateClient.initialize(key, stateEpoch: initialization.epoch, startOffset: start) { code in
                 codes[key] = code
                 guard codes.count == starts.count else { return }
-                let refused = codes.filter { $0.value == .fencedStateEpoch }.keys.sorted()
-                self.findFormerEpoch(refused) { previous in
-                    self.finishInitialization(initialization, codes: codes, previous: previous) { code in
+                let fenced = codes.filter { $0.value == .fencedStateEpoch }.keys.sorted()
+                self.findConflictingEpoch(fenced) { conflictingEpoch in
+                    self.finishInitialization(initialization, codes: codes, conflictingEpoch: conflictingEpoch) {
+                        code in
                         // A state that the group failed to record is initialized again later, so report the failure.
                         completion(code.isError ? codes.mapValues { $0.isError ? $0 : code } : codes)
                     }
@@ -50,7 +51,7 @@ package struct ShareStateInitializer {
         completion: @escaping (ErrorCode, [SharePartitionKey: ErrorCode]) -> Void
     ) {
         groups.submit(groupId) { core, token, moment in
-            core.alterShareOffsets(groupId, starts: starts, token: token, moment: moment)
+            core.alterShareOffsets(groupId, startOffsets: starts, token: token, moment: moment)
         } completion: { outcome in
             switch outcome {
             case .success(let change):
@@ -68,12 +69,12 @@ package struct ShareStateInitializer {
         }
     }
 
-    /// Finds the epoch of states that a former group with the same id has left behind; nil if there is none.
-    private func findFormerEpoch(_ keys: [SharePartitionKey], completion: @escaping (Int32?) -> Void) {
+    /// Finds the highest epoch among states left by a deleted group with the same ID; nil if there is none.
+    private func findConflictingEpoch(_ keys: [SharePartitionKey], completion: @escaping (Int32?) -> Void) {
         guard !keys.isEmpty else { return completion(nil) }
         var epochs: [Int32?] = []
         for key in keys {
-            states.summarize(key) { result in
+            stateClient.summarize(key) { result in
                 epochs.append(try? result.get().stateEpoch)
                 if epochs.count == keys.count { completion(epochs.compactMap(\.self).max()) }
             }
@@ -81,7 +82,7 @@ package struct ShareStateInitializer {
     }
 
     private func finishInitialization(
-        _ initialization: ShareInitialization, codes: [SharePartitionKey: ErrorCode], previous: Int32?,
+        _ initialization: ShareInitialization, codes: [SharePartitionKey: ErrorCode], conflictingEpoch: Int32?,
         completion: @escaping (ErrorCode) -> Void
     ) {
         let failed = codes.filter(\.value.isError)
@@ -94,7 +95,7 @@ package struct ShareStateInitializer {
         let done = codes.keys.filter { codes[$0] == ErrorCode.none }.byTopic
         groups.submit(initialization.groupId) { core, token, moment in
             core.endShareInitialization(
-                initialization, done: done, conflictingEpoch: previous, token: token, moment: moment)
+                initialization, succeeded: done, conflictingEpoch: conflictingEpoch, token: token, moment: moment)
         } completion: { outcome in
             switch outcome {
             case .success(let change): completion(change.code)
@@ -111,7 +112,7 @@ package struct ShareStateInitializer {
             core.beginShareDeletion(groupId, topics: topics, token: token, moment: moment)
         } completion: { outcome in
             switch outcome {
-            case .success(.needsDeletionOfStates(let partitions)):
+            case .success(.needsStateDeletion(let partitions)):
                 delete(partitions, of: groupId) { completion(.none, $0) }
             case .success(.finished(let code)): completion(code, [:])
             case .failure(let error): completion(error.code, [:])
@@ -119,8 +120,8 @@ package struct ShareStateInitializer {
         }
     }
 
-    /// Deletes the states of partitions at the share coordinator, and tells the group which topics have none now.
-    /// `completion` gets the result of each topic.
+    /// Deletes the partitions' states at the share coordinators, then tells the group coordinator which topics
+    /// succeeded. Reports a result for each topic.
     package func delete(
         _ partitions: [Uuid: Set<Int32>], of groupId: String, completion: @escaping ([Uuid: ErrorCode]) -> Void
     ) {
@@ -130,7 +131,7 @@ package struct ShareStateInitializer {
             let all = Set(codes.keys)
             let done = Set(codes.filter { !$0.value.isError }.keys)
             groups.submit(groupId) { core, token, moment in
-                core.endShareDeletion(groupId, topics: all, done: done, token: token, moment: moment)
+                core.endShareDeletion(groupId, topics: all, succeeded: done, token: token, moment: moment)
             } completion: { _ in
                 completion(codes)
             }
@@ -138,7 +139,7 @@ package struct ShareStateInitializer {
         guard remaining > 0 else { return finish() }
         for (topicId, numbers) in partitions.sorted(by: { $0.key < $1.key }) {
             for number in numbers.sorted() {
-                states.delete(SharePartitionKey(groupId: groupId, topicId: topicId, partition: number)) { code in
+                stateClient.delete(SharePartitionKey(groupId: groupId, topicId: topicId, partition: number)) { code in
                     // The share coordinator deletes the states of deleted topics itself.
                     if code.isError, code != .unknownTopicOrPartition { codes[topicId] = code }
                     remaining -= 1

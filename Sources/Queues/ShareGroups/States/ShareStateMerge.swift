@@ -4,22 +4,22 @@
 package enum ShareStateMerge {
     /// Above this many ranges, adjacent complete ranges are merged regardless of outcome. A state then has at most 2n +
     /// 1 ranges for n incomplete records.
-    static let maxExact = 100
+    static let maxExactRanges = 100
 
     /// Applies `changes` to `stored`, and drops offsets below `start`. The result is ascending and disjoint, with equal
     /// neighbors merged.
     package static func merged(
         _ stored: [ShareStateBatch], changes: [ShareStateBatch], from start: Int64?
     ) -> [ShareStateBatch] {
-        let merged = union(clipped(stored, from: start), changes: clipped(inOrder(changes[...]), from: start))
-        return merged.count > maxExact ? condensed(merged) : merged
+        let merged = union(clipped(stored, from: start), changes: clipped(normalized(changes[...]), from: start))
+        return merged.count > maxExactRanges ? condensed(merged) : merged
     }
 
     /// Reduces a sequence of changes to ascending, disjoint ranges.
-    private static func inOrder(_ changes: ArraySlice<ShareStateBatch>) -> [ShareStateBatch] {
+    private static func normalized(_ changes: ArraySlice<ShareStateBatch>) -> [ShareStateBatch] {
         guard zip(changes, changes.dropFirst()).contains(where: { $0.last >= $1.first }) else { return Array(changes) }
         let middle = changes.startIndex + changes.count / 2
-        return union(inOrder(changes[..<middle]), changes: inOrder(changes[middle...]))
+        return union(normalized(changes[..<middle]), changes: normalized(changes[middle...]))
     }
 
     private static func condensed(_ batches: [ShareStateBatch]) -> [ShareStateBatch] {
@@ -92,7 +92,7 @@ private struct RemainingBatches {
         first = batches.first
     }
 
-    /// Removes and returns the first batch up to `last`, which lies in it.
+    /// Removes and returns the first range's offsets through `last`, which must be within that range.
     mutating func take(upTo last: Int64) -> ShareStateBatch {
         guard var taken = first else { preconditionFailure("there is a first batch") }
         if last < taken.last {

@@ -10,7 +10,7 @@ package enum ShareStateRecord: CoordinatorRecord, Equatable {
     /// Nil for a tombstone.
     case snapshot(SharePartitionKey, ShareSnapshotValue?)
     case update(SharePartitionKey, ShareUpdateValue)
-    /// A record that this release does not know, not decoded.
+    /// A record of unknown type, kept undecoded.
     case other(PlainRecord)
 
     package init(key: ByteSlice, value: ByteSlice?) throws(DecodeError) {

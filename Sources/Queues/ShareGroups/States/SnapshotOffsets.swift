@@ -4,26 +4,26 @@
 import Basics
 
 struct SnapshotOffsets {
-    private struct Written {
+    private struct UncommittedSnapshot {
         var key: SharePartitionKey
         var isTombstone: Bool
         /// The record is in one of these batches.
         var batches: ClosedRange<UInt64>
-        /// Where the first of them begins.
+        /// The base offset of the first of those batches.
         var offset: Offset?
     }
 
-    /// The offset of the last committed snapshot, or one before it.
+    /// A lower bound on the offset of each state's last committed snapshot.
     private var offsets: [SharePartitionKey: Offset] = [:]
     /// Snapshots from the current operation, not yet assigned to a batch.
-    private var decided: [(key: SharePartitionKey, isTombstone: Bool)] = []
-    private var uncommitted: [Written] = []
+    private var unassigned: [(key: SharePartitionKey, isTombstone: Bool)] = []
+    private var uncommitted: [UncommittedSnapshot] = []
     private var lastRecorded: UInt64 = 0
     private var lastCommitted: UInt64 = 0
-    /// Where the last committed batch begins.
+    /// The base offset of the last committed batch.
     private var lastBatch: Offset?
 
-    /// The offset below which no state needs a record; nil if nothing was written yet.
+    /// The offset below which the log can be pruned; nil if nothing has been written.
     var oldestNeeded: Offset? { offsets.values.min() ?? lastBatch }
 
     mutating func load(_ key: SharePartitionKey, at offset: Offset, isTombstone: Bool) {
@@ -31,19 +31,19 @@ struct SnapshotOffsets {
         lastBatch = offset
     }
 
-    mutating func add(_ key: SharePartitionKey, isTombstone: Bool) { decided.append((key, isTombstone)) }
+    mutating func add(_ key: SharePartitionKey, isTombstone: Bool) { unassigned.append((key, isTombstone)) }
 
-    /// The records of the last decision are in the batch `number` or, if they are many, also in earlier ones.
+    /// Assigns the last operation's snapshots to batch `number`. A large operation may also span earlier batches.
     mutating func recorded(in number: UInt64) {
         let earliest = min(max(lastRecorded, lastCommitted + 1), number)
-        for (key, isTombstone) in decided {
-            uncommitted.append(Written(key: key, isTombstone: isTombstone, batches: earliest...number))
+        for (key, isTombstone) in unassigned {
+            uncommitted.append(UncommittedSnapshot(key: key, isTombstone: isTombstone, batches: earliest...number))
         }
-        decided = []
+        unassigned = []
         lastRecorded = number
     }
 
-    /// The batch `number` begins at `offset` and is committed. `isKnown` tells whether a key has a state.
+    /// Records that batch `number` was committed at `offset`. `isKnown` returns whether a key still has a state.
     mutating func committed(_ number: UInt64, at offset: Offset, isKnown: (SharePartitionKey) -> Bool) {
         lastCommitted = number
         lastBatch = offset

@@ -10,14 +10,15 @@ package struct StoredShareState: Equatable, Sendable {
     /// Recent updates of a large state, oldest first. They are merged lazily, so that an update's cost does not depend
     /// on the state's size.
     private var recent: [ShareStateBatch] = []
-    /// The highest epoch of a leader that has read the state. Earlier leaders are refused.
+    /// The highest epoch of a leader that has read the state. Earlier leaders are fenced.
     package internal(set) var leaderEpoch: Int32
     /// The number of the last snapshot.
     package internal(set) var snapshotEpoch: Int32
     /// Updates since the last snapshot.
     package internal(set) var updateCount = 0
-    /// When the state was first written, and when the last snapshot was.
+    /// When the state was first written.
     var createdMs: Int64
+    /// When the last snapshot was written.
     var snapshotMs: Int64
 
     /// Creates a newly initialized state.
@@ -69,7 +70,7 @@ package struct StoredShareState: Equatable, Sendable {
         if let start = update.startOffset.ifNotNegative { merged.startOffset = start }
         merged.completeCount = update.deliveryCompleteCount.ifNotNegative
         for fields in update.stateBatches { if let batch = ShareStateBatch(fields) { recent.append(batch) } }
-        if merged.batches.count <= ShareStateMerge.maxExact || 4 * recent.count > merged.batches.count {
+        if merged.batches.count <= ShareStateMerge.maxExactRanges || 4 * recent.count > merged.batches.count {
             merged = state
             recent = []
         }
@@ -85,7 +86,7 @@ package struct StoredShareState: Equatable, Sendable {
         merged.truncate(to: end)
     }
 
-    /// The record with the whole state, as the next snapshot.
+    /// Builds the next snapshot record from the full state.
     func nextSnapshot(at time: Timestamp) -> ShareSnapshotValue {
         ShareSnapshotValue {
             $0.snapshotEpoch = snapshotEpoch &+ 1
@@ -100,24 +101,25 @@ package struct StoredShareState: Equatable, Sendable {
         }
     }
 
-    /// Returns the record of a change. It has only the ranges that the change contains.
+    /// Builds the update record for a change. It contains only the changed ranges.
     func update(with change: ShareStateChange) -> ShareUpdateValue {
         let start = max(change.startOffset ?? -1, startOffset ?? -1)
         precondition(change.leaderEpoch >= leaderEpoch, "a state takes nothing from a former leader")
-        let isLate = !change.checkpoint.isEmpty && change.revision < ShareCheckpoint.revision(of: checkpoint)
+        let isStale = !change.checkpoint.isEmpty && change.revision < ShareCheckpoint.revision(of: checkpoint)
         return ShareUpdateValue {
-            $0.checkpoint = isLate ? checkpoint : change.checkpoint
+            $0.checkpoint = isStale ? checkpoint : change.checkpoint
             $0.snapshotEpoch = snapshotEpoch
             $0.leaderEpoch = max(leaderEpoch, change.leaderEpoch)
             $0.startOffset = start
-            $0.deliveryCompleteCount = count(with: change) ?? -1
+            $0.deliveryCompleteCount = mergedCompleteCount(with: change) ?? -1
             $0.stateBatches = ShareStateMerge.merged([], changes: change.batches, from: start.ifNotNegative)
                 .map { ShareUpdateValue.StateBatch($0) }
         }
     }
 
-    /// The count belongs to its start offset. A late write may have an older start offset; then its count is ignored.
-    private func count(with change: ShareStateChange) -> Int32? {
+    /// The complete count after `change`. A count is relative to its start offset, so that of a delayed write with an
+    /// older start offset is ignored.
+    private func mergedCompleteCount(with change: ShareStateChange) -> Int32? {
         let new = change.startOffset ?? -1
         let existing = startOffset ?? -1
         if new > existing { return change.completeCount }

@@ -17,18 +17,18 @@ package struct ShareAcknowledgement: Hashable, Sendable {
 }
 
 package enum ShareAcknowledgeError: Error, Hashable, Sendable {
-    /// No record was delivered at an offset.
+    /// The record at this offset was never delivered.
     case notDelivered(Int64)
     /// The member has not acquired the record, or has already acknowledged it.
     case notHeld(Int64)
-    case renewalIsOff
+    case renewalDisabled
 }
 
 /// The write that the member's response must wait for.
 package enum NeededWrite: Hashable, Sendable {
-    /// The acknowledgements only renew locks or name complete records.
+    /// No write is needed: the acknowledgements only renew locks or refer to complete records.
     case none
-    /// The driver must send it, and call `finishWrite`.
+    /// A new write, which the driver must send and complete with `finishWrite`.
     case begun(ShareWrite)
     /// The write that `beginWrite` returns next.
     case later
@@ -55,7 +55,7 @@ extension SharePartition {
         let settings = settings
         runs.change(accepted, range: { $0.first...$0.last }) { status, item in
             if item.type == .renew {
-                status.lockEnd = moment.now + settings.lockDuration
+                status.lockDeadline = moment.now + settings.lockDuration
             } else {
                 status.acknowledgeType = item.type
                 status.storage = .changed
@@ -69,7 +69,7 @@ extension SharePartition {
     }
 
     private func check(_ acknowledgement: ShareAcknowledgement, holders: [Int32]) throws(ShareAcknowledgeError) {
-        if acknowledgement.type == .renew, !settings.allowsRenewal { throw .renewalIsOff }
+        if acknowledgement.type == .renew, !settings.allowsRenewal { throw .renewalDisabled }
         var next = acknowledgement.first
         while next <= acknowledgement.last, let run = runs.run(from: next) {
             guard run.status.isHeld, holders.contains(run.status.holder) else {

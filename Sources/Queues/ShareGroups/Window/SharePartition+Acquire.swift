@@ -76,7 +76,7 @@ extension SharePartition {
     ) {
         let firstChanged = max(0, selection.acquired.count - 1)
         var next = offset
-        var (capacity, limit) = space
+        var (capacity, limit) = headroom
         for batch in batches where batch.last >= next {
             guard !selection.isComplete, max(next, batch.first) < expiriesEnd else { break }
             if batch.first > next {
@@ -96,11 +96,12 @@ extension SharePartition {
             if batch.isSkipped { archiveMissing(range) } else { selection.select(range, of: runs) }
             next = last + 1
         }
-        // The last range of an earlier call may have become longer.
+        // Include the previous call's last range, which may have been extended.
         acquire(Array(selection.acquired.dropFirst(firstChanged)), for: holder, moment: moment)
     }
 
-    /// `deliveryGroupSize` is the number of records that are delivered together; nil if it is that of each range.
+    /// Locks `ranges` for `holder`. `deliveryGroupSize` is the number of records delivered together; it defaults to
+    /// each range's length.
     mutating func acquire(
         _ ranges: [ShareAcquiredRange], for holder: Int32, deliveryGroupSize: Int? = nil, moment: Moment
     ) {
@@ -110,15 +111,15 @@ extension SharePartition {
             assert(
                 status.state == .available || (status.state == .acquired && status.holder == holder),
                 "a member gets no record that is done, or that another one has")
-            let excusedCount = status.excusedCount
+            let excusedCount = status.exemptDeliveryCount
             let expiry = status.expiry
             status = InFlightState()
             status.state = .acquired
-            status.excusedCount = excusedCount
+            status.exemptDeliveryCount = excusedCount
             status.expiry = expiry
             status.deliveryCount = range.deliveryCount
             status.holder = holder
-            status.lockEnd = lockEnd
+            status.lockDeadline = lockEnd
             if settings.isPoisonSuspect(after: status.failureCount) {
                 status.deliveryGroupSize = Int32(clamping: deliveryGroupSize ?? range.count)
             }
@@ -157,7 +158,7 @@ extension ShareSettings {
     ///
     /// Each attempt halves the group, and the last one has a single record. A record that crashes its consumer thus
     /// uses up few of its neighbors' attempts.
-    func partCount(of count: Int, after failureCount: Int16) -> Int? {
+    func suspectGroupSize(of count: Int, after failureCount: Int16) -> Int? {
         guard isPoisonSuspect(after: failureCount) else { return nil }
         let isLastAttempt = deliveryCountLimit > 2 && failureCount >= deliveryCountLimit - 1
         return isLastAttempt ? 1 : max(1, count / 2)
@@ -193,10 +194,10 @@ package struct ShareSelection: Sendable {
             guard run.status.isDeliverable(avoiding: avoided) else { continue }
             let first = max(run.first, range.lowerBound)
             var last = min(run.last, range.upperBound)
-            if let part = settings.partCount(of: run.deliveryGroupSize, after: run.status.failureCount) {
+            if let groupSize = settings.suspectGroupSize(of: run.deliveryGroupSize, after: run.status.failureCount) {
                 isComplete = true
                 guard acquired.isEmpty else { return }
-                last = min(last, first + Int64(part) - 1)
+                last = min(last, first + Int64(groupSize) - 1)
             }
             if limits.isExact { last = min(last, first + Int64(limits.maxRecords - count) - 1) }
             add(first, last: last, deliveryCount: min(run.status.deliveryCount, .max - 1) + 1, maySplit: isNewBatch)

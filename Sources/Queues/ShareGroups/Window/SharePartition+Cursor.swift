@@ -24,7 +24,7 @@ extension SharePartition {
         var held = InFlightState()
         held.state = .acquired
         held.holder = SharePartition.cursorHolder
-        held.lockEnd = .distantFuture
+        held.lockDeadline = .distantFuture
         held.deliveryCount = min(count, .max - 1) + 1
         if offset >= endOffset {
             extend(through: offset - 1)
@@ -40,12 +40,12 @@ extension SharePartition {
         return true
     }
 
-    /// Requeues acquired records. Unless they `wereSent`, the delivery does not count.
+    /// Requeues acquired records. If `wereSent` is false, the delivery count is rolled back.
     mutating func release(held ranges: [ClosedRange<Int64>], wereSent: Bool) {
         changeHeld(ranges) { status in
             status.state = .available
             status.holder = 0
-            status.lockEnd = .none
+            status.lockDeadline = .none
             if !wereSent { status.deliveryCount -= 1 }
         }
     }

@@ -11,18 +11,18 @@ extension SharePartition {
     // MARK: Expiry
 
     /// Makes the driver read the expiries of all unfinished records again.
-    package mutating func forgetExpiries() { expiriesEnd = startOffset }
+    package mutating func invalidateExpiries() { expiriesEnd = startOffset }
 
     /// The offset from which the driver must read expiries to make `count` records deliverable; nil if enough are
     /// known.
-    package func nextExpiries(for count: Int) -> Int64? {
+    package func nextExpiryReadOffset(for count: Int) -> Int64? {
         let next = max(expiriesEnd, logStartOffset)
         if let run = runs.first(.unfinished, from: next) { return max(next, run.first) }
-        let knownCount = counts.fresh + counts.available + Int(max(0, next - endOffset))
+        let knownCount = counts.undelivered + counts.available + Int(max(0, next - endOffset))
         return capacity > 0 && knownCount < count ? max(next, endOffset) : nil
     }
 
-    /// No record from `expiriesEnd` up to `end` expires.
+    /// Records that nothing between `expiriesEnd` and `end` expires.
     package mutating func skipExpiries(upTo end: Int64) { expiriesEnd = max(expiriesEnd, end) }
 
     /// Adds the expiries of the records in `range`, and archives offsets without a record. Expiring records enter the
@@ -30,11 +30,11 @@ extension SharePartition {
     package mutating func addExpiries(_ records: [RecordTraits], in range: ClosedRange<Int64>, moment: Moment) {
         var last = range.upperBound
         if let expiring = records.last(where: { $0.expiry != nil })?.offset {
-            let reach = endOffset + Int64(min(space.limit, Int(max(0, expiring - endOffset + 1)))) - 1
+            let reach = endOffset + Int64(min(headroom.limit, Int(max(0, expiring - endOffset + 1)))) - 1
             extend(through: reach)
             if reach < expiring { last = reach }
         }
-        // An offset without a record has no expiry here.
+        // A nil expiry marks offsets that have no record.
         var parts: [(range: ClosedRange<Int64>, expiry: Instant?)] = []
         var next = range.lowerBound
         for record in records where record.offset >= next && record.offset <= last {
@@ -64,15 +64,15 @@ extension SharePartition {
 
     /// Discards the oldest waiting records until `backlogStart` reaches `offset`, which must not exceed the log end.
     package mutating func dropOldest(until offset: Int64) {
-        var left = offset - backlogStart
+        var remaining = offset - backlogStart
         var next = startOffset
-        guard left > 0 else { return }
+        guard remaining > 0 else { return }
         var ranges: [ClosedRange<Int64>] = []
-        while left > 0 {
+        while remaining > 0 {
             let run = runs.first(.available, from: next)
             let first = run?.first ?? endOffset
-            let count = min(left, run.map { Int64($0.count) } ?? left)
-            left -= count
+            let count = min(remaining, run.map { Int64($0.count) } ?? remaining)
+            remaining -= count
             next = first + count
             ranges.append(first...next - 1)
         }

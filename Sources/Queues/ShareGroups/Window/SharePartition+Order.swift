@@ -10,7 +10,7 @@ package import Records
 
 /// The keys and priorities of the in-flight records, in offset order.
 struct ShareTraits: Hashable, Sendable {
-    /// The traits of all records below are known.
+    /// Traits are known for all records below this offset.
     var end: Int64 = 0
     private(set) var records: [RecordTraits] = []
     /// Records chosen by priority since the oldest record was last chosen.
@@ -29,15 +29,15 @@ extension SharePartition {
     /// Every eighth choice is the oldest record, regardless of priority.
     private static let choicesPerOldest = 8
 
-    /// The offset from which on the driver must read the traits of records; nil if the window needs no more.
-    package var nextTraits: Int64? {
+    /// The offset from which the driver must read record keys and priorities; nil if no more are needed.
+    package var nextTraitReadOffset: Int64? {
         guard settings.needsTraits else { return nil }
         return traits.end < endOffset || capacity > 0 ? traits.end : nil
     }
 
-    /// Adds the records from `nextTraits` through `last`, and archives offsets without a record.
+    /// Adds the records from `nextTraitReadOffset` through `last`, and archives offsets without a record.
     package mutating func add(_ records: [RecordTraits], through last: Int64) {
-        let newCount = min(space.limit, Int(max(0, last - endOffset + 1)))
+        let newCount = min(headroom.limit, Int(max(0, last - endOffset + 1)))
         let last = min(last, endOffset + Int64(newCount) - 1)
         guard last >= traits.end else { return }
         extend(through: last)
@@ -74,16 +74,18 @@ extension SharePartition {
     private func withoutSuspects(_ chosen: [Int64]) -> [Int64] {
         let counts = chosen.map { runs.run(from: $0)?.status.failureCount ?? 0 }
         guard let first = counts.first else { return [] }
-        let alike = counts.prefix { $0 == first }.count
+        let sameFailureCount = counts.prefix { $0 == first }.count
         let deliveryGroupSize = Int(runs.run(from: chosen[0])?.status.deliveryGroupSize ?? 0)
-        if let part = settings.partCount(of: deliveryGroupSize > 0 ? deliveryGroupSize : alike, after: first) {
-            return Array(chosen.prefix(min(part, alike)))
+        if let groupSize = settings.suspectGroupSize(
+            of: deliveryGroupSize > 0 ? deliveryGroupSize : sameFailureCount, after: first)
+        {
+            return Array(chosen.prefix(min(groupSize, sameFailureCount)))
         }
-        return zip(chosen, counts).filter { settings.partCount(of: 1, after: $0.1) == nil }.map(\.0)
+        return zip(chosen, counts).filter { settings.suspectGroupSize(of: 1, after: $0.1) == nil }.map(\.0)
     }
 
-    /// The keys of all acquired records. If the group was not ordered by key until now, an acquired record need not be
-    /// the first one of its key.
+    /// The keys of all acquired records. If key ordering was just enabled, an acquired record may not be the first with
+    /// its key.
     private var heldKeys: Set<UInt64> {
         guard settings.isOrderedByKey else { return [] }
         var keys: Set<UInt64> = []
@@ -98,18 +100,18 @@ extension SharePartition {
         return keys
     }
 
-    /// Takes the first records of `queues`, which are sorted by priority.
+    /// Takes up to `count` records from the fronts of `queues`, which are indexed by priority.
     private mutating func choose(max count: Int, from queues: [[Int64]]) -> [Int64] {
         var taken = [Int](repeating: 0, count: queues.count)
         var chosen: [Int64] = []
         while chosen.count < count {
-            let open = queues.indices.filter { taken[$0] < queues[$0].count }
-            guard let highest = open.last else { break }
+            let nonEmpty = queues.indices.filter { taken[$0] < queues[$0].count }
+            guard let highest = nonEmpty.last else { break }
             traits.choices += 1
             var queue = highest
             if traits.choices >= SharePartition.choicesPerOldest {
                 traits.choices = 0
-                queue = open.min { queues[$0][taken[$0]] < queues[$1][taken[$1]] } ?? highest
+                queue = nonEmpty.min { queues[$0][taken[$0]] < queues[$1][taken[$1]] } ?? highest
             }
             chosen.append(queues[queue][taken[queue]])
             taken[queue] += 1

@@ -12,7 +12,7 @@ extension SharePartition {
 
     /// The consequences of a state change, for the driver.
     package struct Effects: Hashable, Sendable {
-        /// Records that were taken from their members.
+        /// The number of records whose acquisition was revoked.
         package var revokedCount = 0
         /// Whether records have become available.
         package var isDeliverable = false
@@ -53,7 +53,7 @@ extension SharePartition {
             if run.status.isHeld {
                 settings.requeue(&run, moment: moment, effects: &effects)
             } else {
-                run.status.lockEnd = moment.now
+                run.status.lockDeadline = moment.now
             }
         }
         needsWrite = needsWrite || effects.revokedCount > 0
@@ -65,11 +65,11 @@ extension SharePartition {
 
     // MARK: Dead letters
 
-    /// The next records that need dead letters, at most `max`; nil if there are none.
+    /// Returns the next range of at most `max` records to dead-letter, if any.
     package func nextDeadLetters(max count: Int) -> (
         range: ClosedRange<Int64>, deliveryCount: Int16, cause: DeadLetterCause
     )? {
-        // The state is stored first, so that a new leader writes the letter if this one cannot.
+        // The archiving state is stored first, so that a new leader writes the dead letter if this one cannot.
         guard let run = runs.first(.needsDeadLetter) else { return nil }
         let last = run.first + min(Int64(count), Int64(run.count)) - 1
         return (run.first...last, run.status.deliveryCount, run.status.cause ?? .rejected)
@@ -88,7 +88,7 @@ extension SharePartition {
 }
 
 extension ShareSettings {
-    /// Takes records from their holder, as if it had released them.
+    /// Revokes acquired records, as if their holder had released them.
     fileprivate func requeue(_ run: inout ShareRun, moment: Moment, effects: inout SharePartition.Effects) {
         run.status.acknowledgeType = .release
         delay(&run.status, seed: run.first, moment: moment)

@@ -4,7 +4,7 @@
 import Basics
 package import CoordinatorKit
 
-/// A change of the stored state.
+/// An update to the stored state.
 package struct ShareWrite: Hashable, Sendable {
     package var startOffset: Int64
     /// The number of complete records from `startOffset` on.
@@ -106,7 +106,7 @@ extension ShareSettings {
             outcome.state = hasDeadLetters ? .archiving : .archived
             outcome.cause = .rejected
         case .release, .renew:
-            outcome.excusedCount = min(status.excusedCount, .max - 1) + (status.wasAccepted ? 1 : 0)
+            outcome.exemptDeliveryCount = min(status.exemptDeliveryCount, .max - 1) + (status.wasAccepted ? 1 : 0)
             if !status.wasAccepted, status.failureCount >= deliveryCountLimit {
                 outcome.state = hasDeadLetters ? .archiving : .archived
                 outcome.cause = .tooManyDeliveries

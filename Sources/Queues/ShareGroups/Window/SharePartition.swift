@@ -34,8 +34,8 @@ package struct SharePartition: Sendable {
     var runs = ShareRuns()
     /// Whether the driver must begin another write.
     package internal(set) var needsWrite = false
-    /// Delivery waits for this, because a later leader could otherwise choose a higher start offset and skip incomplete
-    /// records.
+    /// Whether the start offset has been stored. Delivery waits for this, because a later leader could otherwise choose
+    /// a higher start offset and skip incomplete records.
     package internal(set) var hasStoredStart = false
     package var isWriting: Bool { writeSettings != nil }
     /// The settings when the in-flight write began. They determine what it stores, even if they have changed since.
@@ -106,15 +106,16 @@ package struct SharePartition: Sendable {
     // MARK: Limits
 
     /// How many new records may be delivered: a soft limit that the last batch may exceed, and a hard limit.
-    var space: (capacity: Int, limit: Int) {
+    var headroom: (capacity: Int, limit: Int) {
         let unfinished = counts.unfinished
         // Records in retry backoff may be exempt from the in-flight limit.
-        let occupied = settings.retry.freesWindow ? unfinished - min(counts.delayed, settings.maxDelayed) : unfinished
+        let occupied =
+            settings.retry.exemptsDelayedRecords ? unfinished - min(counts.delayed, settings.maxDelayed) : unfinished
         let limit = max(0, settings.maxUnfinished - unfinished)
         return (min(limit, max(0, settings.maxInFlight - occupied)), limit)
     }
 
-    package var capacity: Int { space.capacity }
+    package var capacity: Int { headroom.capacity }
 
     /// The time until the next retry, if records in backoff fill the whole window.
     package func delayUntilCapacity(at now: Instant) -> Duration? {
@@ -124,7 +125,7 @@ package struct SharePartition: Sendable {
 
     // MARK: Retention
 
-    /// Handles a new log start offset. Records below it that are not done are archived.
+    /// Applies a new log start offset, archiving the incomplete records below it.
     package mutating func updateLogStart(_ offset: Int64) {
         guard offset > logStartOffset else { return }
         logStartOffset = offset
@@ -137,9 +138,9 @@ package struct SharePartition: Sendable {
                 if !status.state.isFinal, status.state != .archiving { status.archive() }
             }
         }
-        var gone = InFlightState()
-        gone.archive()
-        extend(through: offset - 1, status: gone)
+        var deleted = InFlightState()
+        deleted.archive()
+        extend(through: offset - 1, status: deleted)
         traits.end = max(traits.end, offset)
     }
 
@@ -148,20 +149,20 @@ package struct SharePartition: Sendable {
     package var counts: ShareCounts { runs.counts }
 
     /// The first incomplete record.
-    package struct Oldest: Hashable, Sendable {
+    package struct OldestRecord: Hashable, Sendable {
         package var offset: Int64
         package var state: ShareRecordState
         package var deliveryCount: Int16
         /// Nil unless the record is acquired.
         package var holder: Int32?
-        /// Time until its lock or its delay ends.
+        /// The time until its acquisition lock or retry delay expires.
         package var remaining: Duration
     }
 
-    package func oldest(at now: Instant) -> Oldest? {
+    package func oldest(at now: Instant) -> OldestRecord? {
         guard let run = runs.first(.unfinished) else { return nil }
-        let end = run.status.state == .acquired ? run.status.lockEnd : run.status.notBefore
-        return Oldest(
+        let end = run.status.state == .acquired ? run.status.lockDeadline : run.status.notBefore
+        return OldestRecord(
             offset: run.first, state: run.status.state, deliveryCount: run.status.deliveryCount,
             holder: run.status.state == .acquired ? run.status.holder : nil, remaining: end > now ? end - now : .zero)
     }

@@ -13,7 +13,7 @@ package struct SharePartitionKey: Hashable, Comparable, Sendable, CustomStringCo
         self.partition = partition
     }
 
-    /// Parses `GROUP:TOPIC_ID:PARTITION`, as FindCoordinator has it. The id of the group may contain colons.
+    /// Parses a FindCoordinator key of the form `GROUP:TOPIC_ID:PARTITION`. The group ID may contain colons.
     package init?(_ text: String) {
         let parts = text.split(separator: ":", omittingEmptySubsequences: false)
         guard parts.count >= 3, let partition = Int32(parts[parts.count - 1]), partition >= 0,

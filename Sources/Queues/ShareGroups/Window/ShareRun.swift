@@ -31,14 +31,13 @@ struct InFlightState: Hashable, Sendable {
         case stored
         /// Dirty: the next write includes the record.
         case changed
-        /// The write in flight has the record.
+        /// The in-flight write includes the record.
         case inWrite
     }
 
     var state = ShareRecordState.available
     var deliveryCount: Int16 = 0
-    /// The holder of an acquired record: a member on one connection. Of an available record the holder that had it
-    /// last, or 0.
+    /// The holder (a member on one connection) of an acquired record. For an available record, its last holder, or 0.
     var holder: Int32 = 0
     /// The pending acknowledgement, which takes effect when it is stored.
     var acknowledgeType: AcknowledgeType?
@@ -48,23 +47,23 @@ struct InFlightState: Hashable, Sendable {
     /// The holder accepted the record, but the write failed. This delivery does not count as a failure.
     var wasAccepted = false
     /// Deliveries that do not count toward the limit. Not stored, so a new leader forgets them.
-    var excusedCount: Int16 = 0
+    var exemptDeliveryCount: Int16 = 0
     /// The number of records in this record's last delivery; 0 unless it is a suspected poison message.
     var deliveryGroupSize: Int32 = 0
-    /// End of the lock of an acquired record.
-    var lockEnd = Instant.none
-    /// When the delay of an available record ends; `.none` if it has no delay.
+    /// When the acquisition lock expires.
+    var lockDeadline = Instant.none
+    /// When an available record's retry delay ends; `.none` if it has no delay.
     var notBefore = Instant.none
     /// After this time the record is discarded instead of delivered.
     var expiry = Instant.distantFuture
 
     /// Deliveries that count against the limit.
-    var failureCount: Int16 { deliveryCount - min(excusedCount, deliveryCount) }
+    var failureCount: Int16 { deliveryCount - min(exemptDeliveryCount, deliveryCount) }
     /// Whether the record is acquired and has no pending acknowledgement.
     var isHeld: Bool { state == .acquired && acknowledgeType == nil }
 
-    /// Archives a record that the log does not have any more, or never had. The delivery count stays, since of two
-    /// stored states the one with more deliveries wins (`ShareStateMerge`).
+    /// Archives the record. The delivery count is kept, because `ShareStateMerge` prefers the state with the higher
+    /// count.
     mutating func archive() {
         let count = deliveryCount
         self = InFlightState()
@@ -100,7 +99,7 @@ struct ShareRun: Hashable, Sendable {
 }
 
 extension Instant {
-    /// Before every time of a clock.
+    /// A sentinel earlier than any real instant.
     static let none = Instant(nanoseconds: .min)
 }
 
@@ -110,7 +109,7 @@ struct RunSummary: Sendable {
         let rawValue: UInt8
 
         static let unfinished = Kinds(rawValue: 1)
-        /// Delayed or not.
+        /// Includes records in retry backoff.
         static let available = Kinds(rawValue: 2)
         static let deliverable = Kinds(rawValue: 4)
         static let acquired = Kinds(rawValue: 8)
@@ -121,7 +120,7 @@ struct RunSummary: Sendable {
     }
 
     var kinds: Kinds = []
-    /// The first end of a lock or a delay, or the first expiry of an available record.
+    /// The earliest lock timeout, retry time or record expiry.
     var deadline = Instant.distantFuture
 
     init() {}
@@ -133,7 +132,7 @@ struct RunSummary: Sendable {
             deadline = status.isDelayed ? min(status.notBefore, status.expiry) : status.expiry
         case .acquired:
             kinds = [.unfinished, .acquired]
-            if status.isHeld { deadline = status.lockEnd }
+            if status.isHeld { deadline = status.lockDeadline }
         case .archiving: kinds = status.storage == .stored ? [.unfinished, .needsDeadLetter] : .unfinished
         case .acknowledged, .archived: break
         }
@@ -152,24 +151,24 @@ struct RunSummary: Sendable {
 package struct ShareCounts: Hashable, Sendable {
     package var acquired = 0
     /// Never delivered, but in the window because their keys or expiries have been read.
-    package var fresh = 0
+    package var undelivered = 0
     /// Ready for redelivery.
     package var available = 0
     /// In retry backoff.
     package var delayed = 0
-    /// Waiting for their dead letters.
+    /// Waiting to be dead-lettered.
     package var archiving = 0
     /// Complete, but above an incomplete record.
     package var complete = 0
 
     package init() {}
 
-    package var unfinished: Int { acquired + fresh + available + delayed + archiving }
+    package var unfinished: Int { acquired + undelivered + available + delayed + archiving }
 
     mutating func add(_ count: Int, status: InFlightState) {
         switch status.state {
         case .available where status.isDelayed: delayed += count
-        case .available: if status.deliveryCount == 0 { fresh += count } else { available += count }
+        case .available: if status.deliveryCount == 0 { undelivered += count } else { available += count }
         case .acquired: acquired += count
         case .archiving: archiving += count
         case .acknowledged, .archived: complete += count

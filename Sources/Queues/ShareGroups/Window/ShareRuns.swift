@@ -5,10 +5,10 @@
 import Basics
 
 struct ShareRuns: Sendable {
-    private static let maxPage = 24
+    private static let maxRunsPerPage = 24
 
     private struct Page: Sendable {
-        /// Never empty. `runs[i].last + 1 == runs[i + 1].first`, also from one page to the next, and neighbours differ.
+        /// Never empty. Runs are contiguous, even across pages, and adjacent runs have different states.
         var runs: [ShareRun]
         var summary = RunSummary()
 
@@ -21,7 +21,8 @@ struct ShareRuns: Sendable {
     }
 
     private var pages: [Page] = []
-    /// Node `i` sums up the nodes `2 * i` and `2 * i + 1`; the root is node 1. The second half has the pages.
+    /// The segment tree. Node `i` summarizes nodes `2 * i` and `2 * i + 1`, the root is node 1, and the second half
+    /// holds one leaf per page.
     private var tree = [RunSummary(), RunSummary()]
     private(set) var counts = ShareCounts()
 
@@ -82,7 +83,7 @@ struct ShareRuns: Sendable {
         return low
     }
 
-    /// `matches` must hold for a combined summary exactly if it holds for one of its parts.
+    /// `matches` must hold for a combined summary if and only if it holds for one of its parts.
     private func firstPage(from page: Int, where matches: (RunSummary) -> Bool) -> Int? {
         guard page < pages.count, matches(tree[1]) else { return nil }
         let leaves = tree.count / 2
@@ -122,22 +123,22 @@ struct ShareRuns: Sendable {
     /// Removes the leading runs that match, and returns their end offset.
     mutating func removeFirst(while isRemoved: (InFlightState) -> Bool) -> Int64? {
         var end: Int64?
-        var whole = 0
-        while whole < pages.count {
-            let count = pages[whole].runs.prefix { isRemoved($0.status) }.count
-            for run in pages[whole].runs[..<count] {
+        var emptiedPageCount = 0
+        while emptiedPageCount < pages.count {
+            let count = pages[emptiedPageCount].runs.prefix { isRemoved($0.status) }.count
+            for run in pages[emptiedPageCount].runs[..<count] {
                 counts.add(-run.count, status: run.status)
                 end = run.last + 1
             }
-            guard count == pages[whole].runs.count else {
-                pages[whole].runs.removeFirst(count)
+            guard count == pages[emptiedPageCount].runs.count else {
+                pages[emptiedPageCount].runs.removeFirst(count)
                 break
             }
-            whole += 1
+            emptiedPageCount += 1
         }
         guard end != nil else { return nil }
-        if whole > 0 {
-            pages.removeFirst(whole)
+        if emptiedPageCount > 0 {
+            pages.removeFirst(emptiedPageCount)
             buildTree()
         }
         if !pages.isEmpty { rebalance(0) }
@@ -157,7 +158,7 @@ struct ShareRuns: Sendable {
     private mutating func changeAll(where matches: (RunSummary) -> Bool, change: (inout ShareRun) -> Void) {
         var next = Int64.min
         while matches(tree[1]), let page = firstPage(from: page(of: next), where: matches) {
-            var joins = false
+            var needsMerge = false
             for index in index(of: next, in: page)..<pages[page].runs.count {
                 var run = pages[page].runs[index]
                 guard matches(RunSummary(run.status)) else { continue }
@@ -165,38 +166,39 @@ struct ShareRuns: Sendable {
                 change(&run)
                 counts.add(run.count, status: run.status)
                 pages[page].runs[index] = run
-                joins = joins || isAlike(index - 1, in: page) || isAlike(index, in: page)
+                needsMerge =
+                    needsMerge || hasSameStateAsNext(index - 1, in: page) || hasSameStateAsNext(index, in: page)
             }
             next = pages[page].last + 1
-            if joins { pages[page].runs = joined(page...page) }
+            if needsMerge { pages[page].runs = joined(page...page) }
             rebalance(page)
         }
     }
 
-    /// Changes the records of `items`, whose ranges are in order and do not overlap. Records outside of the window are
-    /// left out.
+    /// Modifies the records in the ranges of `items`, which must be ascending and disjoint. Offsets outside the window
+    /// are ignored.
     mutating func change<Item>(
         _ items: [Item], range: (Item) -> ClosedRange<Int64>, change: (inout InFlightState, Item) -> Void
     ) {
-        // The items from `next` on, and the records from `from` on, are not changed yet.
+        // `next` is the first unprocessed item, and `from` the first unprocessed offset.
         var next = 0
         var from = Int64.min
         while next < items.count {
             let page = page(of: max(from, range(items[next]).lowerBound))
             guard page < pages.count else { break }
-            // The neighbours on both sides may join the changed runs.
+            // Include the neighbors on both sides, which may merge with the modified runs.
             let start = max(0, index(of: max(from, range(items[next]).lowerBound), in: page) - 1)
             var end = start
             var changed: [ShareRun] = []
             while end < pages[page].runs.count {
                 let run = pages[page].runs[end]
-                let isBehind = next == items.count
+                let isPastLastItem = next == items.count
                 counts.add(-run.count, status: run.status)
                 ShareRuns.split(
                     run, items: items, next: &next, range: { max(from, range($0).lowerBound)...range($0).upperBound },
                     change: change, into: &changed)
                 end += 1
-                if isBehind { break }
+                if isPastLastItem { break }
             }
             for run in changed { counts.add(run.count, status: run.status) }
             pages[page].runs.replaceSubrange(start..<end, with: changed)
@@ -212,20 +214,20 @@ struct ShareRuns: Sendable {
     ) {
         var rest = run
         while next < items.count {
-            let wanted = range(items[next])
-            guard wanted.lowerBound <= rest.last else { break }
-            if rest.first < wanted.lowerBound {
-                append(ShareRun(first: rest.first, last: wanted.lowerBound - 1, status: rest.status), to: &changed)
-                rest.first = wanted.lowerBound
+            let itemRange = range(items[next])
+            guard itemRange.lowerBound <= rest.last else { break }
+            if rest.first < itemRange.lowerBound {
+                append(ShareRun(first: rest.first, last: itemRange.lowerBound - 1, status: rest.status), to: &changed)
+                rest.first = itemRange.lowerBound
             }
-            let last = min(rest.last, wanted.upperBound)
+            let last = min(rest.last, itemRange.upperBound)
             if last >= rest.first {
                 var part = ShareRun(first: rest.first, last: last, status: rest.status)
                 change(&part.status, items[next])
                 append(part, to: &changed)
                 rest.first = last + 1
             }
-            guard wanted.upperBound <= rest.last else { break }
+            guard itemRange.upperBound <= rest.last else { break }
             next += 1
             if rest.first > rest.last { return }
         }
@@ -238,9 +240,9 @@ struct ShareRuns: Sendable {
     private mutating func rebalance(_ page: Int) {
         let low = page > 0 && shouldMergeWithNext(page - 1) ? page - 1 : page
         let high = page + 1 < pages.count && shouldMergeWithNext(page) ? page + 1 : page
-        guard low < high || pages[page].runs.count > ShareRuns.maxPage else { return updateTree(page) }
+        guard low < high || pages[page].runs.count > ShareRuns.maxRunsPerPage else { return updateTree(page) }
         let runs = joined(low...high)
-        let count = (runs.count + ShareRuns.maxPage - 1) / ShareRuns.maxPage
+        let count = (runs.count + ShareRuns.maxRunsPerPage - 1) / ShareRuns.maxRunsPerPage
         var parts = (0..<count).map { Page(runs: Array(runs[$0 * runs.count / count..<($0 + 1) * runs.count / count])) }
         for index in parts.indices { parts[index].summarize() }
         pages.replaceSubrange(low...high, with: parts)
@@ -249,14 +251,14 @@ struct ShareRuns: Sendable {
     }
 
     /// Whether the run at `index` and its successor in the page have equal state.
-    private func isAlike(_ index: Int, in page: Int) -> Bool {
+    private func hasSameStateAsNext(_ index: Int, in page: Int) -> Bool {
         index >= 0 && index + 1 < pages[page].runs.count
             && pages[page].runs[index].status == pages[page].runs[index + 1].status
     }
 
     private func shouldMergeWithNext(_ page: Int) -> Bool {
         let count = pages[page].runs.count
-        return count + pages[page + 1].runs.count <= ShareRuns.maxPage / 2
+        return count + pages[page + 1].runs.count <= ShareRuns.maxRunsPerPage / 2
             || pages[page].runs[count - 1].status == pages[page + 1].runs[0].status
     }
 

@@ -2,9 +2,9 @@
 
 import Basics
 
-/// When a record that was released, or whose lock has ended, may be delivered again.
+/// The backoff before a record is redelivered after a release or lock timeout.
 package enum ShareRetryPolicy: Hashable, Sendable {
-    case atOnce
+    case immediate
     /// The same delay after each failure.
     case fixed(Duration)
     /// A delay that doubles with each failure (KIP-1395).
@@ -13,14 +13,14 @@ package enum ShareRetryPolicy: Hashable, Sendable {
     case levels([Duration])
 
     /// Whether records in backoff are exempt from the in-flight limit.
-    package var freesWindow: Bool { if case .levels = self { true } else { false } }
+    package var exemptsDelayedRecords: Bool { if case .levels = self { true } else { false } }
 
     /// Returns the delay after delivery number `count`, starting at 1. Exponential delays get up to 20% jitter from
     /// `seed`, so that records that failed together are not retried together.
     package func delay(afterDelivery count: Int16, seed: Int64) -> Duration {
         let failures = max(1, Int(count))
         switch self {
-        case .atOnce: return .zero
+        case .immediate: return .zero
         case .fixed(let delay): return delay
         case .levels(let delays): return delays.isEmpty ? .zero : delays[min(failures, delays.count) - 1]
         case .exponential(let first, let maximum):
@@ -37,12 +37,12 @@ package struct ShareSettings: Hashable, Sendable {
     package var deliveryCountLimit: Int16 = 5
     /// The limit of in-flight records (`share.partition.max.record.locks`).
     package var maxInFlight = 2000
-    /// Delayed records beyond `maxInFlight`, if the retry policy frees the window.
+    /// How many records in retry backoff may be exempt from `maxInFlight`, if the retry policy exempts them.
     package var maxDelayed = 10_000
     /// The hard limit of incomplete records, including those in backoff, that the stored state can hold.
     package var maxUnfinished = Int.max
     package var allowsRenewal = true
-    package var retry = ShareRetryPolicy.atOnce
+    package var retry = ShareRetryPolicy.immediate
     /// Whether the group has a dead-letter topic.
     package var hasDeadLetters = false
     /// Whether records with the same key are delivered one at a time.

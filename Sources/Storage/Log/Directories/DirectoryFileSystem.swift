@@ -53,7 +53,7 @@ package struct DirectoryFileSystem: FileSystem {
 
     package func lock(_ path: String) throws(FileError) -> any FileLock { try inner.lock(path) }
 
-    package var uptimeId: String? { inner.uptimeId }
+    package var bootId: String? { inner.bootId }
 
     package func disk(_ path: String) throws(FileError) -> (any Disk)? {
         try inner.disk(path).map { DirectoryDisk($0, health: health, path: path) }
@@ -135,8 +135,8 @@ private final class DirectoryFile: File {
         try guarded("ftruncate") { () throws(FileError) in try inner.truncate(to: size) }
     }
 
-    func window(count: Int) throws(FileError) -> any ReadWindow {
-        try guarded("mmap") { () throws(FileError) in try inner.window(count: count) }
+    func mapping(count: Int) throws(FileError) -> any FileMapping {
+        try guarded("mmap") { () throws(FileError) in try inner.mapping(count: count) }
     }
 
     /// Preallocation is skipped on a nearly full disk, so that each log takes only the space it needs.

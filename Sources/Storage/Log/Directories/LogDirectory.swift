@@ -70,7 +70,7 @@ package final class LogDirectory: Sendable {
         let time = trusted.flatMap { Int64($0.string) }.map { Timestamp(milliseconds: $0) }
         lastAlive = written.map { min($0, time ?? $0) }
         let recorded = try CheckpointFile.content(path + "/" + LogDirectory.lockName, fileSystem: fileSystem) ?? .empty
-        let bootId = fileSystem.uptimeId.map { ByteSlice(Array($0.utf8)) }
+        let bootId = fileSystem.bootId.map { ByteSlice(Array($0.utf8)) }
         unsynced = recorded.isEmpty || lastAlive == nil ? .unknown : recorded == bootId ? .present : .uncertain
     }
 
@@ -135,7 +135,7 @@ package final class LogDirectory: Sendable {
     /// Writes the machine's boot ID to the lock file. The next startup compares it to distinguish writes lost in a
     /// power failure from corruption.
     private func recordBootId() throws(StorageError) {
-        guard unsynced != .present, let id = fileSystem.uptimeId.map({ ByteSlice(Array($0.utf8)) }) else { return }
+        guard unsynced != .present, let id = fileSystem.bootId.map({ ByteSlice(Array($0.utf8)) }) else { return }
         do throws(FileError) {
             let file = try fileSystem.open(path + "/" + LogDirectory.lockName, mode: .update)
             try file.write([id], at: 0)

@@ -54,7 +54,7 @@ struct LogFileSystem: FileSystem {
     func lock(_ path: String) throws(FileError) -> any FileLock { try inner.lock(path) }
     func disk(_ path: String) throws(FileError) -> (any Disk)? { try inner.disk(path) }
     func space(_ path: String) throws(FileError) -> (total: Int, free: Int) { try inner.space(path) }
-    var uptimeId: String? { inner.uptimeId }
+    var bootId: String? { inner.bootId }
 }
 
 /// Permits path-based operations for as long as the log owns its paths.

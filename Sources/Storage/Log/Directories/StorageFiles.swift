@@ -21,7 +21,7 @@ extension Disk {
     package var storage: StorageDisk { StorageDisk(disk: self) }
 }
 
-extension ReadWindow {
+extension FileMapping {
     /// This window, with operations that throw `StorageError`.
     package var storage: StorageWindow { StorageWindow(window: self) }
 }
@@ -108,8 +108,8 @@ package struct StorageFile: Sendable {
         do { try file.truncate(to: size) } catch { throw StorageError(error) }
     }
 
-    package func window(count: Int) throws(StorageError) -> any ReadWindow {
-        do { return try file.window(count: count) } catch { throw StorageError(error) }
+    package func window(count: Int) throws(StorageError) -> any FileMapping {
+        do { return try file.mapping(count: count) } catch { throw StorageError(error) }
     }
 }
 
@@ -122,9 +122,9 @@ package struct StorageDisk: Sendable {
     }
 }
 
-/// Operations of a `ReadWindow` that throw `StorageError`.
+/// Operations of a `FileMapping` that throw `StorageError`.
 package struct StorageWindow: Sendable {
-    fileprivate let window: any ReadWindow
+    fileprivate let window: any FileMapping
 
     package func copy(at position: Int, count: Int, into memory: Memory) throws(StorageError) {
         do { try window.copy(at: position, count: count, into: memory) } catch { throw StorageError(error) }

@@ -54,6 +54,6 @@ private final class UnsyncedFile: File {
     func write(_ slices: [ByteSlice], at position: Int) throws(FileError) { try file.write(slices, at: position) }
     func sync() {}
     func truncate(to size: Int) throws(FileError) { try file.truncate(to: size) }
-    func window(count: Int) throws(FileError) -> any ReadWindow { try file.window(count: count) }
+    func mapping(count: Int) throws(FileError) -> any FileMapping { try file.mapping(count: count) }
     func willNeed(_ range: Range<Int>) { file.willNeed(range) }
 }

@@ -70,8 +70,7 @@ extension LogDirectory {
         var fingerprints: [TopicPartition: LogFingerprint] = [:]
         for line in lines {
             guard let partition = Int32(line[1]), let shutdownEpoch = Int64(line[2]), let start = Int64(line[3]),
-                start >= 0,
-                let end = Int64(line[4]), end >= start, SegmentFiles.validBaseOffsets.contains(Offset(end)),
+                start >= 0, let end = Int64(line[4]), end >= start, SegmentFiles.validBaseOffsets.contains(Offset(end)),
                 let digest = UInt64(line[5])
             else { throw .malformed(path: file, reason: "has an entry that is no shape of a log") }
             guard shutdownEpoch == epoch else { return nil }

@@ -106,7 +106,7 @@ extension Segment {
 
     // MARK: Batches
 
-    private func window() throws(StorageError) -> any ReadWindow {
+    private func window() throws(StorageError) -> any FileMapping {
         try cachedOrOpen(
             byName: false, cached: { $0.window },
             or: { () throws(StorageError) in try file().storage.window(count: capacity) }

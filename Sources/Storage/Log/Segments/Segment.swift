@@ -35,7 +35,7 @@ package final class Segment: Sendable {
         var times: TimeIndex?
         /// Nil until the .txnindex file was read.
         var aborted: [AbortedTransaction]?
-        var window: (any ReadWindow)?
+        var window: (any FileMapping)?
         /// The size of a sealed segment, in bytes.
         var size: Int
         /// The maximum timestamp of a sealed segment, loaded lazily.
@@ -336,7 +336,7 @@ package final class Segment: Sendable {
 extension Segment.State {
     struct Files {
         var file: (any File)?
-        var window: (any ReadWindow)?
+        var window: (any FileMapping)?
         var offsets: OffsetIndex?
         var times: TimeIndex?
     }

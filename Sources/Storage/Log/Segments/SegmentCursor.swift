@@ -182,8 +182,7 @@ struct SegmentCursor {
         }
         var walk = SegmentWalk(
             try segment.file(), start: start, end: segment.preexistingSize, bound: try preexistingOffsetBound(),
-            epochs: log.epochs,
-            readableEnd: readableEnd)
+            epochs: log.epochs, readableEnd: readableEnd)
         while let step = try walk.next() {
             segment.recordStatus(step)
             if step.end >= target { break }

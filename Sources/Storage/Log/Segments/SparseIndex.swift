@@ -1,7 +1,7 @@
 // The shared implementation of `OffsetIndex` and `TimeIndex`: a file of fixed-size, big-endian entries in ascending
 // order.
 //
-// The active segment's entries are in memory. A sealed segment's index file is memory-mapped (`ReadWindow`).
+// The active segment's entries are in memory. A sealed segment's index file is memory-mapped (`FileMapping`).
 
 package import Bytes
 package import Environment
@@ -26,7 +26,7 @@ package struct SparseIndex<IndexEntry: SparseIndexEntry>: Sendable {
     package static var entrySize: Int { Entry.byteCount }
 
     package private(set) var entries: [Entry] = []
-    private var window: (any ReadWindow)?
+    private var window: (any FileMapping)?
     private var windowEntryCount = 0
     /// The number of entries covered by one `isResident` call. The system call overhead outweighs the cost of a larger
     /// range.
@@ -36,7 +36,7 @@ package struct SparseIndex<IndexEntry: SparseIndexEntry>: Sendable {
     package init() {}
 
     /// The index of a sealed segment, read through `window`.
-    package init(window: any ReadWindow) {
+    package init(window: any FileMapping) {
         self.window = window
         windowEntryCount = window.count / Self.entrySize
     }

@@ -1,10 +1,10 @@
-// Reads the strings, bytes, structs and arrays of the protocol. Each length is compared with the remaining bytes before
-// memory is allocated. The memory of arrays counts against the reader's budget, so that a frame cannot take much more
-// memory than its size.
+// Decodes Kafka strings, bytes, structs and arrays. Each length is checked against the remaining bytes before
+// allocating. Arrays are charged to the reader's memory budget, so a decoded frame cannot use much more memory than its
+// wire size.
 
 package import Bytes
 
-/// The greatest length of a string, in UTF-8 bytes.
+/// The maximum string length in UTF-8 bytes.
 let maxStringBytes = Int(Int16.max)
 
 extension ByteReader {
@@ -21,7 +21,7 @@ extension ByteReader {
         try readInteger(type, field)
     }
 
-    /// A length of 4 bytes, or as a varint plus one in flexible versions; nil for null.
+    /// Reads an int32 length or, in flexible versions, a varint holding the length plus one. Returns nil for null.
     @inline(never)
     private mutating func readLength(_ flexible: Bool, field: StaticString) throws(DecodeError) -> Int? {
         if flexible {
@@ -36,7 +36,7 @@ extension ByteReader {
 
     /// Reads the length of a string: 2 bytes, or a varint in flexible versions.
     @inline(never)
-    private mutating func readTextLength(_ flexible: Bool, field: StaticString) throws(DecodeError) -> Int? {
+    private mutating func readStringLength(_ flexible: Bool, field: StaticString) throws(DecodeError) -> Int? {
         if flexible {
             guard let length = try readLength(true, field: field) else { return nil }
             guard length <= maxStringBytes else { throw failure(.lengthTooLarge(length), field) }
@@ -49,20 +49,20 @@ extension ByteReader {
     }
 
     @inline(never)
-    private func refuseNull(_ field: StaticString) -> DecodeError { failure(.unexpectedNull, field) }
+    private func unexpectedNullError(_ field: StaticString) -> DecodeError { failure(.unexpectedNull, field) }
 
     @inline(never)
     package mutating func readNullableString(
         _ flexible: Bool, _ field: StaticString, nullable: Bool = true
     ) throws(DecodeError) -> String? {
-        if let length = try readTextLength(flexible, field: field) { return try readText(length, field: field) }
-        guard nullable else { throw refuseNull(field) }
+        if let length = try readStringLength(flexible, field: field) { return try readText(length, field: field) }
+        guard nullable else { throw unexpectedNullError(field) }
         return nil
     }
 
     @inline(never)
     package mutating func readString(_ flexible: Bool, _ field: StaticString) throws(DecodeError) -> String {
-        guard let length = try readTextLength(flexible, field: field) else { throw refuseNull(field) }
+        guard let length = try readStringLength(flexible, field: field) else { throw unexpectedNullError(field) }
         return try readText(length, field: field)
     }
 
@@ -71,13 +71,13 @@ extension ByteReader {
         _ flexible: Bool, _ field: StaticString, nullable: Bool = true
     ) throws(DecodeError) -> ByteSlice? {
         if let length = try readLength(flexible, field: field) { return try readSlice(length, field: field) }
-        guard nullable else { throw refuseNull(field) }
+        guard nullable else { throw unexpectedNullError(field) }
         return nil
     }
 
     @inline(never)
     package mutating func readBytes(_ flexible: Bool, _ field: StaticString) throws(DecodeError) -> ByteSlice {
-        guard let length = try readLength(flexible, field: field) else { throw refuseNull(field) }
+        guard let length = try readLength(flexible, field: field) else { throw unexpectedNullError(field) }
         return try readSlice(length, field: field)
     }
 
@@ -87,7 +87,7 @@ extension ByteReader {
         return .bytes(try readSlice(length, field: field))
     }
 
-    /// The count of an array whose elements take at least `minimum` bytes here and `stride` bytes in memory.
+    /// Reads an array length. Each element takes at least `minimum` bytes on the wire and `stride` bytes in memory.
     @inline(never)
     private mutating func readCount(
         _ flexible: Bool, minimum: Int, stride: Int, field: StaticString
@@ -103,7 +103,7 @@ extension ByteReader {
     ) throws(DecodeError) -> [Element]? {
         let stride = MemoryLayout<Element>.stride
         guard let count = try readCount(flexible, minimum: Element.minimumSize, stride: stride, field: field) else {
-            guard nullable else { throw refuseNull(field) }
+            guard nullable else { throw unexpectedNullError(field) }
             return nil
         }
         var elements: [Element] = []
@@ -121,7 +121,7 @@ extension ByteReader {
     package mutating func readArray<Element: WireValue>(
         _ type: Element.Type, _ flexible: Bool, _ field: StaticString
     ) throws(DecodeError) -> [Element] {
-        guard let elements = try readNullableArray(type, flexible, field) else { throw refuseNull(field) }
+        guard let elements = try readNullableArray(type, flexible, field) else { throw unexpectedNullError(field) }
         return elements
     }
 
@@ -131,7 +131,7 @@ extension ByteReader {
     ) throws(DecodeError) -> [Element]? {
         let stride = MemoryLayout<Element>.stride
         guard let count = try readCount(flexible, minimum: minimum, stride: stride, field: field) else {
-            guard nullable else { throw refuseNull(field) }
+            guard nullable else { throw unexpectedNullError(field) }
             return nil
         }
         var elements: [Element] = []
@@ -150,7 +150,7 @@ extension ByteReader {
         _ type: Element.Type, _ version: Int16, _ flexible: Bool, minimum: Int, _ field: StaticString
     ) throws(DecodeError) -> [Element] {
         let elements = try readNullableStructs(type, version, flexible, minimum: minimum, field)
-        guard let elements else { throw refuseNull(field) }
+        guard let elements else { throw unexpectedNullError(field) }
         return elements
     }
 
@@ -164,11 +164,11 @@ extension ByteReader {
         }
     }
 
-    /// Reads a struct after a byte that says whether it is null: below 0, or 0 in a tagged field (KIP-893).
+    /// Reads a presence byte and then the struct. A negative byte means null, as does 0 in a tagged field (KIP-893).
     package mutating func readNullableStruct<Value: WireStruct>(
         _ type: Value.Type, _ version: Int16, _ field: StaticString, nullable: Bool = true, isTagged: Bool = false
     ) throws(DecodeError) -> Value? {
-        // A field that cannot be null has no such byte.
+        // A non-nullable field has no presence byte.
         guard nullable else { return try readStruct(type, version, field) }
         if try readInteger(Int8.self, field) < (isTagged ? 1 : 0) { return nil }
         return try readStruct(type, version, field)

@@ -1,6 +1,5 @@
-// Writes the strings, bytes, structs and arrays of the protocol. `nullable` is false in versions in which the field
-// cannot be null: nil is written as an empty value there, so that no frame is malformed. `unsupportedField` finds such
-// values before.
+// Encodes Kafka strings, bytes, structs and arrays. `nullable` is false in versions where the field cannot be null; nil
+// is then written as an empty value to keep the frame well-formed. `unsupportedField` detects such values in advance.
 
 package import Bytes
 
@@ -12,7 +11,7 @@ extension ByteWriter {
     @inline(never)
     package mutating func writeCalled(_ value: some FixedWidthInteger & BitwiseCopyable) { writeInteger(value) }
 
-    /// A length of 4 bytes, or as a varint plus one in flexible versions; -1 for null.
+    /// Writes an int32 length or, in flexible versions, a varint holding the length plus one. -1 means null.
     @inline(never)
     mutating func writeLength(_ length: Int, flexible: Bool) {
         if flexible {
@@ -64,10 +63,10 @@ extension ByteWriter {
         case .bytes(let slice):
             writeLength(slice.count, flexible: flexible)
             splice(slice)
-        case .pieces(let pieces):
+        case .chunks(let chunks):
             writeLength(value.count, flexible: flexible)
-            for piece in pieces {
-                switch piece {
+            for chunk in chunks {
+                switch chunk {
                 case .bytes(let slice): splice(slice)
                 case .file(let region): splice(region)
                 }
@@ -89,7 +88,7 @@ extension ByteWriter {
 
     package mutating func writeStructs<Element: WireStruct>(_ elements: [Element], _ version: Int16, _ flexible: Bool) {
         writeLength(elements.count, flexible: flexible)
-        // A span, since an iterator copies each element.
+        // Use a span because an iterator would copy each element.
         let span = elements.span
         for index in span.indices { span[index].write(to: &self, version: version) }
     }
@@ -101,7 +100,7 @@ extension ByteWriter {
         writeLength(nullable ? -1 : 0, flexible: flexible)
     }
 
-    /// Writes a struct after a byte that says whether it is null: -1, or 0 in a tagged field (KIP-893).
+    /// Writes a presence byte and then the struct. Null is -1, or 0 in a tagged field (KIP-893).
     package mutating func writeNullableStruct<Value: WireStruct>(
         _ value: Value?, _ version: Int16, nullable: Bool = true, isTagged: Bool = false
     ) {

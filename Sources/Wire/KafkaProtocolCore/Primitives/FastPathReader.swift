@@ -39,7 +39,7 @@ struct FastPathReader {
     @inline(__always)
     mutating func uuid() -> Uuid { Uuid(high: integer(), low: integer()) }
 
-    /// An unsigned integer of at most four bytes.
+    /// Reads an unsigned varint of at most four bytes.
     @inline(__always)
     mutating func varint() -> Int {
         var value = 0
@@ -65,10 +65,10 @@ struct FastPathReader {
     @inline(__always)
     mutating func tagCount() -> Int { isFlexible ? varint() : 0 }
 
-    /// Begins the next tagged field if it has `tag`, and returns its size. `count` has the number of those that are
-    /// left.
+    /// If the next tagged field has `tag`, consumes its header and returns its size. `count` is the number of tagged
+    /// fields remaining.
     @inline(__always)
-    mutating func begin(tag: UInt8, of count: inout Int) -> Int? {
+    mutating func beginTaggedField(tag: UInt8, of count: inout Int) -> Int? {
         guard count > 0, isValid, position < bytes.count, bytes[position] == tag else { return nil }
         position += 1
         count -= 1

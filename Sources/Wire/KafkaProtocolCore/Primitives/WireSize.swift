@@ -1,4 +1,4 @@
-// The number of bytes that each function of `ByteWriter+Wire` writes.
+// Computes the encoded sizes of Kafka field types. Must match the encoders in `ByteWriter+Wire`.
 
 package import Bytes
 
@@ -14,14 +14,14 @@ package enum WireSize {
         flexible ? sizeOfUnsignedVarint(UInt32(truncatingIfNeeded: length + 1)) : 4
     }
 
-    /// Returns `text`, or as many of its first characters as a string of the protocol can have.
+    /// Truncates `text` to the protocol's maximum string length.
     @inline(__always)
     static func bounded(_ text: String) -> String {
-        text.utf8.count <= maxStringBytes ? text : cut(text)
+        text.utf8.count <= maxStringBytes ? text : truncated(text)
     }
 
     @inline(never)
-    private static func cut(_ text: String) -> String {
+    private static func truncated(_ text: String) -> String {
         var size = 0
         let kept = text.unicodeScalars.prefix { scalar in
             size += UTF8.width(scalar)
@@ -74,7 +74,7 @@ package enum WireSize {
 
     package static func structs<Element: WireStruct>(_ elements: [Element], _ version: Int16, _ flexible: Bool) -> Int {
         var size = length(elements.count, flexible: flexible)
-        // A span, since an iterator copies each element.
+        // Use a span because an iterator would copy each element.
         let span = elements.span
         for index in span.indices { size += span[index].encodedSize(version: version) }
         return size

@@ -1,11 +1,11 @@
-// The primitive types of the protocol and arrays of them, for generic functions.
+// Protocols for generic encoding and decoding of Kafka primitive types and arrays of them.
 
 package import Basics
 package import Bytes
 
-/// A value without structs.
+/// A primitive value or an array of primitives.
 package protocol WireValue: Dumpable, Sendable, Equatable {
-    /// The least number of bytes of a value.
+    /// The minimum encoded size in bytes.
     static var minimumSize: Int { get }
     static func read(_ reader: inout ByteReader, flexible: Bool, field: StaticString) throws(DecodeError) -> Self
     func write(_ writer: inout ByteWriter, flexible: Bool)

@@ -9,7 +9,7 @@ struct FieldDumper: FieldVisitor {
 
     init(_ version: Int16) { self.version = version }
 
-    /// The JSON form writes the names with a small first letter.
+    /// Kafka's JSON format lowercases the first letter of field names.
     private mutating func add(_ field: StaticString, value: FieldValue) {
         let name = "\(field)"
         dump.add(name.prefix(1).lowercased() + name.dropFirst(), value: value)
@@ -54,11 +54,11 @@ struct FieldDumper: FieldVisitor {
 struct FieldComparer: FieldVisitor {
     private(set) var isEqual = true
     private var collected: [any Equatable] = []
-    // The field that is compared next; nil while fields are collected.
+    // The index of the next field to compare; nil while collecting.
     private var next: Int?
 
-    /// Ends the collecting: the next walk is over the struct to compare with.
-    mutating func compare() { next = 0 }
+    /// Switches from collecting to comparing. The next walk must visit the second struct.
+    mutating func beginComparing() { next = 0 }
 
     private mutating func visit(_ value: some Equatable) {
         guard let index = next else { return collected.append(value) }

@@ -2,7 +2,7 @@
 
 import Bytes
 
-/// Reads fields until one fails; those after it keep their values.
+/// Stops decoding at the first error and leaves the remaining fields unchanged.
 struct FieldReader: FieldVisitor {
     private(set) var reader: ByteReader
     private(set) var error: DecodeError?

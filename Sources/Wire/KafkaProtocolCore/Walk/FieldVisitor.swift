@@ -1,10 +1,10 @@
-// Reads, writes, measures, dumps and compares the structs of rare messages. Their generated code names each field once,
-// in `walk`, and a visitor does the work. That costs a call for each field, but much less machine code and compile time
-// than the separate functions that frequent messages have.
+// Visitor-based encoding, decoding, sizing, dumping and comparison for rarely used messages. Their generated code lists
+// each field once, in `walk`. This costs a call per field, but needs much less machine code and compile time than the
+// dedicated functions generated for hot-path messages.
 
 package import Bytes
 
-/// Handles each field of a struct, in the order of the protocol.
+/// Visits a struct's fields in wire order.
 ///
 /// `flexible`: lengths are varints (KIP-482). `nullable` is false in versions in which the field cannot be null.
 package protocol FieldVisitor: ~Copyable {
@@ -13,22 +13,23 @@ package protocol FieldVisitor: ~Copyable {
         _ value: inout Value?, _ flexible: Bool, _ nullable: Bool, _ field: StaticString)
     mutating func structure<Value: WireStruct>(_ value: inout Value, _ field: StaticString)
     mutating func nullableStructure<Value: WireStruct>(_ value: inout Value?, _ nullable: Bool, _ field: StaticString)
-    /// `minimum`: the least number of bytes of an element.
+    /// `minimum` is the minimum encoded size of an element.
     mutating func structures<Value: WireStruct>(
         _ values: inout [Value], _ flexible: Bool, _ minimum: Int, _ field: StaticString)
     mutating func nullableStructures<Value: WireStruct>(
         _ values: inout [Value]?, _ flexible: Bool, _ nullable: Bool, _ minimum: Int, _ field: StaticString)
-    /// The section of tagged fields, of which none is known.
+    /// Visits the tagged field section, in which all tags are unknown.
     mutating func tags(_ tags: inout UnknownTags)
 }
 
-/// A struct of a rare message. It has no known tagged fields and no record batches.
+/// A struct in a rarely used message, coded through a `FieldVisitor`. It defines no tagged fields and contains no
+/// record batches.
 package protocol WalkedStruct: WireStruct {
     /// Calls `fields` for each field of `version`, or of every version if `all` is set.
     mutating func walk(_ fields: inout some FieldVisitor & ~Copyable, _ version: Int16, all: Bool)
 }
 
-// The functions are never specialized: for each of 500 structs that would bring back the code that `walk` saves.
+// These functions are never specialized: across 500 structs, that would undo the code size savings of `walk`.
 extension WalkedStruct {
     @inline(never)
     @_semantics("optimize.sil.specialize.generic.never")
@@ -53,7 +54,7 @@ extension WalkedStruct {
     @_semantics("optimize.sil.specialize.generic.never")
     package func encodedSize(version: Int16) -> Int {
         var copy = self
-        var fields = FieldMeter(version)
+        var fields = FieldSizer(version)
         copy.walk(&fields, version, all: false)
         return fields.size
     }
@@ -74,7 +75,7 @@ extension WalkedStruct {
         var right = right
         var fields = FieldComparer()
         left.walk(&fields, 0, all: true)
-        fields.compare()
+        fields.beginComparing()
         right.walk(&fields, 0, all: true)
         return fields.isEqual
     }

@@ -2,7 +2,7 @@
 
 import Bytes
 
-/// Appends each field.
+/// Encodes each field.
 struct FieldWriter: FieldVisitor, ~Copyable {
     private var writer: ByteWriter
     private let version: Int16
@@ -48,8 +48,8 @@ struct FieldWriter: FieldVisitor, ~Copyable {
     mutating func tags(_ tags: inout UnknownTags) { writer.writeTags(tags) }
 }
 
-/// Adds up the bytes that `FieldWriter` appends.
-struct FieldMeter: FieldVisitor {
+/// Computes the number of bytes that `FieldWriter` would write.
+struct FieldSizer: FieldVisitor {
     private(set) var size = 0
     private let version: Int16
 

@@ -3,12 +3,12 @@
 import Basics
 import Bytes
 
-/// The first message of a client.
+/// The initial client response in an OAUTHBEARER exchange.
 package struct BearerMessage {
     private static let separator = UInt8(0x01)
 
     /// The authorization identity, or nil for the user that the token names.
-    package let identity: String?
+    package let authorizationId: String?
     package let token: String
 
     package init(_ message: [UInt8]) throws(SecurityError) {
@@ -16,12 +16,13 @@ package struct BearerMessage {
         // The GS2 header, then key-value pairs, then two empty parts from the trailing separators.
         let parts = message.split(separator: BearerMessage.separator, omittingEmptySubsequences: false)
         guard parts.count >= 4, parts.suffix(2).allSatisfy(\.isEmpty) else { throw malformed }
-        let head = parts[0].split(separator: UInt8(ascii: ","), omittingEmptySubsequences: false)
-        guard head.count == 3, head[0].elementsEqual("n".utf8), head[2].isEmpty,
-            let name = String(validating: head[1], as: UTF8.self),
+        let gs2Header = parts[0].split(separator: UInt8(ascii: ","), omittingEmptySubsequences: false)
+        guard gs2Header.count == 3, gs2Header[0].elementsEqual("n".utf8), gs2Header[2].isEmpty,
+            let name = String(validating: gs2Header[1], as: UTF8.self),
             name.isEmpty || name.utf8.starts(with: "a=".utf8) && name.utf8.count > 2
         else { throw malformed }
-        identity = name.isEmpty ? nil : SaslName.unescaped(String(decoding: name.utf8.dropFirst(2), as: UTF8.self))
+        authorizationId =
+            name.isEmpty ? nil : SaslName.unescaped(String(decoding: name.utf8.dropFirst(2), as: UTF8.self))
         var found: String?
         for part in parts.dropFirst().dropLast(2) {
             guard let pair = String(validating: part, as: UTF8.self), let equals = pair.firstIndex(of: "="),
@@ -43,21 +44,21 @@ package struct BearerMessage {
     }
 
     /// The client's acknowledgement of a rejected token. The server then fails the authentication.
-    static let errorConfirmation = [separator]
+    static let errorAcknowledgement = [separator]
 }
 
 /// The server side of one OAUTHBEARER exchange.
 struct BearerServer {
     private static let rejection = Array(#"{"status":"invalid_token"}"#.utf8)
 
-    let rules: TokenValidator
+    let validator: TokenValidator
     let now: @Sendable () -> Timestamp
     /// Why the token was rejected. The client has been notified, and its next message ends the exchange.
     private var failure: SecurityError?
     private var hasFetchedKeys = false
 
-    init(_ rules: TokenValidator, now: @escaping @Sendable () -> Timestamp) {
-        self.rules = rules
+    init(_ validator: TokenValidator, now: @escaping @Sendable () -> Timestamp) {
+        self.validator = validator
         self.now = now
     }
 
@@ -66,12 +67,14 @@ struct BearerServer {
         let message = try BearerMessage(message)
         do throws(SecurityError) {
             let token = try JsonWebToken(message.token)
-            if token.algorithm != nil, !rules.keys.hasKey(of: token), !hasFetchedKeys {
+            if token.algorithm != nil, !validator.keys.hasKey(of: token), !hasFetchedKeys {
                 hasFetchedKeys = true
-                return .afterFetch(rules.keys, keyId: token.keyId ?? "")
+                return .needsKeyRefresh(validator.keys, keyId: token.keyId ?? "")
             }
-            let user = try rules.check(token, at: now())
-            guard message.identity == nil || message.identity == user.name else { throw SecurityError.identityMismatch }
+            let user = try validator.validate(token, at: now())
+            guard message.authorizationId == nil || message.authorizationId == user.name else {
+                throw SecurityError.identityMismatch
+            }
             return .done([], user)
         } catch {
             failure = error

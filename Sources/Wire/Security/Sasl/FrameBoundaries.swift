@@ -4,38 +4,38 @@ import Bytes
 
 struct FrameBoundaries {
     /// The bytes of the length prefix received so far.
-    private var head: [UInt8] = []
-    /// Bytes of the current frame that are still to come.
+    private var lengthPrefix: [UInt8] = []
+    /// The number of bytes remaining in the current frame.
     private var remaining = 0
 
-    var isBetweenFrames: Bool { head.isEmpty && remaining == 0 }
+    var isBetweenFrames: Bool { lengthPrefix.isEmpty && remaining == 0 }
 
     /// Scans the next bytes of the stream. Returns the position after the last frame that ends in them, or nil if none
     /// does.
     mutating func advance(over bytes: ByteSlice) -> Int? {
         var position = 0
-        var last: Int?
+        var lastBoundary: Int?
         while position < bytes.count {
             if remaining > 0 {
                 let count = min(remaining, bytes.count - position)
                 remaining -= count
                 position += count
             } else {
-                head.append(bytes[position])
+                lengthPrefix.append(bytes[position])
                 position += 1
-                guard head.count == 4 else { continue }
+                guard lengthPrefix.count == 4 else { continue }
                 // The connection's handler also sees a negative length and closes the connection.
-                remaining = max(0, Int(ByteSlice(head).load(Int32.self, at: 0)))
-                head = []
+                remaining = max(0, Int(ByteSlice(lengthPrefix).load(Int32.self, at: 0)))
+                lengthPrefix = []
             }
-            if remaining == 0 { last = position }
+            if remaining == 0 { lastBoundary = position }
         }
-        return last
+        return lastBoundary
     }
 }
 
 extension ByteSlice {
-    /// A frame of these bytes, with their length before them.
+    /// Creates a frame by prefixing `bytes` with their length.
     init(framing bytes: [UInt8]) {
         let length = UInt32(truncatingIfNeeded: bytes.count)
         self.init((0..<4).map { UInt8(truncatingIfNeeded: length >> (24 - 8 * $0)) } + bytes)

@@ -4,7 +4,7 @@ import Basics
 import COpenSsl
 
 package struct SaltedPassword: Sendable {
-    /// The raw values are the bits of the digest. MD5 is for users of RabbitMQ before 3.6.
+    /// The raw value is the digest size in bits. MD5 supports users created before RabbitMQ 3.6.
     package enum Algorithm: Int32, Sendable, CaseIterable {
         case md5 = 128
         case sha256 = 256
@@ -23,7 +23,7 @@ package struct SaltedPassword: Sendable {
         self.bytes = bytes
     }
 
-    /// Nil on a machine without OpenSSL.
+    /// Hashes `password`. Returns nil if OpenSSL is unavailable.
     package init?(_ algorithm: Algorithm, password: [UInt8], salt: [UInt8]? = nil) {
         let salt = salt ?? secureRandomBytes(SaltedPassword.saltSize)
         var digest = [UInt8](repeating: 0, count: Int(algorithm.rawValue) / 8)

@@ -44,17 +44,17 @@ package struct SaslUser: Hashable, Sendable {
 
 /// The server's reply to one SASL message.
 package enum SaslReply: Sendable {
-    case more([UInt8])
+    case challenge([UInt8])
     case done([UInt8], SaslUser)
     /// Authentication failed. The client receives these bytes now, and an error after its next message.
     case rejected([UInt8], SecurityError)
     /// The caller must refresh the issuer's keys and then submit the same message again.
-    case afterFetch(JwksCache, keyId: String)
+    case needsKeyRefresh(JwksCache, keyId: String)
 }
 
 /// The credentials that a listener accepts.
 package struct SaslUsers: Sendable {
-    /// Passwords of the mechanism PLAIN.
+    /// SASL/PLAIN passwords by user name.
     package var passwords: [String: String]
     package var credential: @Sendable (ScramMechanism, String) -> ScramCredential?
     /// Looks up a delegation token's owner and SCRAM credential by token ID.
@@ -63,7 +63,7 @@ package struct SaslUsers: Sendable {
             nil
         }
     /// Validates OAUTHBEARER tokens. Nil if the listener does not offer that mechanism.
-    package var tokens: TokenValidator?
+    package var tokenValidator: TokenValidator?
     package var now: @Sendable () -> Timestamp
 
     package init(
@@ -91,7 +91,7 @@ package struct SaslServer {
         switch mechanism {
         case .plain: exchange = .plain(users.passwords)
         case .scram(let scram): exchange = .scram(ScramServer(scram, users: users))
-        case .bearer: exchange = users.tokens.map { .bearer(BearerServer($0, now: users.now)) } ?? .unavailable
+        case .bearer: exchange = users.tokenValidator.map { .bearer(BearerServer($0, now: users.now)) } ?? .unavailable
         }
     }
 
@@ -110,7 +110,7 @@ package struct SaslServer {
         }
     }
 
-    /// Checks a message of PLAIN (RFC 4616): an identity, a name and a password, with a zero byte between them.
+    /// Verifies a PLAIN message (RFC 4616): authorization identity, user name and password, separated by NUL bytes.
     private static func checkPlain(_ message: [UInt8], passwords: [String: String]) throws(SecurityError) -> String {
         let parts = message.split(separator: 0, omittingEmptySubsequences: false).map { Array($0) }
         guard parts.count == 3, let user = String(validating: parts[1], as: UTF8.self), !user.isEmpty, !parts[2].isEmpty
@@ -134,10 +134,10 @@ package struct SaslAccount: Sendable {
     package var mechanism: SaslMechanism
     package var user: String
     package var password: String
-    /// Whether these are the id and the secret of a delegation token.
+    /// Whether `user` and `password` are a delegation token's ID and HMAC.
     package var isDelegationToken = false
-    /// Where the tokens of OAUTHBEARER come from.
-    package var tokens: TokenSource?
+    /// Supplies OAUTHBEARER tokens.
+    package var tokenSource: TokenSource?
 
     package init(_ mechanism: SaslMechanism, user: String, password: String) {
         self.mechanism = mechanism
@@ -152,7 +152,7 @@ package struct SaslAccount: Sendable {
     ) throws(SecurityError) {
         if mechanism == .bearer {
             self.init(.bearer, user: "", password: "")
-            tokens = try TokenSource(options: entry?.options ?? [:], files: files, clock: clock, value: value)
+            tokenSource = try TokenSource(options: entry?.options ?? [:], files: files, clock: clock, value: value)
             return
         }
         guard let entry else {
@@ -168,31 +168,31 @@ package struct SaslAccount: Sendable {
 
 /// The client side of one SASL exchange.
 package struct SaslClient {
-    private let first: [UInt8]
+    private let initialMessage: [UInt8]
     private var scram: ScramClient?
     private let isBearer: Bool
 
-    /// `token` is one of `account.tokens`.
+    /// `token` is the OAUTHBEARER token from the account's `TokenSource`, if any.
     package init(_ account: SaslAccount, token: String?) {
         isBearer = token != nil
         if let token {
-            first = BearerMessage.bytes(token: token, extensions: account.tokens?.extensions ?? [:])
+            initialMessage = BearerMessage.bytes(token: token, extensions: account.tokenSource?.extensions ?? [:])
         } else if case .scram(let mechanism) = account.mechanism {
             let client = ScramClient(
                 mechanism, user: account.user, password: account.password, isDelegationToken: account.isDelegationToken)
-            first = client.begin()
+            initialMessage = client.clientFirstMessage()
             scram = client
         } else {
-            first = [0] + Array(account.user.utf8) + [0] + Array(account.password.utf8)
+            initialMessage = [0] + Array(account.user.utf8) + [0] + Array(account.password.utf8)
         }
     }
 
-    package func begin() -> [UInt8] { first }
+    package func initialResponse() -> [UInt8] { initialMessage }
 
     /// Returns the next message, or nil when authentication is complete.
     package mutating func respond(to message: [UInt8]) throws(SecurityError) -> [UInt8]? {
-        // The message is empty if the server accepts the token; otherwise it has the error.
-        if isBearer { return message.isEmpty ? nil : BearerMessage.errorConfirmation }
+        // An empty message means the server accepted the token; anything else is an error.
+        if isBearer { return message.isEmpty ? nil : BearerMessage.errorAcknowledgement }
         return try scram?.respond(to: message)
     }
 }

@@ -11,7 +11,7 @@ import KafkaProtocol
 
 final class SaslClientTransport: Transport, TransportHandler {
     private enum State {
-        /// Waits for a token.
+        /// Waiting for an OAUTHBEARER token.
         case start
         case handshake
         case exchange
@@ -24,9 +24,9 @@ final class SaslClientTransport: Transport, TransportHandler {
     private static let renewalFraction = 0.9
     /// The minimum time reserved for reauthentication. The server first responds to earlier requests, which may be
     /// waiting for records.
-    private static let renewalTime: Duration = .seconds(2)
+    private static let renewalMargin: Duration = .seconds(2)
     /// Servers reject reauthentications that are less than a second apart.
-    private static let shortestInterval: Duration = .milliseconds(1100)
+    private static let minReauthenticationInterval: Duration = .milliseconds(1100)
     /// Identifies reauthentication responses; no normal request uses this ID.
     private static let correlationId: Int32 = -2
 
@@ -36,7 +36,7 @@ final class SaslClientTransport: Transport, TransportHandler {
     private var state = State.start
     private var handler: (any TransportHandler)?
     private var assembler: FrameAssembler
-    private var waiting: [Outgoing] = []
+    private var pendingSends: [Outgoing] = []
     private var failure: NetworkError?
     private var timer: TimerToken?
     /// Tracks incoming frames if the session will expire, because reauthentication must start between two frames.
@@ -57,15 +57,15 @@ final class SaslClientTransport: Transport, TransportHandler {
     var loop: any EventLoop { inner.loop }
     var localAddress: SocketAddress { inner.localAddress }
     var remoteAddress: SocketAddress { inner.remoteAddress }
-    var unsentCount: Int { inner.unsentCount + waiting.reduce(0) { $0 + $1.count } }
+    var unsentBytes: Int { inner.unsentBytes + pendingSends.reduce(0) { $0 + $1.count } }
 
     func start(_ handler: any TransportHandler) {
         self.handler = handler
         inner.start(self)
-        begin()
+        beginAuthentication()
     }
 
-    func send(_ chunks: [Outgoing]) { if state == .open { inner.send(chunks) } else { waiting += chunks } }
+    func send(_ chunks: [Outgoing]) { if state == .open { inner.send(chunks) } else { pendingSends += chunks } }
 
     func setReading(_ isReading: Bool) {
         self.isReading = isReading
@@ -83,13 +83,13 @@ final class SaslClientTransport: Transport, TransportHandler {
     func received(_ bytes: ByteSlice, isInTarget: Bool) {
         guard state == .open else { return assemble(bytes) }
         guard boundaries != nil else { return handler?.received(bytes, isInTarget: isInTarget) ?? () }
-        let last = boundaries?.advance(over: bytes)
-        guard isReauthenticationDue, let last, last == bytes.count || !isInTarget else {
+        let lastBoundary = boundaries?.advance(over: bytes)
+        guard isReauthenticationDue, let lastBoundary, lastBoundary == bytes.count || !isInTarget else {
             return handler?.received(bytes, isInTarget: isInTarget) ?? ()
         }
-        handler?.received(bytes[0..<last], isInTarget: isInTarget)
-        begin()
-        assemble(bytes.dropFirst(last))
+        handler?.received(bytes[0..<lastBoundary], isInTarget: isInTarget)
+        beginAuthentication()
+        assemble(bytes.dropFirst(lastBoundary))
     }
 
     private func assemble(_ bytes: ByteSlice) {
@@ -131,7 +131,7 @@ final class SaslClientTransport: Transport, TransportHandler {
 
     // MARK: Authentication
 
-    private func begin() {
+    private func beginAuthentication() {
         state = .start
         isReauthenticationDue = false
         if hasAuthenticated {
@@ -139,8 +139,8 @@ final class SaslClientTransport: Transport, TransportHandler {
             assembler = FrameAssembler(maxLength: Int(Int32.max), buffers: loop.buffers)
             if !isReading { inner.setReading(true) }
         }
-        guard let tokens = account.tokens else { return sendHandshake(token: nil) }
-        tokens.find(on: loop) { [weak self] result in
+        guard let tokens = account.tokenSource else { return sendHandshake(token: nil) }
+        tokens.obtainToken(on: loop) { [weak self] result in
             guard let self, self.handler != nil else { return }
             switch result {
             case .success(let token): self.sendHandshake(token: token)
@@ -168,7 +168,7 @@ final class SaslClientTransport: Transport, TransportHandler {
                         : "the server does not offer \(account.mechanism.name), but \(offered)")
             }
             state = .exchange
-            if let client { sendMessage(client.begin()) }
+            if let client { sendMessage(client.initialResponse()) }
         case .exchange:
             let response = try decode(SaslAuthenticateResponse.self, frame: frame)
             guard !response.errorCode.isError else {
@@ -207,18 +207,20 @@ final class SaslClientTransport: Transport, TransportHandler {
         if !isReading { inner.setReading(false) }
         boundaries = lifetime > .zero ? FrameBoundaries() : nil
         if lifetime > .zero {
-            let latest = min(lifetime * SaslClientTransport.renewalFraction, lifetime - SaslClientTransport.renewalTime)
-            timer = loop.schedule(at: loop.now + max(latest, SaslClientTransport.shortestInterval)) { [weak self] in
+            let latest = min(
+                lifetime * SaslClientTransport.renewalFraction, lifetime - SaslClientTransport.renewalMargin)
+            timer = loop.schedule(at: loop.now + max(latest, SaslClientTransport.minReauthenticationInterval)) {
+                [weak self] in
                 self?.reauthenticate()
             }
         }
-        let chunks = waiting
-        waiting = []
+        let chunks = pendingSends
+        pendingSends = []
         if !chunks.isEmpty { inner.send(chunks) }
     }
 
     private func reauthenticate() {
         timer = nil
-        if boundaries?.isBetweenFrames ?? false { begin() } else { isReauthenticationDue = true }
+        if boundaries?.isBetweenFrames ?? false { beginAuthentication() } else { isReauthenticationDue = true }
     }
 }

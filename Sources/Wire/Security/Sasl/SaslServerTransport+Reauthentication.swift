@@ -19,7 +19,7 @@ extension SaslServerTransport {
             return SaslHandshakeResponse { $0.errorCode = .illegalSaslState }
         }
         lastReauthentication = loop.now
-        let response = begin(request.mechanism)
+        let response = beginExchange(request.mechanism)
         // As in Kafka, a change of mechanism is rejected in the response to the next message.
         if let exchange, exchange.mechanism != authenticated.mechanism { self.exchange?.hasMechanismMismatch = true }
         return response
@@ -37,7 +37,7 @@ extension SaslServerTransport {
                 })
         }
         guard !exchange.hasMechanismMismatch else {
-            return refuse(SecurityError("the client has logged in by another mechanism"), mechanism: exchange.mechanism)
+            return reject(SecurityError("the client has logged in by another mechanism"), mechanism: exchange.mechanism)
             {
                 completion($0.response)
             }

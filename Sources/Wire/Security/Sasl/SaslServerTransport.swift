@@ -61,7 +61,7 @@ package final class SaslServerTransport: Transport, TransportHandler {
     struct Exchange {
         var server: SaslServer
         let mechanism: SaslMechanism
-        /// The client waits for the response to its last message.
+        /// Whether the client's last message is still being processed.
         var isBusy = false
         /// Whether the failure has already been logged.
         var isLogged = false
@@ -76,11 +76,13 @@ package final class SaslServerTransport: Transport, TransportHandler {
 
     private let inner: any Transport
     private let listener: String
-    let rules: SaslListenerSettings
+    let settings: SaslListenerSettings
     private let logger: Logger
     /// Returns the ApiVersions response and the client's reported software, or nil for a malformed request.
-    package typealias Versions = (inout ByteReader, RequestHeader) -> (response: [Outgoing], software: ClientSoftware?)?
-    private let versions: Versions
+    package typealias ApiVersionsResponder = (inout ByteReader, RequestHeader) -> (
+        response: [Outgoing], software: ClientSoftware?
+    )?
+    private let apiVersionsResponder: ApiVersionsResponder
     /// The software name and version that the client reported.
     package private(set) var software: ClientSoftware?
     private var state = State.start
@@ -100,18 +102,18 @@ package final class SaslServerTransport: Transport, TransportHandler {
     /// Called after each authentication attempt. `mechanism` is nil if the requested one is not offered.
     package var onAuthentication: ((_ mechanism: SaslMechanism?, _ isAccepted: Bool) -> Void)?
     /// Called with true when the session expires, and with false after reauthentication.
-    package var onSessionEnd: ((Bool) -> Void)?
+    package var onSessionExpiryChange: ((Bool) -> Void)?
 
     package init(
-        _ inner: any Transport, listener: String, rules: SaslListenerSettings, logger: Logger,
-        versions: @escaping Versions
+        _ inner: any Transport, listener: String, settings: SaslListenerSettings, logger: Logger,
+        apiVersionsResponder: @escaping ApiVersionsResponder
     ) {
         self.inner = inner
         self.listener = listener
-        self.rules = rules
+        self.settings = settings
         self.logger = logger
-        self.versions = versions
-        assembler = FrameAssembler(maxLength: rules.maxMessageBytes, buffers: inner.loop.buffers)
+        self.apiVersionsResponder = apiVersionsResponder
+        assembler = FrameAssembler(maxLength: settings.maxMessageBytes, buffers: inner.loop.buffers)
     }
 
     private var isOpen: Bool { if case .open = state { true } else { false } }
@@ -119,7 +121,7 @@ package final class SaslServerTransport: Transport, TransportHandler {
     package var loop: any EventLoop { inner.loop }
     package var localAddress: SocketAddress { inner.localAddress }
     package var remoteAddress: SocketAddress { inner.remoteAddress }
-    package var unsentCount: Int { inner.unsentCount }
+    package var unsentBytes: Int { inner.unsentBytes }
     package private(set) var principal = Principal.anonymous
     package var hasDelegationToken: Bool { authenticated?.user.hasDelegationToken ?? false }
 
@@ -165,7 +167,7 @@ package final class SaslServerTransport: Transport, TransportHandler {
         let handler = handler
         self.handler = nil
         onAuthentication = nil
-        onSessionEnd = nil
+        onSessionExpiryChange = nil
         handler?.closed(reason)
     }
 
@@ -210,14 +212,14 @@ package final class SaslServerTransport: Transport, TransportHandler {
             let version = header.requestApiVersion
             switch (header.apiKey, state) {
             case (.apiVersions, .start):
-                guard let result = versions(&reader, header) else {
+                guard let result = apiVersionsResponder(&reader, header) else {
                     throw reader.failure(.invalidValue("version"), "ApiVersions")
                 }
                 software = result.software
                 inner.send(result.response)
             case (.saslHandshake, .start) where SaslHandshakeRequest.versions.contains(version):
                 let request = try SaslHandshakeRequest(checking: &reader, version: version)
-                let response = begin(request.mechanism)
+                let response = beginExchange(request.mechanism)
                 state = exchange == nil ? .refused : .exchange(isBare: version == 0)
                 inner.send(response.frame(version: version, correlationId: header.correlationId))
                 if exchange == nil { inner.closeAfterSending() }
@@ -239,18 +241,18 @@ package final class SaslServerTransport: Transport, TransportHandler {
     // MARK: SASL exchange
 
     /// Starts an exchange with the mechanism `name`. Leaves `exchange` nil if that mechanism is not offered.
-    func begin(_ name: String) -> SaslHandshakeResponse {
-        let mechanism = SaslMechanism(name).flatMap { rules.mechanisms.contains($0) ? $0 : nil }
-        exchange = mechanism.map { Exchange(server: SaslServer($0, users: rules.users), mechanism: $0) }
+    func beginExchange(_ name: String) -> SaslHandshakeResponse {
+        let mechanism = SaslMechanism(name).flatMap { settings.mechanisms.contains($0) ? $0 : nil }
+        exchange = mechanism.map { Exchange(server: SaslServer($0, users: settings.users), mechanism: $0) }
         if mechanism == nil { onAuthentication?(nil, false) }
         return SaslHandshakeResponse {
             $0.errorCode = mechanism == nil ? .unsupportedSaslMechanism : .none
-            $0.mechanisms = rules.mechanisms.map(\.name)
+            $0.mechanisms = settings.mechanisms.map(\.name)
         }
     }
 
-    /// Hands a message to the mechanism. `completion` sends the response, and closes the connection after one with an
-    /// error.
+    /// Passes a client message to the mechanism. `completion` must send the response, and close the connection if it
+    /// contains an error.
     func advance(_ message: [UInt8], completion: @escaping (SaslStep) -> Void) {
         guard let exchange else { return }
         guard !exchange.isBusy else { return close("a message came before the answer to the last one") }
@@ -260,22 +262,22 @@ package final class SaslServerTransport: Transport, TransportHandler {
             let reply = try server.respond(to: message)
             self.exchange?.server = server
             switch reply {
-            case .afterFetch(let keys, let keyId):
+            case .needsKeyRefresh(let keys, let keyId):
                 return keys.fetch(for: keyId, on: loop) { [weak self] in
                     self?.exchange?.isBusy = false
                     self?.advance(message, completion: completion)
                 }
             case .rejected(let bytes, let reason):
-                report(reason, mechanism: exchange.mechanism)
+                reportFailure(reason, mechanism: exchange.mechanism)
                 completion(SaslStep(bytes: bytes))
-            case .more(let bytes): completion(SaslStep(bytes: bytes))
+            case .challenge(let bytes): completion(SaslStep(bytes: bytes))
             case .done(let bytes, let user):
                 let lifetime = try accept(user, mechanism: exchange.mechanism)
                 completion(SaslStep(bytes: bytes, lifetime: lifetime))
             }
             self.exchange?.isBusy = false
         } catch {
-            refuse(error, mechanism: exchange.mechanism, completion: completion)
+            reject(error, mechanism: exchange.mechanism, completion: completion)
         }
     }
 
@@ -292,19 +294,19 @@ package final class SaslServerTransport: Transport, TransportHandler {
         stopTimer()
         onAuthentication?(mechanism, true)
         let remaining = user.expiresAt.map { end in
-            Duration.milliseconds(max(0, end.milliseconds - rules.users.now().milliseconds))
+            Duration.milliseconds(max(0, end.milliseconds - settings.users.now().milliseconds))
         }
-        if !isFirst { onSessionEnd?(false) }
-        lifetime = [remaining, rules.maxSessionLifetime[mechanism]].compactMap(\.self).min()
+        if !isFirst { onSessionExpiryChange?(false) }
+        lifetime = [remaining, settings.maxSessionLifetime[mechanism]].compactMap(\.self).min()
         guard let lifetime else { return .zero }
         timer = loop.schedule(at: loop.now + lifetime) { [weak self] in
             self?.timer = nil
-            self?.onSessionEnd?(true)
+            self?.onSessionExpiryChange?(true)
         }
         return lifetime
     }
 
-    private func report(_ reason: SecurityError, mechanism: SaslMechanism) {
+    private func reportFailure(_ reason: SecurityError, mechanism: SaslMechanism) {
         exchange?.isLogged = true
         onAuthentication?(mechanism, false)
         logger.warning(
@@ -315,11 +317,11 @@ package final class SaslServerTransport: Transport, TransportHandler {
             ], atMostEvery: .seconds(1))
     }
 
-    func refuse(_ reason: SecurityError, mechanism: SaslMechanism, completion: @escaping (SaslStep) -> Void) {
-        if exchange?.isLogged != true { report(reason, mechanism: mechanism) }
+    func reject(_ reason: SecurityError, mechanism: SaslMechanism, completion: @escaping (SaslStep) -> Void) {
+        if exchange?.isLogged != true { reportFailure(reason, mechanism: mechanism) }
         exchange = nil
         if !isOpen { state = .refused }
-        _ = loop.schedule(at: loop.now + rules.rejectionDelay) {
+        _ = loop.schedule(at: loop.now + settings.rejectionDelay) {
             completion(
                 SaslStep(error: "Authentication failed: invalid credentials with SASL mechanism \(mechanism.name)"))
         }

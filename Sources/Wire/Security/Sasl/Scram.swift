@@ -3,7 +3,7 @@
 import Basics
 import COpenSsl
 
-/// The raw values are those of Kafka's metadata.
+/// The raw values are the mechanism IDs in Kafka's metadata records.
 package enum ScramMechanism: Int8, Sendable, CaseIterable {
     case sha256 = 1
     case sha512 = 2
@@ -17,7 +17,7 @@ package enum ScramMechanism: Int8, Sendable, CaseIterable {
     private var bits: Int32 { self == .sha512 ? 512 : 256 }
 
     /// The allowed range of iteration counts.
-    package static let iterations = 4096...16384
+    package static let iterationRange = 4096...16384
 
     private func digest(_ fill: (inout [UInt8]) -> Int32) throws(SecurityError) -> [UInt8] {
         var digest = [UInt8](repeating: 0, count: Int(bits) / 8)
@@ -33,7 +33,7 @@ package enum ScramMechanism: Int8, Sendable, CaseIterable {
         try digest { unsafe martlet_hmac(bits, key, key.count, bytes, bytes.count, &$0) }
     }
 
-    package func salted(_ password: String, salt: [UInt8], iterations: Int) throws(SecurityError) -> [UInt8] {
+    package func saltedPassword(_ password: String, salt: [UInt8], iterations: Int) throws(SecurityError) -> [UInt8] {
         let password = Array(password.utf8)
         return try digest {
             unsafe martlet_derive(bits, password, password.count, salt, salt.count, Int32(clamping: iterations), &$0)
@@ -75,13 +75,13 @@ package func secureRandomBytes(_ count: Int) -> [UInt8] {
     return (0..<count).map { _ in UInt8.random(in: .min ... .max, using: &generator) }
 }
 
-/// Compares in a time that does not depend on the first difference.
+/// Compares in constant time, so that timing does not reveal where the inputs differ.
 package func constantTimeEquals(_ left: [UInt8], _ right: [UInt8]) -> Bool {
     guard left.count == right.count else { return false }
     return zip(left, right).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0
 }
 
-/// The parts of a message: `r=…,s=…,i=…`.
+/// A parsed SCRAM message, such as `r=…,s=…,i=…`.
 struct ScramMessage {
     private static let maxLength = 1 << 16
 
@@ -106,7 +106,7 @@ struct ScramMessage {
 
     func decoded(_ name: String) -> [UInt8]? { self[name].flatMap { Base64.decode(Array($0.utf8)) } }
 
-    /// The bytes before the proof, which is the last part.
+    /// The message without its trailing proof attribute.
     var withoutProof: ArraySlice<UInt8>? {
         guard parts.count > 1, let last = parts.last, last.name == "p" else { return nil }
         return bytes.dropLast(",p=".utf8.count + last.value.utf8.count)
@@ -118,7 +118,8 @@ struct ScramServer {
     let mechanism: ScramMechanism
     let users: SaslUsers
     private var serverNonce = ""
-    /// The client's first message without its header, and the reply to it. `user` is nil for one that is unknown.
+    /// State from the first round trip. `messages` holds client-first-message-bare and server-first-message. `user` is
+    /// nil if the user is unknown.
     private var firstRound: (name: String, credential: ScramCredential, user: SaslUser?, messages: [UInt8])?
 
     init(_ mechanism: ScramMechanism, users: SaslUsers) {
@@ -127,10 +128,10 @@ struct ScramServer {
     }
 
     mutating func respond(to message: [UInt8]) throws(SecurityError) -> SaslReply {
-        firstRound == nil ? .more(try begin(message)) : try finish(message)
+        firstRound == nil ? .challenge(try handleClientFirst(message)) : try handleClientFinal(message)
     }
 
-    private mutating func begin(_ message: [UInt8]) throws(SecurityError) -> [UInt8] {
+    private mutating func handleClientFirst(_ message: [UInt8]) throws(SecurityError) -> [UInt8] {
         let malformed = SecurityError("a malformed first message of \(mechanism.name)")
         // The GS2 header: "n" for no channel binding, then an optional authorization identity.
         let parts = message.split(separator: UInt8(ascii: ","), maxSplits: 2, omittingEmptySubsequences: false)
@@ -141,17 +142,20 @@ struct ScramServer {
         guard parts[1].isEmpty || parts[1].elementsEqual("a=\(escaped)".utf8) else {
             throw SecurityError.identityMismatch
         }
-        let known = find(user, isDelegationToken: first["tokenauth"]?.lowercased() == "true")
-        let used = if let known { known.credential } else { try fakeCredential(for: user) }
+        let known = findCredential(user, isDelegationToken: first["tokenauth"]?.lowercased() == "true")
+        let credential = if let known { known.credential } else { try fakeCredential(for: user) }
         serverNonce = Base64.encode(secureRandomBytes(24))
-        let reply = Array("r=\(clientNonce)\(serverNonce),s=\(Base64.encode(used.salt)),i=\(used.iterations)".utf8)
-        firstRound = (user, used, known?.owner, first.bytes + [UInt8(ascii: ",")] + reply)
+        let reply = Array(
+            "r=\(clientNonce)\(serverNonce),s=\(Base64.encode(credential.salt)),i=\(credential.iterations)".utf8)
+        firstRound = (user, credential, known?.owner, first.bytes + [UInt8(ascii: ",")] + reply)
         return reply
     }
 
     /// Finds the user `name`, or the owner of the delegation token with that ID (KIP-48). Falls back to tokens for
     /// clients such as librdkafka that cannot send the tokenauth extension.
-    private func find(_ name: String, isDelegationToken: Bool) -> (owner: SaslUser, credential: ScramCredential)? {
+    private func findCredential(_ name: String, isDelegationToken: Bool) -> (
+        owner: SaslUser, credential: ScramCredential
+    )? {
         if !isDelegationToken, let credential = users.credential(mechanism, name) {
             return (SaslUser(name), credential)
         }
@@ -168,17 +172,17 @@ struct ScramServer {
             salt: Array(digest.prefix(ScramCredential.saltSize)), storedKey: ScramServer.secret,
             serverKey: ScramServer.secret,
             iterations: (digest.last ?? 0) % 8 == 0
-                ? ScramMechanism.iterations.lowerBound : ScramCredential.defaultIterations)
+                ? ScramMechanism.iterationRange.lowerBound : ScramCredential.defaultIterations)
     }
 
-    private func finish(_ message: [UInt8]) throws(SecurityError) -> SaslReply {
+    private func handleClientFinal(_ message: [UInt8]) throws(SecurityError) -> SaslReply {
         guard let firstRound, let final = ScramMessage(message), let nonce = final["r"], let proof = final.decoded("p"),
-            let unproved = final.withoutProof
+            let finalWithoutProof = final.withoutProof
         else { throw SecurityError("a malformed last message of \(mechanism.name)") }
-        // Old releases of librdkafka send their own part of the nonce twice, so that only its end can be compared.
+        // Compare only the suffix, because old librdkafka releases repeat the client's part of the nonce.
         guard nonce.hasSuffix(serverNonce) else { throw SecurityError("a wrong nonce") }
-        let signed = firstRound.messages + [UInt8(ascii: ",")] + unproved
-        let signature = try mechanism.hmac(firstRound.credential.storedKey, bytes: signed)
+        let authMessage = firstRound.messages + [UInt8(ascii: ",")] + finalWithoutProof
+        let signature = try mechanism.hmac(firstRound.credential.storedKey, bytes: authMessage)
         guard proof.count == signature.count else { throw SecurityError("a malformed proof") }
         let clientKey = zip(proof, signature).map { $0 ^ $1 }
         guard constantTimeEquals(try mechanism.hash(clientKey), firstRound.credential.storedKey),
@@ -186,24 +190,24 @@ struct ScramServer {
         else {
             throw SecurityError("an unknown user or a wrong password: \(firstRound.name)")
         }
-        let verifier = try mechanism.hmac(firstRound.credential.serverKey, bytes: signed)
-        return .done(Array("v=\(Base64.encode(verifier))".utf8), user)
+        let serverSignature = try mechanism.hmac(firstRound.credential.serverKey, bytes: authMessage)
+        return .done(Array("v=\(Base64.encode(serverSignature))".utf8), user)
     }
 }
 
 /// The client side of one SCRAM exchange.
 struct ScramClient {
-    /// Limits the CPU time that a server can demand. The lower bound of `ScramMechanism.iterations` is enforced too,
-    /// because a low count would let anyone with the proof guess passwords quickly.
+    /// Limits the CPU time that a server can demand. The lower bound of `ScramMechanism.iterationRange` is enforced
+    /// too, because a low count would let anyone with the proof guess passwords quickly.
     private static let maxIterations = 1_000_000
 
     let mechanism: ScramMechanism
     let user: String
     let password: String
-    /// Whether these are the id and the secret of a delegation token.
+    /// Whether `user` and `password` are a delegation token's ID and HMAC.
     let isDelegationToken: Bool
     private let nonce = Base64.encode(secureRandomBytes(24))
-    private var verifier: [UInt8]?
+    private var serverSignature: [UInt8]?
 
     init(_ mechanism: ScramMechanism, user: String, password: String, isDelegationToken: Bool) {
         self.mechanism = mechanism
@@ -212,17 +216,18 @@ struct ScramClient {
         self.isDelegationToken = isDelegationToken
     }
 
-    private var first: String {
+    private var clientFirstBare: String {
         "n=\(SaslName.escaped(user)),r=\(nonce)" + (isDelegationToken ? ",tokenauth=true" : "")
     }
 
-    func begin() -> [UInt8] { Array("n,,\(first)".utf8) }
+    func clientFirstMessage() -> [UInt8] { Array("n,,\(clientFirstBare)".utf8) }
 
-    /// Returns the next message; nil when the server has proved that it knows the password.
+    /// Returns the next message, or nil once the server's signature has been verified.
     mutating func respond(to message: [UInt8]) throws(SecurityError) -> [UInt8]? {
         guard let reply = ScramMessage(message) else { throw SecurityError("the server sent a malformed message") }
-        if let verifier {
-            guard let shown = reply.decoded("v"), constantTimeEquals(shown, verifier) else {
+        if let serverSignature {
+            guard let receivedSignature = reply.decoded("v"), constantTimeEquals(receivedSignature, serverSignature)
+            else {
                 throw SecurityError("the server does not know the password, so it may be another one")
             }
             return nil
@@ -230,18 +235,19 @@ struct ScramClient {
         guard let combinedNonce = reply["r"], combinedNonce.hasPrefix(nonce), combinedNonce.count > nonce.count,
             let salt = reply.decoded("s"), let iterations = reply["i"].flatMap({ Int($0) })
         else { throw SecurityError("the server sent a malformed message") }
-        let allowed = ScramMechanism.iterations.lowerBound...ScramClient.maxIterations
+        let allowed = ScramMechanism.iterationRange.lowerBound...ScramClient.maxIterations
         guard allowed.contains(iterations) else {
             throw SecurityError(
                 "the server wants the password to be hashed \(iterations) times; expected \(allowed.lowerBound) to"
                     + " \(allowed.upperBound). With fewer, a false server could find the password")
         }
-        let salted = try mechanism.salted(password, salt: salt, iterations: iterations)
+        let salted = try mechanism.saltedPassword(password, salt: salt, iterations: iterations)
         let clientKey = try mechanism.hmac(salted, bytes: Array("Client Key".utf8))
         let final = "c=biws,r=\(combinedNonce)"
-        let signed = Array("\(first),".utf8) + reply.bytes + Array(",\(final)".utf8)
-        let signature = try mechanism.hmac(try mechanism.hash(clientKey), bytes: signed)
-        verifier = try mechanism.hmac(try mechanism.hmac(salted, bytes: Array("Server Key".utf8)), bytes: signed)
+        let authMessage = Array("\(clientFirstBare),".utf8) + reply.bytes + Array(",\(final)".utf8)
+        let signature = try mechanism.hmac(try mechanism.hash(clientKey), bytes: authMessage)
+        serverSignature = try mechanism.hmac(
+            try mechanism.hmac(salted, bytes: Array("Server Key".utf8)), bytes: authMessage)
         return Array("\(final),p=\(Base64.encode(zip(clientKey, signature).map { $0 ^ $1 }))".utf8)
     }
 }

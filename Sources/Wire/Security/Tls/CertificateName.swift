@@ -9,11 +9,11 @@ package enum CertificateName {
         "2.5.4.3": "CN", "2.5.4.6": "C", "2.5.4.7": "L", "2.5.4.8": "ST", "2.5.4.10": "O", "2.5.4.11": "OU",
         "2.5.4.9": "STREET", "0.9.2342.19200300.100.1.25": "DC", "0.9.2342.19200300.100.1.1": "UID",
     ]
-    /// The tags of UTF8String, PrintableString, T61String, IA5String, GeneralString and BMPString, whose bytes Java
-    /// takes for UTF-8.
+    /// The tags of UTF8String, PrintableString, T61String, IA5String, GeneralString and BMPString, all of which Java
+    /// decodes as UTF-8.
     private static let textTags: Set<UInt8> = [0x0c, 0x13, 0x14, 0x16, 0x1b, 0x1e]
 
-    /// Returns the text of a name in DER, its last part first.
+    /// Formats a DER-encoded distinguished name, with its RDNs in reverse order.
     package static func text(_ name: [UInt8]) throws(SecurityError) -> String {
         var outer = DerReader(name[...])
         var sets = DerReader(try outer.content(tag: 0x30))
@@ -63,7 +63,7 @@ package enum CertificateName {
         return String(result)
     }
 
-    /// Returns an object identifier with dots.
+    /// Formats an object identifier in dotted notation.
     private static func objectIdentifier(_ bytes: ArraySlice<UInt8>) throws(SecurityError) -> String {
         var parts: [UInt64] = []
         var value: UInt64 = 0
@@ -82,7 +82,7 @@ package enum CertificateName {
     }
 }
 
-/// Reads elements of ASN.1 in DER, one after the other.
+/// A sequential reader for DER-encoded ASN.1 elements.
 struct DerReader {
     static let malformedError = SecurityError("the name in the certificate cannot be read")
 
@@ -92,7 +92,7 @@ struct DerReader {
 
     var isAtEnd: Bool { rest.isEmpty }
 
-    /// Returns the next element: all its bytes, and those after tag and length.
+    /// Returns the next element's tag, complete encoding and content bytes.
     mutating func element() throws(SecurityError) -> (tag: UInt8, whole: ArraySlice<UInt8>, content: ArraySlice<UInt8>)
     {
         let all = rest

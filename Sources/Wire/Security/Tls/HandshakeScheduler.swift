@@ -4,7 +4,7 @@
 import Basics
 import Environment
 
-/// Used only inside its event loop.
+/// Confined to its event loop.
 final class HandshakeScheduler {
     private let loop: any EventLoop
     private var waiting: [() -> Bool] = []

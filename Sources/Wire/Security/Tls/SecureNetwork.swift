@@ -8,27 +8,27 @@ import Synchronization
 package typealias CertificatePrincipalMapper = @Sendable (_ subject: [UInt8]) throws(SecurityError) -> Principal
 
 package final class SecureNetwork: Network {
-    private let plain: any Network
+    private let inner: any Network
     private let server: Mutex<TlsContext?>
     private let client: Mutex<TlsContext>
-    private let identify: CertificatePrincipalMapper
-    /// Called inside the loop of a connection whose handshake has failed, with the address of the peer and the reason.
+    private let principalMapper: CertificatePrincipalMapper
+    /// Called on the connection's loop when a handshake fails, with the peer's address and the error.
     private let onFailure: @Sendable (SocketAddress, NetworkError) -> Void
     /// One scheduler per event loop that has accepted a connection, by loop index.
     private let schedulers = Mutex<[Int: Confined<HandshakeScheduler>]>([:])
 
-    /// `server` is needed to listen.
+    /// `server` is required for accepting connections.
     package init(
-        _ plain: any Network, server: TlsContext?, client: TlsContext,
-        identify: @escaping CertificatePrincipalMapper = { (subject) throws(SecurityError) in
+        _ inner: any Network, server: TlsContext?, client: TlsContext,
+        principalMapper: @escaping CertificatePrincipalMapper = { (subject) throws(SecurityError) in
             Principal(user: try CertificateName.text(subject))
         },
         onFailure: @escaping @Sendable (SocketAddress, NetworkError) -> Void = { _, _ in }
     ) {
-        self.plain = plain
+        self.inner = inner
         self.server = Mutex(server)
         self.client = Mutex(client)
-        self.identify = identify
+        self.principalMapper = principalMapper
         self.onFailure = onFailure
     }
 
@@ -41,10 +41,10 @@ package final class SecureNetwork: Network {
     package func listen(
         _ address: SocketAddress, accept: @escaping @Sendable (any Transport) -> Void
     ) throws(NetworkError) -> any ListeningSocket {
-        try plain.listen(address) { [self] transport in
+        try inner.listen(address) { [self] transport in
             guard let context = server.withLock(\.self),
                 let secure = SecureTransport(
-                    transport, context: context, side: .server(identify, schedulers(of: transport.loop)),
+                    transport, context: context, side: .server(principalMapper, schedulers(of: transport.loop)),
                     onFailure: onFailure)
             else { return transport.close() }
             accept(secure)
@@ -53,23 +53,23 @@ package final class SecureNetwork: Network {
 
     private func schedulers(of loop: any EventLoop) -> HandshakeScheduler {
         schedulers.withLock { schedulers in
-            if let known = schedulers[loop.index] { return known }
-            let made = Confined(HandshakeScheduler(loop), to: loop)
-            schedulers[loop.index] = made
-            return made
+            if let existing = schedulers[loop.index] { return existing }
+            let created = Confined(HandshakeScheduler(loop), to: loop)
+            schedulers[loop.index] = created
+            return created
         }.value
     }
 
-    package func checkAvailable(_ address: SocketAddress) throws(NetworkError) { try plain.checkAvailable(address) }
+    package func checkAvailable(_ address: SocketAddress) throws(NetworkError) { try inner.checkAvailable(address) }
 
-    package func addresses(of name: String) throws(NetworkError) -> [String] { try plain.addresses(of: name) }
+    package func addresses(of name: String) throws(NetworkError) -> [String] { try inner.addresses(of: name) }
 
     package func connect(
         _ address: SocketAddress, on loop: any EventLoop,
         completion: @escaping (Result<any Transport, NetworkError>) -> Void
     ) {
         let context = client.withLock(\.self)
-        plain.connect(address, on: loop) { result in
+        inner.connect(address, on: loop) { result in
             guard case .success(let transport) = result else { return completion(result) }
             guard let secure = SecureTransport(transport, context: context, side: .client(of: address.host)) else {
                 transport.close()

@@ -15,7 +15,7 @@ import Environment
 @safe
 final class SecureTransport: Transport, TransportHandler {
     enum Side {
-        /// Connects to the server that must have a certificate for this name.
+        /// The payload is the host name that the server's certificate must match.
         case client(of: String)
         case server(CertificatePrincipalMapper, HandshakeScheduler)
     }
@@ -32,7 +32,6 @@ final class SecureTransport: Transport, TransportHandler {
         case kernel
     }
 
-    /// The time that a peer has for its handshake.
     private static let handshakeTimeout: Duration = .seconds(10)
     /// Encryption pauses while the underlying transport has this many unsent bytes.
     private static let maxUnsentCiphertext = 256 << 10
@@ -48,8 +47,8 @@ final class SecureTransport: Transport, TransportHandler {
     /// The most that a client may send before the server's first handshake message.
     private static let maxClientHelloBytes = 32 << 10
 
-    private let plain: any Transport
-    // Safety: freed in `deinit`, and used by this object alone.
+    private let inner: any Transport
+    // Safety: owned exclusively by this object and freed in `deinit`.
     private let session: OpaquePointer
     private let context: TlsContext
     private let side: Side
@@ -75,15 +74,15 @@ final class SecureTransport: Transport, TransportHandler {
     private var queuedBytes = 0
     private var isReading = true
     private var isDraining = false
-    /// Why this end has closed the connection, if not by `close`.
+    /// The reason to report if this layer initiated the close.
     private var reason: CloseReason?
 
     init?(
-        _ plain: any Transport, context: TlsContext, side: Side,
+        _ inner: any Transport, context: TlsContext, side: Side,
         onFailure: @escaping (SocketAddress, NetworkError) -> Void = { _, _ in }
     ) {
         let server: String? = if case .client(let name) = side { name } else { nil }
-        let host = context.checksHostName ? server : nil
+        let host = context.verifiesHostName ? server : nil
         let isAddress = host.map { $0.contains(":") || $0.allSatisfy { $0.isNumber || $0 == "." } } ?? false
         guard
             let session = unsafe martlet_tls_session_new(context.handle, server == nil ? 1 : 0, host, isAddress ? 1 : 0)
@@ -91,7 +90,7 @@ final class SecureTransport: Transport, TransportHandler {
             return nil
         }
         unsafe self.session = unsafe session
-        self.plain = plain
+        self.inner = inner
         self.context = context
         self.side = side
         self.onFailure = onFailure
@@ -99,23 +98,23 @@ final class SecureTransport: Transport, TransportHandler {
 
     deinit { unsafe martlet_tls_session_free(session) }
 
-    var loop: any EventLoop { plain.loop }
-    var localAddress: SocketAddress { plain.localAddress }
-    var remoteAddress: SocketAddress { plain.remoteAddress }
-    var unsentCount: Int { queuedBytes + plain.unsentCount }
+    var loop: any EventLoop { inner.loop }
+    var localAddress: SocketAddress { inner.localAddress }
+    var remoteAddress: SocketAddress { inner.remoteAddress }
+    var unsentBytes: Int { queuedBytes + inner.unsentBytes }
 
     func start(_ handler: any TransportHandler) {
         self.handler = handler
-        limitHandshake(to: loop.now + SecureTransport.handshakeTimeout)
-        plain.start(self)
+        setHandshakeDeadline(to: loop.now + SecureTransport.handshakeTimeout)
+        inner.start(self)
         // On the client side, this sends the ClientHello.
         advance()
     }
 
     func send(_ chunks: [Outgoing]) {
         guard state != .closed, !isDraining else { return }
-        if sender == .library, state == .open, unsentCount == 0 { tryEnableKernelTls(for: chunks) }
-        guard sender != .kernel else { return sendByKernel(chunks) }
+        if sender == .library, state == .open, unsentBytes == 0 { tryEnableKernelTls(for: chunks) }
+        guard sender != .kernel else { return sendWithKernelTls(chunks) }
         queue += chunks.filter { $0.count > 0 }
         queuedBytes += chunks.reduce(0) { $0 + $1.count }
         encryptQueue()
@@ -125,26 +124,26 @@ final class SecureTransport: Transport, TransportHandler {
         let resumes = isReading && !self.isReading
         self.isReading = isReading
         guard state != .handshake else { return }
-        plain.setReading(isReading)
-        // Bytes that were received before are decrypted now.
+        inner.setReading(isReading)
+        // Decrypt any input that was buffered while reading was paused.
         if resumes { loop.runNext { [weak self] in self?.decrypt() } }
     }
 
-    func setDeferred(_ isDeferred: Bool) { plain.setDeferred(isDeferred) }
+    func setDeferred(_ isDeferred: Bool) { inner.setDeferred(isDeferred) }
 
     func closeAfterSending() {
         guard state != .closed, !isDraining else { return }
         isDraining = true
         isReading = false
-        guard state == .open else { return plain.closeAfterSending() }
+        guard state == .open else { return inner.closeAfterSending() }
         // Further input would never be decrypted and would only consume memory.
-        plain.setReading(false)
+        inner.setReading(false)
         encryptQueue()
     }
 
     func close() {
         reason = reason ?? .closedHere
-        plain.close()
+        inner.close()
     }
 
     // MARK: Events
@@ -179,7 +178,7 @@ final class SecureTransport: Transport, TransportHandler {
         guard state == .handshake, reason == nil, let waitingSince else { return false }
         self.waitingSince = nil
         // Don't count time in the queue against the handshake timeout.
-        limitHandshake(to: deadline + (loop.now - waitingSince))
+        setHandshakeDeadline(to: deadline + (loop.now - waitingSince))
         advance()
         return true
     }
@@ -190,7 +189,7 @@ final class SecureTransport: Transport, TransportHandler {
     }
 
     func closed(_ reason: CloseReason) {
-        let isEarly = state == .handshake && self.reason == nil && reason != .closedHere
+        let closedDuringHandshake = state == .handshake && self.reason == nil && reason != .closedHere
         state = .closed
         stopTimer()
         input = .empty
@@ -198,7 +197,7 @@ final class SecureTransport: Transport, TransportHandler {
         queuedBytes = 0
         guard let handler else { return }
         self.handler = nil
-        if isEarly, hasReceived {
+        if closedDuringHandshake, hasReceived {
             onFailure(
                 remoteAddress, NetworkError(.insecure, operation: "the peer closed the connection during the handshake")
             )
@@ -206,7 +205,7 @@ final class SecureTransport: Transport, TransportHandler {
         handler.closed(self.reason ?? reason)
     }
 
-    private func limitHandshake(to deadline: Instant) {
+    private func setHandshakeDeadline(to deadline: Instant) {
         stopTimer()
         self.deadline = deadline
         timer = loop.schedule(at: deadline) { [weak self] in
@@ -233,7 +232,7 @@ final class SecureTransport: Transport, TransportHandler {
             }
             state = .open
             stopTimer()
-            plain.setReading(isReading)
+            inner.setReading(isReading)
             encryptQueue()
         }
         decrypt()
@@ -250,33 +249,33 @@ final class SecureTransport: Transport, TransportHandler {
     }
 
     private func identifyPeer() throws(SecurityError) {
-        guard case .server(let identify, _) = side,
+        guard case .server(let mapPrincipal, _) = side,
             let certificate = unsafe TlsCertificate({ unsafe martlet_tls_peer_certificate(session, $0) })
         else { return }
-        principal = try identify(certificate.subject)
+        principal = try mapPrincipal(certificate.subject)
     }
 
-    /// Closes the connection after the alert for the peer, if there is one.
+    /// Sends any pending TLS alert, then closes the connection.
     private func fail(_ text: String) {
         guard state != .closed, reason == nil else { return }
         let error = NetworkError(.insecure, operation: text)
         reason = .failed(error)
         if state == .handshake, hasReceived { onFailure(remoteAddress, error) }
         sendEncrypted()
-        plain.closeAfterSending()
+        inner.closeAfterSending()
     }
 
     // MARK: Receiving
 
     /// Runs `call` with the pending input available to OpenSSL, and keeps the unconsumed bytes.
     private func withInput<Result>(_ call: () -> Result) -> Result {
-        let given = input
-        let (result, rest) = unsafe given.withUnsafeBytes { bytes in
+        let pending = input
+        let (result, rest) = unsafe pending.withUnsafeBytes { bytes in
             unsafe martlet_tls_give(session, bytes.baseAddress, bytes.count)
             let result = call()
             return (result, unsafe martlet_tls_take_back(session))
         }
-        input = rest == 0 ? .empty : given.dropFirst(given.count - rest)
+        input = rest == 0 ? .empty : pending.dropFirst(pending.count - rest)
         return result
     }
 
@@ -288,35 +287,35 @@ final class SecureTransport: Transport, TransportHandler {
                 ?? loop.buffers.allocate(capacity: expectsMore ? SecureTransport.chunkSize : SecureTransport.recordSize)
             let start = handlerTarget?.offset ?? 0
             let capacity = min(handlerTarget?.capacity ?? memory.capacity, SecureTransport.chunkSize)
-            var end: Int32 = 0
-            // Safety: the bytes belong to the handler that asked for them, or to the new block.
+            var status: Int32 = 0
+            // Safety: the range was either supplied by the handler or newly allocated.
             let count = withInput {
                 unsafe memory.withMutableBytes(in: start..<start + capacity) {
-                    unsafe martlet_tls_read(session, $0.baseAddress, $0.count, &end)
+                    unsafe martlet_tls_read(session, $0.baseAddress, $0.count, &status)
                 }
             }
             // Read the error before the handler can clear OpenSSL's error queue.
-            let failure = end == MARTLET_TLS_FAILED ? TlsContext.lastError() : nil
+            let failure = status == MARTLET_TLS_FAILED ? TlsContext.lastError() : nil
             if count > 0 {
                 handler?.received(ByteSlice(memory, offset: start, count: count), isInTarget: handlerTarget != nil)
             }
             if let failure { fail(failure) }
-            // The handler may have stopped reading, to finish the requests that came before. The next read finds the
-            // end again.
-            if end == MARTLET_TLS_ENDED, count > 0 { continue }
-            if end == MARTLET_TLS_ENDED {
+            // The handler may have paused reading to finish earlier requests. The next read reports the end of stream
+            // again.
+            if status == MARTLET_TLS_ENDED, count > 0 { continue }
+            if status == MARTLET_TLS_ENDED {
                 reason = .endOfStream
-                plain.close()
+                inner.close()
             }
-            guard end == MARTLET_TLS_MORE else { break }
+            guard status == MARTLET_TLS_MORE else { break }
         }
         guard state == .open else { return }
         sendEncrypted()
         // With kernel TLS, the unsent bytes are whole application responses rather than OpenSSL output, so the limit
         // does not apply.
-        guard sender != .kernel, plain.unsentCount > SecureTransport.maxUnreadBytes else { return }
+        guard sender != .kernel, inner.unsentBytes > SecureTransport.maxUnreadBytes else { return }
         reason = .failed(NetworkError(.insecure, operation: "the peer does not read what it asks for"))
-        plain.close()
+        inner.close()
     }
 
     // MARK: Sending
@@ -326,10 +325,10 @@ final class SecureTransport: Transport, TransportHandler {
         guard state == .open, reason == nil else { return }
         guard sender != .kernel else { return closeKernelTls() }
         var next = 0
-        while next < queue.count, plain.unsentCount < SecureTransport.maxUnsentCiphertext {
+        while next < queue.count, inner.unsentBytes < SecureTransport.maxUnsentCiphertext {
             guard let plaintext = nextPlaintext(&next) else { break }
             guard let encrypted = encrypt(plaintext) else { return fail(TlsContext.lastError()) }
-            if !encrypted.isEmpty { plain.send([.bytes(encrypted)]) }
+            if !encrypted.isEmpty { inner.send([.bytes(encrypted)]) }
             queuedBytes -= plaintext.count
             bytesWithCurrentKey += plaintext.count
             if bytesWithCurrentKey > SecureTransport.maxBytesPerKey {
@@ -342,7 +341,7 @@ final class SecureTransport: Transport, TransportHandler {
         if isDraining, queue.isEmpty {
             unsafe martlet_tls_end(session)
             sendEncrypted()
-            plain.closeAfterSending()
+            inner.closeAfterSending()
         }
     }
 
@@ -351,7 +350,7 @@ final class SecureTransport: Transport, TransportHandler {
         let records = plaintext.count / SecureTransport.recordSize + 1
         let capacity = plaintext.count + records * SecureTransport.recordOverhead
         let memory = loop.buffers.allocate(capacity: capacity)
-        // Safety: the block is new, and OpenSSL keeps to both ranges.
+        // Safety: the buffer is newly allocated, and OpenSSL stays within both ranges.
         let count = unsafe memory.withMutableBytes(in: 0..<capacity) { target in
             unsafe plaintext.withUnsafeBytes { source in
                 unsafe martlet_tls_write(session, source.baseAddress, source.count, target.baseAddress, target.count)
@@ -389,7 +388,7 @@ final class SecureTransport: Transport, TransportHandler {
                 bytes.count == count
             else {
                 reason = .failed(NetworkError(.shortFile, operation: "read"))
-                plain.close()
+                inner.close()
                 return nil
             }
             if region.count == count {
@@ -404,13 +403,13 @@ final class SecureTransport: Transport, TransportHandler {
 
     /// Sends OpenSSL's pending output, such as handshake messages and alerts.
     private func sendEncrypted() {
-        let waiting = unsafe Int(martlet_tls_waiting(session))
-        guard waiting > 0 else { return }
-        let memory = loop.buffers.allocate(capacity: waiting)
+        let pendingBytes = unsafe Int(martlet_tls_waiting(session))
+        guard pendingBytes > 0 else { return }
+        let memory = loop.buffers.allocate(capacity: pendingBytes)
         // Safety: the buffer is newly allocated and large enough.
-        unsafe memory.withMutableBytes(in: 0..<waiting) { unsafe martlet_tls_drain(session, $0.baseAddress) }
+        unsafe memory.withMutableBytes(in: 0..<pendingBytes) { unsafe martlet_tls_drain(session, $0.baseAddress) }
         // With kernel TLS, drop OpenSSL's alerts: the kernel has already used their sequence numbers.
-        if sender != .kernel { plain.send([.bytes(ByteSlice(memory, offset: 0, count: waiting))]) }
+        if sender != .kernel { inner.send([.bytes(ByteSlice(memory, offset: 0, count: pendingBytes))]) }
     }
 
     // MARK: Kernel TLS
@@ -424,14 +423,14 @@ final class SecureTransport: Transport, TransportHandler {
             ),
             unsafe martlet_tls_waiting(session) == 0
         else { return }
-        let isTaken = plain.descriptor.map { unsafe martlet_tls_hand_over(session, $0) == 1 } ?? false
-        sender = isTaken ? .kernel : .libraryOnly
+        let isEnabled = inner.descriptor.map { unsafe martlet_tls_hand_over(session, $0) == 1 } ?? false
+        sender = isEnabled ? .kernel : .libraryOnly
     }
 
     /// The kernel is never rekeyed, so the connection closes at the key's byte limit and the client reconnects.
-    private func sendByKernel(_ chunks: [Outgoing]) {
+    private func sendWithKernelTls(_ chunks: [Outgoing]) {
         guard reason == nil else { return }
-        plain.send(chunks)
+        inner.send(chunks)
         bytesWithCurrentKey += chunks.reduce(0) { $0 + $1.count }
         if bytesWithCurrentKey > SecureTransport.maxBytesPerKey { closeAfterSending() }
     }
@@ -439,8 +438,8 @@ final class SecureTransport: Transport, TransportHandler {
     /// Sends the closing alert, retrying while the socket buffer is full. Until then the kernel may hold part of the
     /// last record, which closing would discard.
     private func closeKernelTls(attemptsLeft: Int = 250) {
-        guard isDraining, timer == nil, plain.unsentCount == 0, let socket = plain.descriptor else { return }
-        guard martlet_tls_end_in_kernel(socket) == 0, attemptsLeft > 0 else { return plain.closeAfterSending() }
+        guard isDraining, timer == nil, inner.unsentBytes == 0, let socket = inner.descriptor else { return }
+        guard martlet_tls_end_in_kernel(socket) == 0, attemptsLeft > 0 else { return inner.closeAfterSending() }
         timer = loop.schedule(at: loop.now + .milliseconds(20)) { [weak self] in
             self?.timer = nil
             self?.closeKernelTls(attemptsLeft: attemptsLeft - 1)
@@ -449,7 +448,7 @@ final class SecureTransport: Transport, TransportHandler {
 }
 
 extension ByteSlice {
-    /// A copy of these bytes and of `more`.
+    /// Returns a copy of this slice with `more` appended.
     fileprivate func joined(_ more: ByteSlice) -> ByteSlice {
         let memory = Memory(capacity: count + more.count)
         memory.copy(self, to: 0)

@@ -10,11 +10,11 @@ package struct TlsCertificate: Hashable, Sendable {
     package let hostNames: Set<[UInt8]>
     package let expiresAt: Timestamp
 
-    /// `read` fills in the parts, and returns 0 if there is no certificate.
+    /// `read` fills in the C struct, and returns 0 if there is no certificate.
     init?(_ read: (UnsafeMutablePointer<martlet_tls_certificate>) -> Int32) {
         var found = unsafe martlet_tls_certificate()
         guard unsafe read(&found) != 0 else { return nil }
-        // Safety: the memory stays while the caller holds the owner of the certificate.
+        // Safety: the pointers are valid while the caller retains the certificate's owner.
         subject = unsafe Array(UnsafeBufferPointer(start: found.subject, count: found.subject_size))
         let names = unsafe Array(UnsafeBufferPointer(start: found.names, count: found.names_size))
         expiresAt = unsafe Timestamp(milliseconds: found.end * 1000)
@@ -33,7 +33,7 @@ package struct TlsCertificate: Hashable, Sendable {
     /// The subject name for use in messages.
     package var name: String { (try? CertificateName.text(subject)) ?? "a name that cannot be read" }
 
-    /// The first host names and addresses, for messages.
+    /// The first few subject alternative names, formatted for error messages.
     var readableHostNames: [String] {
         let found = hostNames.compactMap { name -> String? in
             var reader = DerReader(name[...])
@@ -56,12 +56,12 @@ package struct TlsCertificate: Hashable, Sendable {
 
     /// Returns why a running listener cannot replace this certificate with `next`, or nil if it can. Clients may rely
     /// on the subject and host names.
-    package func rejection(of next: TlsCertificate, allowsOtherName: Bool, allowsFewerHostNames: Bool) -> String? {
-        if !allowsOtherName, next.subject != subject, next.name.lowercased() != name.lowercased() {
+    package func rejection(of next: TlsCertificate, allowsDnChanges: Bool, allowsSanChanges: Bool) -> String? {
+        if !allowsDnChanges, next.subject != subject, next.name.lowercased() != name.lowercased() {
             return
                 "the certificate has the name \(next.name), and the present one \(name); ssl.allow.dn.changes=true allows that"
         }
-        if !allowsFewerHostNames, !next.hostNames.isSuperset(of: hostNames) {
+        if !allowsSanChanges, !next.hostNames.isSuperset(of: hostNames) {
             return "the certificate lacks host names (subject alternative names) that the present one has;"
                 + " ssl.allow.san.changes=true allows that"
         }

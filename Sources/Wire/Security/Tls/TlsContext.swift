@@ -1,38 +1,38 @@
-// Loads certificates, keys and rules into OpenSSL. Connections share a context, which lives until the last of them has
-// ended.
+// An OpenSSL context configured with certificates, keys and protocol settings. Connections share a context and keep it
+// alive until the last one closes.
 
 import COpenSsl
 
-/// Any thread may use it.
+/// Thread-safe.
 @safe
 package final class TlsContext: Sendable {
-    // Safety: OpenSSL locks what connections of several threads share; nothing else changes after `init`.
+    // Safety: OpenSSL locks the state shared between connections; everything else is immutable after `init`.
     nonisolated(unsafe) let handle: OpaquePointer
-    let checksHostName: Bool
-    /// Whether the settings name the certificates that are trusted.
-    package let hasTrusted: Bool
+    let verifiesHostName: Bool
+    /// Whether a truststore is configured.
+    package let hasTruststore: Bool
 
-    /// `isServer` tells which side of a connection has this context.
+    /// `isServer` selects a server or client context.
     package init(_ settings: TlsSettings, isServer: Bool) throws(SecurityError) {
         let versions = try TlsContext.versions(settings.protocols)
-        hasTrusted = settings.trusted != nil
+        hasTruststore = settings.truststore != nil
         guard let handle = unsafe martlet_tls_context_new(versions.lowest, versions.highest) else {
             throw SecurityError(TlsContext.lastError())
         }
         unsafe self.handle = unsafe handle
-        checksHostName = settings.checksHostName && settings.checksServer
+        verifiesHostName = settings.verifiesHostName && settings.verifiesServer
         if isServer, settings.identity == nil {
             throw SecurityError("a listener with TLS needs a certificate: set ssl.keystore.location")
         }
-        if let identity = settings.identity { try use(identity) }
-        if let trusted = settings.trusted {
-            try trust(trusted)
+        if let identity = settings.identity { try loadKeystore(identity) }
+        if let trusted = settings.truststore {
+            try loadTruststore(trusted)
         } else if !isServer || settings.clientCertificate != .none {
             _ = unsafe martlet_tls_trust_system(handle)
         }
-        let verifiesPeer = isServer ? settings.clientCertificate != .none : settings.checksServer
+        let verifiesPeer = isServer ? settings.clientCertificate != .none : settings.verifiesServer
         unsafe martlet_tls_verify(handle, verifiesPeer ? 1 : 0, settings.clientCertificate == .required ? 1 : 0)
-        if let revoked = settings.revoked,
+        if let revoked = settings.revocationLists,
             unsafe martlet_tls_revoke(handle, revoked.content, revoked.content.count) == 0
         {
             throw failure(of: revoked)
@@ -41,7 +41,7 @@ package final class TlsContext: Sendable {
         if let curves = settings.curves, unsafe martlet_tls_curves(handle, curves) == 0 {
             throw SecurityError("ssl.curves.list: '\(curves)' is unknown; expected names such as X25519:P-256")
         }
-        if let signatures = settings.signatures, unsafe martlet_tls_signatures(handle, signatures) == 0 {
+        if let signatures = settings.signatureAlgorithms, unsafe martlet_tls_signatures(handle, signatures) == 0 {
             throw SecurityError(
                 "ssl.sigalgs.list: '\(signatures)' is unknown; expected names such as ECDSA+SHA256:RSA+SHA256")
         }
@@ -54,8 +54,8 @@ package final class TlsContext: Sendable {
         unsafe TlsCertificate { unsafe martlet_tls_own_certificate(handle, $0) }
     }
 
-    /// Throws if a client with `client` cannot connect to a server with `server`. Names of hosts are not compared.
-    package static func requireHandshake(client: TlsContext, server: TlsContext) throws(SecurityError) {
+    /// Runs an in-memory handshake between the two contexts and throws if it fails. Host names are not verified.
+    package static func verifyHandshake(client: TlsContext, server: TlsContext) throws(SecurityError) {
         guard let clientSession = unsafe martlet_tls_session_new(client.handle, 0, nil, 0) else {
             throw SecurityError(lastError())
         }
@@ -65,7 +65,7 @@ package final class TlsContext: Sendable {
         }
         defer { unsafe martlet_tls_session_free(serverSession) }
         var bytes: [UInt8] = []
-        // A handshake takes two rounds.
+        // A handshake normally takes two round trips.
         for _ in 0..<8 {
             let isClientDone = try unsafe advance(clientSession, bytes: &bytes)
             let isServerDone = try unsafe advance(serverSession, bytes: &bytes)
@@ -76,8 +76,8 @@ package final class TlsContext: Sendable {
 
     /// Feeds `bytes` to a session and replaces them with its output. Returns whether its handshake is complete.
     private static func advance(_ session: OpaquePointer, bytes: inout [UInt8]) throws(SecurityError) -> Bool {
-        let result = unsafe bytes.withUnsafeBytes { given in
-            unsafe martlet_tls_give(session, given.baseAddress, given.count)
+        let result = unsafe bytes.withUnsafeBytes { input in
+            unsafe martlet_tls_give(session, input.baseAddress, input.count)
             defer { unsafe martlet_tls_take_back(session) }
             return unsafe martlet_tls_handshake(session)
         }
@@ -87,7 +87,7 @@ package final class TlsContext: Sendable {
         return result == 1
     }
 
-    /// The reason of this thread's last failure.
+    /// Returns the calling thread's most recent OpenSSL error.
     static func lastError() -> String {
         var text = [CChar](repeating: 0, count: 256)
         unsafe martlet_tls_error(&text, text.count)
@@ -113,17 +113,17 @@ package final class TlsContext: Sendable {
         return (lowest, highest)
     }
 
-    // MARK: Stores
+    // MARK: Keystores and truststores
 
     private enum Format {
         case pem, pkcs12
     }
 
-    /// The format of a store by its content, since names and configured types are often wrong: Java's keytool writes
-    /// PKCS#12 into files that are called JKS.
+    /// Detects a store's format from its content. File names and configured types are unreliable, because Java's
+    /// keytool writes PKCS#12 even to files named .jks.
     private static func format(_ store: TlsStore) throws(SecurityError) -> Format {
         let bytes = store.content
-        if contains(bytes, word: "-----BEGIN") { return .pem }
+        if contains(bytes, marker: "-----BEGIN") { return .pem }
         switch Array(bytes.prefix(4)) {
         case let head where head.first == 0x30:
             guard !isCertificate(bytes) else {
@@ -140,26 +140,26 @@ package final class TlsContext: Sendable {
         }
     }
 
-    /// Whether a file in DER has a certificate. A PKCS#12 file begins with the number of its version.
+    /// Distinguishes a DER certificate from a PKCS#12 file, which starts with a version number.
     private static func isCertificate(_ bytes: [UInt8]) -> Bool {
         var outer = DerReader(bytes[...])
         guard let content = try? outer.content(tag: 0x30) else { return false }
         return content.first == 0x30
     }
 
-    private static func contains(_ bytes: [UInt8], word: StaticString) -> Bool {
-        bytes.firstRange(of: Array("\(word)".utf8)) != nil
+    private static func contains(_ bytes: [UInt8], marker: StaticString) -> Bool {
+        bytes.firstRange(of: Array("\(marker)".utf8)) != nil
     }
 
-    private func use(_ store: TlsStore) throws(SecurityError) {
+    private func loadKeystore(_ store: TlsStore) throws(SecurityError) {
         let status: Int32
         switch try TlsContext.format(store) {
         case .pem:
             let key = store.key ?? store.content
-            guard store.keyPassword ?? store.password != nil || !TlsContext.contains(key, word: "ENCRYPTED") else {
+            guard store.keyPassword ?? store.password != nil || !TlsContext.contains(key, marker: "ENCRYPTED") else {
                 throw SecurityError("the private key of \(store.source) is encrypted: set ssl.key.password")
             }
-            guard TlsContext.contains(key, word: "PRIVATE KEY-----") else {
+            guard TlsContext.contains(key, marker: "PRIVATE KEY-----") else {
                 throw SecurityError(
                     "\(store.source) has no private key; expected the certificate and its key in one file")
             }
@@ -174,7 +174,7 @@ package final class TlsContext: Sendable {
         guard status != 0 else { throw failure(of: store) }
     }
 
-    private func trust(_ store: TlsStore) throws(SecurityError) {
+    private func loadTruststore(_ store: TlsStore) throws(SecurityError) {
         let count: Int32
         switch try TlsContext.format(store) {
         case .pem: count = unsafe martlet_tls_trust_pem(handle, store.content, store.content.count)
@@ -213,22 +213,22 @@ package final class TlsContext: Sendable {
         "TLS_CHACHA20_POLY1305_SHA256",
     ]
     /// Signaling values in Java's lists that are not actual ciphers.
-    private static let signals: Set<String> = ["TLS_EMPTY_RENEGOTIATION_INFO_SCSV", "TLS_FALLBACK_SCSV"]
+    private static let signalingSuites: Set<String> = ["TLS_EMPTY_RENEGOTIATION_INFO_SCSV", "TLS_FALLBACK_SCSV"]
 
     /// Configures cipher suites. A list of Java (IANA) names is exhaustive. A list in OpenSSL syntax does not restrict
     /// TLS 1.3, which has separate suites.
     private func configureCiphers(_ names: [String], versions: (lowest: Int32, highest: Int32)) throws(SecurityError) {
-        var older: [String] = []
-        var newer: [String] = []
+        var tls12Suites: [String] = []
+        var tls13Suites: [String] = []
         var isExhaustive = !names.isEmpty
-        for name in names where !TlsContext.signals.contains(name) {
+        for name in names where !TlsContext.signalingSuites.contains(name) {
             if TlsContext.tls13Ciphers.contains(name) {
-                newer.append(name)
+                tls13Suites.append(name)
                 continue
             }
             // Modifiers such as !aNULL are meaningful only in context, so they are validated with the whole list.
             if let first = name.first, "!-+@".contains(first) {
-                older.append(name)
+                tls12Suites.append(name)
                 isExhaustive = false
                 continue
             }
@@ -239,14 +239,17 @@ package final class TlsContext: Sendable {
                 throw SecurityError(
                     "ssl.cipher.suites: '\(name)' is unknown; expected names such as TLS_AES_256_GCM_SHA384")
             }
-            older.append(known ?? name)
+            tls12Suites.append(known ?? name)
         }
-        guard unsafe martlet_tls_ciphers(handle, older.joined(separator: ":"), newer.joined(separator: ":")) != 0 else {
+        guard
+            unsafe martlet_tls_ciphers(handle, tls12Suites.joined(separator: ":"), tls13Suites.joined(separator: ":"))
+                != 0
+        else {
             throw SecurityError("ssl.cipher.suites: \(TlsContext.lastError())")
         }
         guard isExhaustive else { return }
-        let lowest = older.isEmpty ? 13 : versions.lowest
-        let highest = newer.isEmpty ? 12 : versions.highest
+        let lowest = tls12Suites.isEmpty ? 13 : versions.lowest
+        let highest = tls13Suites.isEmpty ? 12 : versions.highest
         guard lowest <= highest else {
             throw SecurityError("ssl.cipher.suites has no cipher for the versions in ssl.enabled.protocols")
         }

@@ -3,16 +3,16 @@
 import Bytes
 package import Environment
 
-/// Certificates and keys, in memory.
+/// The contents of a keystore, truststore or CRL file.
 package struct TlsStore: Hashable, Sendable {
-    /// Where the content comes from, for messages: `ssl.keystore.location /etc/martlet/broker.p12`.
+    /// The origin shown in error messages, such as `ssl.keystore.location /etc/martlet/broker.p12`.
     package var source: String
     package var content: [UInt8]
     /// The private key, if it is not in `content`.
     package var key: [UInt8]?
     /// The password of a PKCS#12 file.
     package var password: String?
-    /// The password of a private key in PEM.
+    /// The password of an encrypted PEM private key.
     package var keyPassword: String?
 
     package init(source: String, content: [UInt8]) {
@@ -37,7 +37,7 @@ package struct TlsStore: Hashable, Sendable {
 }
 
 /// Restores standard line breaks in PEM text, which configuration files often put on one line.
-package func pemLines(_ text: String) -> [UInt8] {
+package func normalizedPem(_ text: String) -> [UInt8] {
     var lines: [String] = []
     var rest = text.replacing("\\n", with: "\n")[...]
     while let begin = rest.firstRange(of: "-----BEGIN "), let label = rest[begin.upperBound...].firstRange(of: "-----"),
@@ -59,29 +59,29 @@ package func pemLines(_ text: String) -> [UInt8] {
 }
 
 package struct TlsSettings: Hashable, Sendable {
-    /// Whether a server asks its clients for certificates.
+    /// Whether a server requests or requires client certificates (`ssl.client.auth`).
     package enum ClientCertificate: String, Sendable {
         case none, requested, required
     }
 
     /// This endpoint's certificate and private key. Required for a server.
     package var identity: TlsStore?
-    /// The certificates that are trusted. Nil for those of the system.
-    package var trusted: TlsStore?
+    /// The trusted CA certificates. Nil uses the system truststore.
+    package var truststore: TlsStore?
     package var clientCertificate = ClientCertificate.none
-    /// Whether a client compares the server's certificate with the name that it has connected to.
-    package var checksHostName = true
-    /// Whether a client refuses a server whose certificate is not trusted.
-    package var checksServer = true
+    /// Whether a client verifies that the server's certificate matches the host name.
+    package var verifiesHostName = true
+    /// Whether a client rejects untrusted server certificates.
+    package var verifiesServer = true
     /// As in `ssl.enabled.protocols`.
     package var protocols = ["TLSv1.2", "TLSv1.3"]
     /// Cipher suites by IANA (Java) or OpenSSL name. Empty for the defaults.
     package var ciphers: [String] = []
     /// Curves and signature algorithms in OpenSSL syntax. Nil for the defaults.
     package var curves: String?
-    package var signatures: String?
+    package var signatureAlgorithms: String?
     /// Certificate revocation lists. If set, every CA must have one.
-    package var revoked: TlsStore?
+    package var revocationLists: TlsStore?
 
     package init() {}
 }

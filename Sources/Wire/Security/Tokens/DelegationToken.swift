@@ -1,12 +1,12 @@
-// Secrets of delegation tokens (KIP-48). A secret is the digest of the token's id with a key that all nodes have, so no
-// node stores it.
+// Delegation token secrets (KIP-48). A secret is the HMAC of the token ID under a key shared by all nodes, so it is
+// never stored.
 
 import Basics
 
 package struct DelegationTokenKey: Sendable {
     private let key: [UInt8]
 
-    /// Nil if there is no key, so that there are no tokens.
+    /// Returns nil if no key is configured, which disables delegation tokens.
     package init?(_ text: String?) {
         guard let text, !text.isEmpty else { return nil }
         key = Array(text.utf8)
@@ -16,18 +16,18 @@ package struct DelegationTokenKey: Sendable {
         try ScramMechanism.sha512.hmac(key, bytes: Array(id.utf8))
     }
 
-    /// Whether `secret` is that of the token `id`.
-    package func isSecret(_ secret: [UInt8], of id: String) -> Bool {
-        guard let own = try? self.secret(of: id) else { return false }
-        return constantTimeEquals(own, secret)
+    /// Verifies `secret` against the token `id` in constant time.
+    package func verifySecret(_ secret: [UInt8], of id: String) -> Bool {
+        guard let expected = try? self.secret(of: id) else { return false }
+        return constantTimeEquals(expected, secret)
     }
 
     /// Derives the token's SCRAM credential, using the base64-encoded secret as the password.
     package func credential(_ mechanism: ScramMechanism, of id: String) throws(SecurityError) -> ScramCredential {
-        let iterations = ScramMechanism.iterations.lowerBound
+        let iterations = ScramMechanism.iterationRange.lowerBound
         // A salt derived from the ID reveals nothing.
         let salt = try mechanism.hmac(key, bytes: Array("salt \(id)".utf8))
-        let salted = try mechanism.salted(Base64.encode(try secret(of: id)), salt: salt, iterations: iterations)
+        let salted = try mechanism.saltedPassword(Base64.encode(try secret(of: id)), salt: salt, iterations: iterations)
         return try ScramCredential(mechanism, saltedPassword: salted, salt: salt, iterations: iterations)
     }
 }

@@ -7,23 +7,23 @@ import COpenSsl
 package struct JsonWebKey: Hashable, Sendable {
     private enum Kind: Hashable {
         case rsa
-        /// `size` is the number of bytes of a coordinate.
+        /// `size` is the coordinate size in bytes.
         case curve(size: Int)
     }
 
-    /// A shorter key can be broken.
+    /// Shorter RSA keys are insecure.
     private static let minRsaBytes = 256
     private static let maxRsaBytes = 2048
 
     let id: String?
     private let kind: Kind
-    /// The only algorithm that the key is for; nil if it does not say so.
+    /// The algorithm that the key is restricted to, or nil if unspecified.
     private let algorithm: SignatureAlgorithm?
-    /// The key as OpenSSL reads it (SubjectPublicKeyInfo).
+    /// The DER-encoded SubjectPublicKeyInfo passed to OpenSSL.
     private let encoded: [UInt8]
 
-    /// Reads a set of keys. Those of other kinds, and for other purposes, are left out.
-    package static func set(_ text: ByteSlice) throws(SecurityError) -> [JsonWebKey] {
+    /// Parses a JWK Set, skipping unsupported keys and keys not meant for signatures.
+    package static func parseKeySet(_ text: ByteSlice) throws(SecurityError) -> [JsonWebKey] {
         do throws(JsonError) {
             guard case .array(let keys) = try JsonReader.read(text)["keys"] else {
                 throw JsonError(position: 0, reason: "the list 'keys' is missing")
@@ -45,7 +45,7 @@ package struct JsonWebKey: Hashable, Sendable {
         if let use = value["use"]?.text, use != "sig" { return nil }
         id = value["kid"]?.text
         algorithm = value["alg"]?.text.flatMap { SignatureAlgorithm($0) }
-        // A key for another algorithm, such as one of encryption.
+        // Skip keys for unsupported algorithms, such as encryption keys.
         if value["alg"] != nil, algorithm == nil { return nil }
         switch value["kty"]?.text {
         case "RSA":
@@ -66,7 +66,7 @@ package struct JsonWebKey: Hashable, Sendable {
         }
     }
 
-    /// Whether the key can have signed tokens by `algorithm`.
+    /// Whether this key can verify signatures made with `algorithm`.
     private func supports(_ algorithm: SignatureAlgorithm) -> Bool {
         guard self.algorithm == nil || self.algorithm == algorithm else { return false }
         return switch (kind, algorithm) {
@@ -76,8 +76,8 @@ package struct JsonWebKey: Hashable, Sendable {
         }
     }
 
-    /// Whether the private half of this key has signed `token`.
-    func hasSigned(_ token: JsonWebToken) -> Bool {
+    /// Verifies the token's signature with this key.
+    func verifiesSignature(_ token: JsonWebToken) -> Bool {
         guard let algorithm = token.algorithm, supports(algorithm) else { return false }
         var signature = token.signature
         if case .curve(let size) = kind {
@@ -92,7 +92,7 @@ package struct JsonWebKey: Hashable, Sendable {
     }
 }
 
-/// The part of DER (X.690) that public keys and signatures need.
+/// A minimal DER (X.690) encoder for public keys and signatures.
 private enum Der {
     enum Tag: UInt8 {
         case integer = 0x02

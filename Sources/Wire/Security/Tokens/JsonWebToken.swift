@@ -5,10 +5,10 @@ import Basics
 import Bytes
 import COpenSsl
 
-/// How a token is signed (RFC 7518). Only the issuer has the private key.
+/// The supported JWS signature algorithms (RFC 7518), all asymmetric. `bits` is the digest size.
 package enum SignatureAlgorithm: Hashable, Sendable {
     case rsa(bits: Int32)
-    /// RSA with random padding.
+    /// RSASSA-PSS.
     case pss(bits: Int32)
     case curve(bits: Int32)
 
@@ -34,9 +34,9 @@ package struct JsonWebToken {
     /// A size limit above that of any real token.
     private static let maxLength = 64 << 10
 
-    /// Nil for a token without a signature.
+    /// Nil for an unsigned token.
     let algorithm: SignatureAlgorithm?
-    /// The name of the key that has signed the token.
+    /// The signing key's ID (`kid`).
     let keyId: String?
     let claims: Json
     let signedBytes: [UInt8]
@@ -45,12 +45,12 @@ package struct JsonWebToken {
     package init(_ text: String) throws(SecurityError) {
         let parts = text.utf8.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
         guard text.utf8.count <= JsonWebToken.maxLength, parts.count == 3,
-            let head = Base64.decodeUnpadded(Array(parts[0])),
+            let headerBytes = Base64.decodeUnpadded(Array(parts[0])),
             let body = Base64.decodeUnpadded(Array(parts[1])), let signature = Base64.decodeUnpadded(Array(parts[2]))
         else { throw SecurityError("the token is no JSON Web Token") }
         let header: Json
         do throws(JsonError) {
-            header = try JsonReader.read(ByteSlice(head))
+            header = try JsonReader.read(ByteSlice(headerBytes))
             claims = try JsonReader.read(ByteSlice(body))
         } catch {
             throw SecurityError("the token is no JSON Web Token: \(error)")
@@ -85,7 +85,7 @@ package struct JsonWebToken {
         }
     }
 
-    /// The time in a claim, which counts seconds and may have a fraction; nil if there is none.
+    /// Parses a time claim, given in possibly fractional seconds. Returns nil if the claim is absent.
     func time(_ claim: String) throws(SecurityError) -> Timestamp? {
         guard let value = claims[claim] else { return nil }
         guard case .number(let text) = value, let seconds = Double(text), seconds >= 0, seconds < 1e12 else {
@@ -95,17 +95,17 @@ package struct JsonWebToken {
     }
 
     /// The values of a claim that is a string or an array of strings. Empty if the claim is absent.
-    func texts(_ claim: String) throws(SecurityError) -> [String] {
+    func strings(_ claim: String) throws(SecurityError) -> [String] {
         guard let value = claims[claim] else { return [] }
         let items = if case .array(let items) = value { items } else { [value] }
-        var texts: [String] = []
+        var strings: [String] = []
         for item in items {
             guard case .string(let text) = item else {
                 throw SecurityError("the claim \(claim) of the token is no text")
             }
-            texts.append(text)
+            strings.append(text)
         }
-        return texts
+        return strings
     }
 }
 

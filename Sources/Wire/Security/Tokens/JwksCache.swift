@@ -33,18 +33,19 @@ package final class JwksCache: Sendable {
         /// Callbacks waiting for the current fetch.
         var waiting: [Confined<() -> Void>] = []
         /// Unknown key IDs that triggered a fetch, and when they did.
-        var missing: [String: Instant] = [:]
+        var unknownKeyIds: [String: Instant] = [:]
 
-        mutating func mayFetch(_ name: String, at now: Instant) -> Bool {
-            missing = missing.filter { now - $0.value < missingInterval }
-            return name.utf8.count <= maxName && missing[name] == nil && missing.count < maxMissing
+        mutating func mayFetch(_ keyId: String, at now: Instant) -> Bool {
+            unknownKeyIds = unknownKeyIds.filter { now - $0.value < unknownKeyInterval }
+            return keyId.utf8.count <= maxKeyIdBytes && unknownKeyIds[keyId] == nil
+                && unknownKeyIds.count < maxUnknownKeyIds
         }
     }
 
     /// Each unknown key ID triggers at most one fetch per interval.
-    private static let missingInterval: Duration = .seconds(60)
-    private static let maxMissing = 16
-    private static let maxName = 1000
+    private static let unknownKeyInterval: Duration = .seconds(60)
+    private static let maxUnknownKeyIds = 16
+    private static let maxKeyIdBytes = 1000
 
     private let request: WebRequest?
     private let intervals: Intervals
@@ -52,7 +53,7 @@ package final class JwksCache: Sendable {
     private let logger: Logger?
     private let state: Mutex<State>
 
-    /// Begins to fetch the keys inside `loop`.
+    /// Starts fetching the keys on `loop`.
     package init(_ request: WebRequest, intervals: Intervals, on loop: any EventLoop, logger: Logger) {
         self.request = request
         self.intervals = intervals
@@ -62,7 +63,7 @@ package final class JwksCache: Sendable {
         loop.post { self.fetch() }
     }
 
-    /// Keys that never change.
+    /// Creates a cache with fixed keys that is never refreshed.
     package init(fixed keys: [JsonWebKey]) {
         request = nil
         loop = nil
@@ -76,43 +77,43 @@ package final class JwksCache: Sendable {
         state.withLock { state in state.keys.contains { token.keyId == nil || $0.id == token.keyId } }
     }
 
-    /// Whether one of the keys has signed `token`.
-    func haveSigned(_ token: JsonWebToken) -> Bool {
+    /// Whether any cached key verifies the token's signature.
+    func verifiesSignature(_ token: JsonWebToken) -> Bool {
         let keys = state.withLock { state in state.keys.filter { token.keyId == nil || $0.id == token.keyId } }
-        return keys.contains { $0.hasSigned(token) }
+        return keys.contains { $0.verifiesSignature(token) }
     }
 
-    /// Refreshes the keys because the key ID `name` is unknown. `completion` runs on `loop`, immediately if the refresh
-    /// is rate limited.
-    func fetch(for name: String, on loop: any EventLoop, completion: @escaping () -> Void) {
+    /// Refreshes the keys because the key ID `keyId` is unknown. `completion` runs on `loop`, immediately if the
+    /// refresh is rate limited.
+    func fetch(for keyId: String, on loop: any EventLoop, completion: @escaping () -> Void) {
         let waiter = Confined(completion, to: loop)
-        let (waits, begins) = state.withLock { state -> (Bool, Bool) in
+        let (isWaiting, shouldFetch) = state.withLock { state -> (Bool, Bool) in
             if !state.isFetching {
-                guard self.loop != nil, state.mayFetch(name, at: loop.now) else { return (false, false) }
-                state.missing[name] = loop.now
+                guard self.loop != nil, state.mayFetch(keyId, at: loop.now) else { return (false, false) }
+                state.unknownKeyIds[keyId] = loop.now
             }
             state.waiting.append(waiter)
             return (true, !state.isFetching)
         }
-        if begins { self.loop?.post { self.fetch() } }
-        if !waits { completion() }
+        if shouldFetch { self.loop?.post { self.fetch() } }
+        if !isWaiting { completion() }
     }
 
     private func fetch() {
         guard let request, let loop else { return }
-        let (begins, timer) = state.withLock { state in
+        let (shouldFetch, timer) = state.withLock { state in
             defer {
                 state.isFetching = true
                 state.timer = nil
             }
             return (!state.isFetching, state.timer)
         }
-        guard begins else { return }
+        guard shouldFetch else { return }
         if let timer { loop.cancel(timer) }
         request.sendToIssuer { result in
             let keys = result.flatMap { text in
                 Result { () throws(SecurityError) in
-                    let keys = try JsonWebKey.set(text)
+                    let keys = try JsonWebKey.parseKeySet(text)
                     guard !keys.isEmpty else {
                         throw SecurityError("\(request.address) has no key for signatures that is served")
                     }

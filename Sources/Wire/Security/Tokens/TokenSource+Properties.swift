@@ -25,10 +25,10 @@ extension TokenSource {
             pair.firstIndex(of: "=").map { equals in (String(pair[..<equals]), String(pair[equals...].dropFirst())) }
         }
         let prefix = "extension_"
-        let given = options.filter { $0.key.hasPrefix(prefix) }.map {
+        let jaasExtensions = options.filter { $0.key.hasPrefix(prefix) }.map {
             (String($0.key.dropFirst(prefix.count)), $0.value)
         }
-        let extensions = Dictionary(given + pairs) { $1 }
+        let extensions = Dictionary(jaasExtensions + pairs) { $1 }
         if let token = first("sasl.oauthbearer.token") {
             self.init(.fixed(token), extensions: extensions, clock: clock)
             return
@@ -59,9 +59,9 @@ extension TokenSource {
         try request.trust(path ?? options[keys.ofJava], key: path == nil ? keys.ofJava : keys.own, files: files)
         request.setTimeouts(value)
         let scope = first("sasl.oauthbearer.scope") ?? options["scope"]
-        let isEncoded = first("sasl.oauthbearer.header.urlencode")?.lowercased() == "true"
+        let urlEncode = first("sasl.oauthbearer.header.urlencode")?.lowercased() == "true"
         self.init(
-            .issuer(request.forToken(client: id, secret: secret, scope: scope, isEncoded: isEncoded)),
+            .issuer(request.tokenRequest(client: id, secret: secret, scope: scope, urlEncode: urlEncode)),
             extensions: extensions, clock: clock)
     }
 }

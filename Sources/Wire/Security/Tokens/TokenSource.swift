@@ -43,21 +43,21 @@ package final class TokenSource: Sendable {
     }
 
     /// Obtains a token. Must be called on `loop`, where `completion` also runs.
-    func find(on loop: any EventLoop, completion: @escaping (Result<String, SecurityError>) -> Void) {
+    func obtainToken(on loop: any EventLoop, completion: @escaping (Result<String, SecurityError>) -> Void) {
         switch origin {
         case .fixed(let token): completion(.success(token))
         case .file(let path, let files):
             completion(Result { () throws(SecurityError) in try TokenSource.read(path, files: files) })
         case .issuer(let request):
             let now = clock.now
-            let (known, begins) = state.withLock { state -> (String?, Bool) in
+            let (cached, shouldFetch) = state.withLock { state -> (String?, Bool) in
                 if let token = state.token, now < state.renewsAt { return (token, false) }
                 state.waiting.append(Confined(completion, to: loop))
                 defer { state.isFetching = true }
                 return (nil, !state.isFetching)
             }
-            if let known { completion(.success(known)) }
-            if begins { request.sendToIssuer { self.finish($0) } }
+            if let cached { completion(.success(cached)) }
+            if shouldFetch { request.sendToIssuer { self.finish($0) } }
         }
     }
 
@@ -78,17 +78,17 @@ package final class TokenSource: Sendable {
     private func finish(_ result: Result<ByteSlice, SecurityError>) {
         let now = clock.now
         let response = result.flatMap { text in
-            Result { () throws(SecurityError) in try TokenSource.response(text, at: clock.wallClock) }
+            Result { () throws(SecurityError) in try TokenSource.parseResponse(text, at: clock.wallClock) }
         }
         let (waiting, token) = state.withLock { state in
             defer {
                 state.waiting = []
                 state.isFetching = false
             }
-            if case .success(let (token, life)) = response {
+            if case .success(let (token, lifetime)) = response {
                 state.token = token
-                state.renewsAt = now + life * TokenSource.renewalFraction
-                state.expiresAt = now + life
+                state.renewsAt = now + lifetime * TokenSource.renewalFraction
+                state.expiresAt = now + lifetime
             }
             return (state.waiting, now < state.expiresAt ? state.token : nil)
         }
@@ -97,8 +97,8 @@ package final class TokenSource: Sendable {
         for waiter in waiting { waiter.confinement.post { waiter.value(found) } }
     }
 
-    /// Reads the response of an issuer (RFC 6749, 5.1).
-    package static func response(_ text: ByteSlice, at now: Timestamp) throws(SecurityError) -> (
+    /// Parses a token endpoint response (RFC 6749, 5.1).
+    package static func parseResponse(_ text: ByteSlice, at now: Timestamp) throws(SecurityError) -> (
         token: String, life: Duration
     ) {
         guard let value = try? JsonReader.read(text), let found = value["access_token"] ?? value["id_token"],
@@ -110,17 +110,18 @@ package final class TokenSource: Sendable {
         }
         // Without "expires_in", use the token's "exp" claim. If both are missing, the next authentication requests a
         // new token.
-        let end = try (try? JsonWebToken(token))?.time("exp")
-        return (token, .milliseconds(max(0, (end ?? now).milliseconds - now.milliseconds)))
+        let expiresAt = try (try? JsonWebToken(token))?.time("exp")
+        return (token, .milliseconds(max(0, (expiresAt ?? now).milliseconds - now.milliseconds)))
     }
 }
 
 extension WebRequest {
-    /// Builds a client credentials token request. `isEncoded` URL-encodes the ID and secret, as RFC 6749, 2.3.1
+    /// Builds a client credentials token request. `urlEncode` URL-encodes the ID and secret, as RFC 6749, 2.3.1
     /// specifies.
-    package func forToken(client id: String, secret: String, scope: String?, isEncoded: Bool = false) -> WebRequest {
+    package func tokenRequest(client id: String, secret: String, scope: String?, urlEncode: Bool = false) -> WebRequest
+    {
         var request = self
-        let account = [id, secret].map { isEncoded ? WebRequest.escaped($0) : $0 }.joined(separator: ":")
+        let account = [id, secret].map { urlEncode ? WebRequest.escaped($0) : $0 }.joined(separator: ":")
         request.header = "Authorization: Basic \(Base64.encode(Array(account.utf8)))"
         request.form = "grant_type=client_credentials" + (scope.map { "&scope=\(WebRequest.escaped($0))" } ?? "")
         return request

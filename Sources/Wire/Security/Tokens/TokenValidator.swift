@@ -9,12 +9,12 @@ package struct TokenValidator: Sendable {
     package var audiences: [String]
     /// The required issuer. Nil accepts any.
     package var issuer: String?
-    /// How far the clock of the issuer may be off.
+    /// The allowed clock skew between the issuer and this node.
     package var clockSkew: Duration = .seconds(30)
-    /// The claim that has the name of the user.
+    /// The claim that contains the user name.
     package var userClaim = "sub"
     package var scopeClaim = "scope"
-    /// For tests alone: anybody can write a token without a signature.
+    /// For testing only, because anyone can forge an unsigned token.
     package var acceptsUnsigned = false
 
     package init(keys: JwksCache, audiences: [String], issuer: String?) {
@@ -24,7 +24,7 @@ package struct TokenValidator: Sendable {
     }
 
     /// Validates `token` and returns its user and session expiration time.
-    package func check(_ token: JsonWebToken, at now: Timestamp) throws(SecurityError) -> SaslUser {
+    package func validate(_ token: JsonWebToken, at now: Timestamp) throws(SecurityError) -> SaslUser {
         let isUnsigned = token.algorithm == nil
         if isUnsigned, !acceptsUnsigned { throw SecurityError("the token has no signature") }
         if !isUnsigned {
@@ -32,25 +32,25 @@ package struct TokenValidator: Sendable {
                 throw SecurityError(
                     "the issuer has no key '\(token.keyId?.prefix(100) ?? "")', by which the token is signed")
             }
-            guard keys.haveSigned(token) else { throw SecurityError("the signature of the token is wrong") }
+            guard keys.verifiesSignature(token) else { throw SecurityError("the signature of the token is wrong") }
         }
         let skew = clockSkew.wholeMilliseconds
-        guard let end = try token.time("exp") else { throw SecurityError("the token has no end (exp)") }
-        guard now.milliseconds - skew < end.milliseconds else { throw SecurityError("the token has expired") }
+        guard let expiresAt = try token.time("exp") else { throw SecurityError("the token has no end (exp)") }
+        guard now.milliseconds - skew < expiresAt.milliseconds else { throw SecurityError("the token has expired") }
         guard try token.time("iat") != nil || isUnsigned else {
             throw SecurityError("the token has no time of issue (iat)")
         }
-        if let start = try token.time("nbf"), start.milliseconds > now.milliseconds + skew {
+        if let notBefore = try token.time("nbf"), notBefore.milliseconds > now.milliseconds + skew {
             throw SecurityError("the token is not valid yet")
         }
-        let named = try token.texts("aud")
-        guard isUnsigned || audiences.isEmpty || !Set(named).isDisjoint(with: audiences) else {
-            throw SecurityError("the token is for others: \(named.joined(separator: ", ").prefix(200))")
+        let tokenAudiences = try token.strings("aud")
+        guard isUnsigned || audiences.isEmpty || !Set(tokenAudiences).isDisjoint(with: audiences) else {
+            throw SecurityError("the token is for others: \(tokenAudiences.joined(separator: ", ").prefix(200))")
         }
-        if let issuer, !isUnsigned, try token.texts("iss") != [issuer] {
+        if let issuer, !isUnsigned, try token.strings("iss") != [issuer] {
             throw SecurityError("the token is of another issuer")
         }
-        let scopes = try token.texts(scopeClaim)
+        let scopes = try token.strings(scopeClaim)
         guard Set(scopes).count == scopes.count, !scopes.contains(where: \.isEmpty) else {
             throw SecurityError("the scopes of the token are malformed")
         }
@@ -63,6 +63,6 @@ package struct TokenValidator: Sendable {
             throw SecurityError("the token names no user: the claim \(userClaim) is empty")
         }
         // Include the skew, so that the session lasts as long as the token would be accepted.
-        return SaslUser(String(name[first...last]), expiresAt: Timestamp(milliseconds: end.milliseconds + skew))
+        return SaslUser(String(name[first...last]), expiresAt: Timestamp(milliseconds: expiresAt.milliseconds + skew))
     }
 }

@@ -25,7 +25,7 @@ extension WebRequest {
         caFile = path
     }
 
-    /// Sends the request. `completion` runs on a thread of its own.
+    /// Sends the request. `completion` runs on a dedicated thread.
     func sendToIssuer(_ completion: @escaping @Sendable (Result<ByteSlice, SecurityError>) -> Void) {
         send { completion($0.mapError { SecurityError($0.description) }) }
     }

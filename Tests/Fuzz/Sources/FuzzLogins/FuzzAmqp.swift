@@ -11,7 +11,7 @@ func fuzzFrames(cutAt cut: Int, _ bytes: [UInt8]) {
 }
 
 private func commands(in parts: [ByteSlice]) -> (count: Int, error: AmqpError.Code?) {
-    var frames = FrameReader(maxFrame: 8192)
+    var frames = FrameReader(maxFrameSize: 8192)
     var assembler = CommandAssembler()
     var count = 0
     do throws(AmqpError) {

@@ -32,34 +32,36 @@ private let now = Timestamp(milliseconds: 1_700_000_060_000)
 private func fuzzToken(_ text: String) {
     guard let token = try? JsonWebToken(text) else { return }
     let strict = TokenValidator(keys: JwksCache(fixed: []), audiences: ["martlet"], issuer: "i")
-    precondition((try? strict.check(token, at: now)) == nil, "nobody has signed the token")
+    precondition((try? strict.validate(token, at: now)) == nil, "nobody has signed the token")
     var open = strict
     open.acceptsUnsigned = true
-    guard let user = try? open.check(token, at: now) else { return }
+    guard let user = try? open.validate(token, at: now) else { return }
     precondition(
         text.hasSuffix(".") && !user.name.isEmpty && user.expiresAt != nil, "a token names somebody, and has an end")
 }
 
 private func fuzzKeys(_ bytes: [UInt8]) {
-    guard let keys = try? JsonWebKey.set(ByteSlice(bytes)), let example else { return }
+    guard let keys = try? JsonWebKey.parseKeySet(ByteSlice(bytes)), let example else { return }
     let rules = TokenValidator(keys: JwksCache(fixed: keys), audiences: [], issuer: nil)
-    _ = try? rules.check(example, at: now)
+    _ = try? rules.validate(example, at: now)
 }
 
 /// RS256, with a signature of 256 bytes.
 private let example = try? JsonWebToken("eyJhbGciOiJSUzI1NiJ9.e30." + String(repeating: "A", count: 342))
 
 private func fuzzResponse(_ bytes: [UInt8]) {
-    guard let response = try? TokenSource.response(ByteSlice(bytes), at: now) else { return }
+    guard let response = try? TokenSource.parseResponse(ByteSlice(bytes), at: now) else { return }
     precondition(!response.token.isEmpty && response.life >= .zero, "a token has letters and a life")
 }
 
 private func fuzzBearer(_ bytes: [UInt8]) {
     guard let message = try? BearerMessage(bytes) else { return }
-    let identity = message.identity.map { "a=" + $0.replacing("=", with: "=3D").replacing(",", with: "=2C") } ?? ""
+    let identity =
+        message.authorizationId.map { "a=" + $0.replacing("=", with: "=3D").replacing(",", with: "=2C") } ?? ""
     let written = Array("n,\(identity),\u{1}auth=Bearer \(message.token)\u{1}\u{1}".utf8)
     guard let again = try? BearerMessage(written) else { preconditionFailure("a message reads as written") }
-    precondition(again.token == message.token && again.identity == message.identity, "a message reads as written")
+    precondition(
+        again.token == message.token && again.authorizationId == message.authorizationId, "a message reads as written")
 }
 
 // MARK: Passwords
@@ -83,7 +85,7 @@ private func fuzzServer(_ mechanism: SaslMechanism, _ input: inout Input) {
 /// No server proves that it knows the password.
 private func fuzzClient(_ input: inout Input) {
     var client = SaslClient(SaslAccount(.scram(.sha256), user: "a", password: "b"), token: nil)
-    _ = client.begin()
+    _ = client.initialResponse()
     for _ in 0..<3 {
         guard let next = try? client.respond(to: input.part()) else { return }
         precondition(!next.isEmpty, "a message says something")

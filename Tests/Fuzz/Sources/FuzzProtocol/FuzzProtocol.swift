@@ -71,7 +71,7 @@ private func fuzzMetadataRecord(_ bytes: [UInt8]) {
 
 /// What a client pushes, unpacked. However it is nested, there are no more values than wanted.
 private func fuzzClientMetrics(_ bytes: [UInt8]) {
-    guard let metrics = try? ClientMetric.all(in: ByteSlice(bytes), maxCount: 50) else { return }
+    guard let metrics = try? ClientMetric.decodeAll(in: ByteSlice(bytes), maxCount: 50) else { return }
     precondition(metrics.count <= 50, "no more values than wanted")
     precondition(metrics.allSatisfy { $0.name.utf8.count <= 600 && $0.labels.utf8.count <= 12_000 }, "texts are short")
 }

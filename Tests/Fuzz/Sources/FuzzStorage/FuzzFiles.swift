@@ -10,7 +10,7 @@ func fuzzOffsetIndex(_ bytes: [UInt8]) {
     let index = OffsetIndex(decoding: ByteSlice(bytes))
     precondition(OffsetIndex(decoding: index.encoded()).entries == index.entries, "an offset index reads as written")
     let whole = MemoryFile("i", MemoryFiles(["i": bytes]))
-    guard let window = try? whole.window(count: bytes.count - bytes.count % OffsetIndex.entrySize) else { return }
+    guard let window = try? whole.mapping(count: bytes.count - bytes.count % OffsetIndex.entrySize) else { return }
     for asked in [Int64(0), 1, 100, Int64(Int32.max), .max] {
         _ = try? index.neighbors(of: asked)
         _ = try? OffsetIndex(window: window).neighbors(of: asked)
@@ -21,7 +21,7 @@ func fuzzTimeIndex(_ bytes: [UInt8]) {
     let index = TimeIndex(decoding: ByteSlice(bytes))
     precondition(TimeIndex(decoding: index.encoded()).entries == index.entries, "a time index reads as written")
     let whole = MemoryFile("i", MemoryFiles(["i": bytes]))
-    guard let window = try? whole.window(count: bytes.count - bytes.count % TimeIndex.entrySize) else { return }
+    guard let window = try? whole.mapping(count: bytes.count - bytes.count % TimeIndex.entrySize) else { return }
     for asked in [Int64.min, 0, 1_795_000_000_000, .max] {
         _ = try? index.relativeOffset(below: Timestamp(milliseconds: asked), mayWait: true)
         _ = try? TimeIndex(window: window).relativeOffset(below: Timestamp(milliseconds: asked), mayWait: true)

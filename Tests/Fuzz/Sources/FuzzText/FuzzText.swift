@@ -68,7 +68,7 @@ private func fuzzTopicValue(_ input: inout Input) {
     guard key.validationError(for: text) == nil, let defaults else { return }
     let topic = TopicConfiguration(topic: [key.name: text], brokerDynamic: [:], clusterDynamic: [:], node: defaults)
     if key.name == "segment.bytes" { precondition(topic.segmentBytes > 0, "a segment has a size") }
-    if key.name == "min.insync.replicas" { precondition(topic.minimumInSync > 0, "a value that was taken counts") }
+    if key.name == "min.insync.replicas" { precondition(topic.minInSyncReplicas > 0, "a value that was taken counts") }
 }
 
 /// A list of replicas is refused, or names none but those that stand in it.

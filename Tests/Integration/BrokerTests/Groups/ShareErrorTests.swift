@@ -12,8 +12,8 @@ import Testing
     @Test func `ShareFetch returns only error codes that clients handle`() {
         for number in Int16(-1)...200 {
             let code = ErrorCode(rawValue: number)
-            #expect(Self.toleratedCodes.contains(code.forFetch.rawValue), "\(code)")
-            #expect(code.forFetch.isError == code.isError, "\(code)")
+            #expect(Self.toleratedCodes.contains(code.forShareFetch.rawValue), "\(code)")
+            #expect(code.forShareFetch.isError == code.isError, "\(code)")
         }
     }
 }

@@ -44,8 +44,7 @@ struct AllowedDifference {
             reason: "other producers were there"),
         AllowedDifference(
             api: "DescribeTransactions", field: "transactionStates.errorCode", recorded: ["0", "53", "105"],
-            actual: "16",
-            reason: "other producers were there"),
+            actual: "16", reason: "other producers were there"),
         AllowedDifference(
             api: "InitProducerId", recorded: ["14"], actual: "0",
             reason: "Kafka was still fetching a block of ids; ours waits for it"),
@@ -117,8 +116,7 @@ struct AllowedDifference {
             reason: "ours says what is wrong"),
         AllowedDifference(
             api: "ShareGroupDescribe", field: "groups.members.assignment.topicPartitions", recorded: ["empty"],
-            actual: "1",
-            reason: "the member had only begun to join there"),
+            actual: "1", reason: "the member had only begun to join there"),
         AllowedDifference(
             api: "AlterShareGroupOffsets", field: "responses.partitions.errorCode", recorded: ["0"], actual: "3",
             reason: "the topics came in another order"),

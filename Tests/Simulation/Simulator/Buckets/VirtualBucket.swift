@@ -97,7 +97,7 @@ final class VirtualBucket: @unchecked Sendable {
         case .get(let name):
             guard let object = objects[name] else { return .failure(BucketError(.notFound)) }
             response.body = ByteSlice(object.bytes)
-            response.tag = tag(name) ?? ""
+            response.etag = tag(name) ?? ""
         case .download(let name, let range, let file):
             guard let object = objects[name], range.upperBound <= object.bytes.count else {
                 return .failure(BucketError(.notFound))

@@ -107,7 +107,7 @@ final class VirtualDisk: FileSystem, @unchecked Sendable {
         root.cutPower(simulator)
     }
 
-    var uptimeId: String? { "\(powerCuts)" }
+    var bootId: String? { "\(powerCuts)" }
 
     /// A new disk takes the place of this one.
     func erase() { root = Directory() }

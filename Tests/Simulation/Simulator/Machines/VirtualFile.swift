@@ -235,14 +235,14 @@ final class VirtualFile: File, @unchecked Sendable {
         inode.change(.truncate(size))
     }
 
-    func window(count: Int) throws(FileError) -> any ReadWindow { VirtualWindow(self, count: count) }
+    func mapping(count: Int) throws(FileError) -> any FileMapping { VirtualWindow(self, count: count) }
     func willNeed(_ range: Range<Int>) {}
 
     /// Whether a region of the file could be sent.
     var canBeSent: Bool { disk.faults.volume(of: path)?.failsReads != true }
 }
 
-final class VirtualWindow: ReadWindow {
+final class VirtualWindow: FileMapping {
     let count: Int
     private let file: VirtualFile
 

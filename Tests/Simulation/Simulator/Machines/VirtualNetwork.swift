@@ -206,7 +206,7 @@ final class VirtualTransport: Transport {
     var loop: any EventLoop { virtualLoop }
     let localAddress = SocketAddress(host: "10.0.0.1", port: 1)
     let remoteAddress = SocketAddress(host: "10.0.0.2", port: 2)
-    var unsentCount: Int { 0 }
+    var unsentBytes: Int { 0 }
 
     init(_ loop: VirtualLoop, internet: VirtualInternet, lifetime: ProcessLifetime) {
         virtualLoop = loop

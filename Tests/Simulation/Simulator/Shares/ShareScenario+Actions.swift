@@ -36,7 +36,7 @@ extension ShareScenario {
     }
 
     private func fetchInOrder(_ index: Int, limits: ShareAcquireLimits) -> [ShareAcquiredRange] {
-        while let next = window.nextTraits, next < log.end {
+        while let next = window.nextTraitReadOffset, next < log.end {
             let batches = log.read(from: next, count: 40)
             guard let last = batches.last?.last else { break }
             let records = batches.filter { !$0.isSkipped }.flatMap { $0.first...$0.last }.map { offset in
@@ -141,7 +141,7 @@ extension ShareScenario {
             for offset in acknowledgement.first...acknowledgement.last where offset >= log.start {
                 var notBefore: Instant?
                 // Other delays vary.
-                if settings.retry.freesWindow, let count = said.counts[offset] {
+                if settings.retry.exemptsDelayedRecords, let count = said.counts[offset] {
                     notBefore = said.time + settings.retry.delay(afterDelivery: count, seed: 0)
                 }
                 oracle.confirm(acknowledgement.type, offset: offset, notBefore: notBefore)

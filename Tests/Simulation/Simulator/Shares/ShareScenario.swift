@@ -56,14 +56,14 @@ package final class ShareScenario {
         settings.hasPriorities = picks[5] < 2
         settings.retry =
             [
-                .atOnce, .atOnce, .fixed(.seconds(2)), .exponential(.seconds(1), max: .seconds(20)),
+                .immediate, .immediate, .fixed(.seconds(2)), .exponential(.seconds(1), max: .seconds(20)),
                 .levels([.seconds(1), .seconds(5), .seconds(30)]),
             ][picks[6] % 5]
         window.settings = settings
         oracle.deliveryCountLimit = Int(settings.deliveryCountLimit)
         oracle.hasDeadLetters = settings.hasDeadLetters
         oracle.isOrderedByKey = settings.isOrderedByKey
-        oracle.storesDelays = settings.retry.freesWindow
+        oracle.storesDelays = settings.retry.exemptsDelayedRecords
     }
 
     /// Runs the scenario with one seed.

@@ -38,7 +38,7 @@ struct SimulatedStateOperation {
 
 extension ShareGroupScenario {
     func begin(_ initialization: ShareInitialization, isReset: Bool) {
-        let starts = initialization.starts.flatMap { topic, starts in
+        let starts = initialization.startOffsets.flatMap { topic, starts in
             starts.map { (key: key(topic, partition: $0), start: $1) }
         }
         .sorted { $0.key < $1.key }
@@ -107,7 +107,7 @@ extension ShareGroupScenario {
         let former = refused.compactMap { states.states[$0]?.state.stateEpoch }.max()
         let reply = decide { core, token, moment in
             core.endShareInitialization(
-                initialization, done: done, conflictingEpoch: former, token: token, moment: moment)
+                initialization, succeeded: done, conflictingEpoch: former, token: token, moment: moment)
         }
         // Otherwise the operator gets an error.
         guard work.isReset, reply == ShareChange(code: .none) else { return }
@@ -128,7 +128,8 @@ extension ShareGroupScenario {
         let starts = (chosen.isEmpty ? [0] : chosen).map { ($0, Int64?.some(start)) }
         let reply = decide { core, token, moment in
             core.alterShareOffsets(
-                ShareGroupScenario.group, starts: [topic.id: Dictionary(uniqueKeysWithValues: starts)], token: token,
+                ShareGroupScenario.group, startOffsets: [topic.id: Dictionary(uniqueKeysWithValues: starts)],
+                token: token,
                 moment: moment)
         }
         if let initialization = reply?.initialization { begin(initialization, isReset: true) }
@@ -148,7 +149,7 @@ extension ShareGroupScenario {
             placed.subtract(keys)
             return forget(topics ?? Set(image.topics.keys))
         }
-        guard case .needsDeletionOfStates(let partitions) = reply else { return }
+        guard case .needsStateDeletion(let partitions) = reply else { return }
         let keys = partitions.flatMap { topic, numbers in
             numbers.map { (key: key(topic, partition: $0), start: Int64?.none) }
         }
@@ -172,7 +173,8 @@ extension ShareGroupScenario {
         let topics = Set(done.keys).subtracting(failed)
         let all = Set(work.codes.keys.map(\.topicId))
         _ = decide { core, token, moment in
-            core.endShareDeletion(ShareGroupScenario.group, topics: all, done: topics, token: token, moment: moment)
+            core.endShareDeletion(
+                ShareGroupScenario.group, topics: all, succeeded: topics, token: token, moment: moment)
         }
         guard work.endsGroup, failed.isEmpty else { return }
         _ = decide { core, token, moment in core.deleteGroup(ShareGroupScenario.group, token: token, moment: moment) }

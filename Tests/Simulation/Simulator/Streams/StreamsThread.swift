@@ -43,8 +43,8 @@ final class StreamsThread {
             $0.instanceId = instance
             $0.memberEpoch = epoch
             if epoch == 0 || epoch > 0 && reported != tasks {
-                $0.activeTasks = tasks.listed(.active)
-                $0.standbyTasks = tasks.listed(.standby)
+                $0.activeTasks = tasks.taskList(.active)
+                $0.standbyTasks = tasks.taskList(.standby)
                 $0.warmupTasks = []
             }
             guard epoch == 0 else { return }

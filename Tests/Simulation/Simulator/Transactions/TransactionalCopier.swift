@@ -70,7 +70,7 @@ final class TransactionalCopier: TransactionalProcess {
         guard !isOver, !isCopying else { return }
         // Skip records of partitions that were already revoked.
         let isHere = { [consumer] (records: FetchedRecords) in
-            !(records.progress?.isWithdrawn ?? false) && consumer.hasKept(records.partition, since: records.progress)
+            !(records.progress?.isInvalidated ?? false) && consumer.hasOwned(records.partition, since: records.progress)
         }
         let batches = waiting.filter(isHere)
         for records in waiting where !isHere(records) { consumer.release(records, isFinished: false) }
@@ -140,7 +140,7 @@ final class TransactionalCopier: TransactionalProcess {
                 return crash()
             }
             for (partition, start) in round.starts.sorted(by: { $0.key < $1.key })
-            where consumer.hasKept(partition, since: round.held[partition]?.progress) {
+            where consumer.hasOwned(partition, since: round.held[partition]?.progress) {
                 consumer.seek(partition, to: start)
             }
             release(round, isFinished: false)

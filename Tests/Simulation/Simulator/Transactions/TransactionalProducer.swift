@@ -37,7 +37,7 @@ final class TransactionV2Producer: TransactionalProducer {
     }
 
     func begin(deadline: Instant, completion: @escaping ResultHandler<Void>) {
-        producer.beginTransactions(deadline: deadline, completion: completion)
+        producer.initTransactions(deadline: deadline, completion: completion)
     }
 
     func send(_ value: ByteSlice, to partition: TopicPartition) {

@@ -14,7 +14,7 @@ import Testing
 
     @Test func `renders the Prometheus text format`() {
         #expect(
-            MetricsText.page(families, format: .prometheus) == """
+            MetricsText.render(families, format: .prometheus) == """
                 # HELP martlet_requests_total Requests by API.
                 # TYPE martlet_requests_total counter
                 martlet_requests_total{api="Fetch"} 3
@@ -26,7 +26,7 @@ import Testing
     }
 
     @Test func `OpenMetrics omits _total from counter family names and ends with EOF`() {
-        let lines = MetricsText.page(families, format: .openMetrics).split(separator: "\n")
+        let lines = MetricsText.render(families, format: .openMetrics).split(separator: "\n")
         #expect(
             lines.contains("# TYPE martlet_requests counter")
                 && lines.contains(#"martlet_requests_total{api="Fetch"} 3"#))
@@ -43,9 +43,9 @@ import Testing
         let count = MetricFamily(
             name: "requests_count", kind: .counter, help: "Requests.", samples: [MetricSample(value: "1")])
         #expect(
-            MetricsText.page([count], format: .openMetrics).contains(
+            MetricsText.render([count], format: .openMetrics).contains(
                 "# TYPE requests_count unknown\nrequests_count 1\n"))
-        #expect(MetricsText.page([count], format: .prometheus).contains("# TYPE requests_count counter\n"))
+        #expect(MetricsText.render([count], format: .prometheus).contains("# TYPE requests_count counter\n"))
     }
 
     @Test(

@@ -8,8 +8,7 @@ import Testing
     /// Group names are chosen by clients, so they are untrusted.
     @Test(arguments: [
         "billing", "", "two words", "a;echo", "$(echo)", "it's", "'", "`x`", "a\\b", "a\nb'\\", "x\u{1b}[2J",
-        "a'\u{301}b", "~", "\u{202e}x",
-        "käse-øl",
+        "a'\u{301}b", "~", "\u{202e}x", "käse-øl",
     ])
     func `the shell reads a quoted name as one literal argument`(name: String) throws {
         let shell = Process()

@@ -31,11 +31,11 @@ import Testing
             ("KAFKA_LOG_DIRS", "tcp://10.0.0.1:1"), ("KAFKA_HEAP_OPTS", "-Xmx1G"), ("KAFKA_OPTS", ""),
             ("MARTLET_BROKERS", "a:1"),
         ]
-        #expect(parseEnvironment(variables).isEmpty && ignoredVariables(variables).isEmpty)
+        #expect(parseEnvironment(variables).isEmpty && ignoredVariableWarnings(variables).isEmpty)
     }
 
     @Test func `a misspelled or removed setting in a variable is reported`() {
-        let told = ignoredVariables([
+        let told = ignoredVariableWarnings([
             ("KAFKA_MIN_INSYNC_REPLICA", "2"), ("KAFKA_CFG_LOG_DIRS", "/d"), ("KAFKA_ZOOKEEPER_CONNECT", "z:2181"),
             ("KAFKA_LOG_DIRS", "/d"), ("PATH", "/bin"),
         ])
@@ -53,7 +53,7 @@ import Testing
         ]
         let values = parseStoreVariables(variables) { "pass of \($0)\r\n" }
         // These variables are not settings themselves.
-        #expect(ignoredVariables(variables).isEmpty && parseEnvironment(variables).isEmpty)
+        #expect(ignoredVariableWarnings(variables).isEmpty && parseEnvironment(variables).isEmpty)
         #expect(
             Dictionary(uniqueKeysWithValues: values.map { ($0.key, $0.value) }) == [
                 "ssl.keystore.location": "/etc/kafka/secrets/broker.p12",
@@ -102,6 +102,8 @@ import Testing
         let node = try NodeConfiguration(parseEnvironment(variables))
         #expect(node.brokerListeners.map(\.port) == [9092, 19092] && node.interBrokerListener == "PLAINTEXT")
         #expect(node.configuredVoters.map(\.port) == [29093] && node.logDirectories == ["/var/lib/kafka"])
-        #expect(node.warnings.allSatisfy { $0.contains("no login is needed") } && ignoredVariables(variables).isEmpty)
+        #expect(
+            node.warnings.allSatisfy { $0.contains("no login is needed") } && ignoredVariableWarnings(variables).isEmpty
+        )
     }
 }

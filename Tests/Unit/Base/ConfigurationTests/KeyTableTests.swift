@@ -74,7 +74,7 @@ import Testing
         ]
         for (text, age) in ages {
             let value = "by_duration:" + text
-            #expect(key.validationError(for: value) == nil && ShareStart(value) == .age(age), "\(text)")
+            #expect(key.validationError(for: value) == nil && ShareOffsetResetStrategy(value) == .age(age), "\(text)")
         }
         for text in ["earliest", "latest"] { #expect(key.validationError(for: text) == nil) }
         let wrong = ["", "earlist", "Earliest", "none", "by_duration", "by_duration:"]

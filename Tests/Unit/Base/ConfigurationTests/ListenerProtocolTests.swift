@@ -62,13 +62,13 @@ import Testing
     @Test func `the controller listener defaults to plaintext only if no listener is secured`() throws {
         let plain = try Self.node(
             Self.controllers.merging(["listeners": "PLAINTEXT://:9092,CONTROLLER://:9093"]) { $1 })
-        #expect(plain.controllerEndpoint?.protocolName == "PLAINTEXT" && plain.encryptedListeners.isEmpty)
+        #expect(plain.controllerEndpoint?.protocolName == "PLAINTEXT" && plain.tlsListeners.isEmpty)
         let named = try Self.node([
             "listeners": "CLIENTS://:9092,CONTROLLER://:9093", Self.map: "CLIENTS:SASL_SSL,CONTROLLER:SSL",
             "controller.listener.names": "CONTROLLER",
         ])
         #expect(
-            named.controllerEndpoint?.protocolName == "SSL" && named.encryptedListeners == ["CLIENTS", "CONTROLLER"])
+            named.controllerEndpoint?.protocolName == "SSL" && named.tlsListeners == ["CLIENTS", "CONTROLLER"])
     }
 
     @Test func `the inter-broker listener must use the requested protocol`() throws {

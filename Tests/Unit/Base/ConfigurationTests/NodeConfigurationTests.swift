@@ -42,17 +42,19 @@ private func layers(
         #expect(node.unknownKeys == ["offsets.topic.min.isr", "my.plug.in"] && node[BrokerKeys.numPartitions] == 2)
         let warnings = node.warnings.filter { $0.contains("unknown") }
         #expect(warnings.count == 1 && warnings[0].hasPrefix("offsets.topic.min.isr, my.plug.in: "))
-        let refused = #expect(throws: InvalidConfiguration.self) { try NodeConfiguration(values, refusesUnknown: true) }
+        let refused = #expect(throws: InvalidConfiguration.self) { try NodeConfiguration(values, rejectsUnknown: true) }
         #expect(refused?.problems.map(\.key) == ["offsets.topic.min.isr", "my.plug.in"])
     }
 
     @Test func `authentication settings are required for startup but not for formatting`() throws {
         let values = given(["listeners": "SASL_PLAINTEXT://:9092", "super.users": "alice"])
         #expect(throws: InvalidConfiguration.self) { try NodeConfiguration(values) }
-        let node = try NodeConfiguration(values, isForStart: false)
-        #expect(node.startProblems.map(\.key) == ["sasl.enabled.mechanisms", "super.users"])
+        let node = try NodeConfiguration(values, isForStartup: false)
+        #expect(node.startupProblems.map(\.key) == ["sasl.enabled.mechanisms", "super.users"])
         // Directory settings are always validated.
-        #expect(throws: InvalidConfiguration.self) { try NodeConfiguration(given(["log.dirs": ""]), isForStart: false) }
+        #expect(throws: InvalidConfiguration.self) {
+            try NodeConfiguration(given(["log.dirs": ""]), isForStartup: false)
+        }
     }
 
     @Test(arguments: [
@@ -108,7 +110,7 @@ private func layers(
         #expect(try layers(cluster: cluster, file)[key] == "3")
         #expect(try layers(file)[key] == "4")
         #expect(try layers()[key] == "1048588")
-        let all = try layers(topic: [key: "1"], broker: broker, cluster: cluster, file).all(key)
+        let all = try layers(topic: [key: "1"], broker: broker, cluster: cluster, file).allValues(key)
         #expect(all.map(\.value) == ["1", "2", "3", "4", "1048588"])
         #expect(all.map(\.source.rawValue) == [1, 2, 3, 4, 5])
     }
@@ -133,7 +135,7 @@ private func layers(
         let node = try NodeConfiguration(
             given(["log.roll.hours": "2 ", "auto.create.topics.enable": " False "], .flag))
         let topic = TopicConfiguration(topic: values, brokerDynamic: [:], clusterDynamic: [:], node: node)
-        #expect(topic.segmentBytes == 2_000_000 && topic.minimumInSync == 2)
+        #expect(topic.segmentBytes == 2_000_000 && topic.minInSyncReplicas == 2)
         #expect(topic.segmentMilliseconds == 7_200_000 && !node[BrokerKeys.autoCreateTopicsEnable])
     }
 

@@ -16,7 +16,7 @@ private struct StoppedClock: Clock {
         return lines.withLock { $0 }
     }
 
-    @Test func `a line has a time, a level, a component and pairs`() {
+    @Test func `a log line has a timestamp, level, component and key-value fields`() {
         #expect(line("a") == "2026-11-21T10:05:38.123Z INFO quota throttled a client client=a\n")
         #expect(line("").hasSuffix(" client=\"\"\n"))
         #expect(line("a b=\"c\"").hasSuffix(" client=\"a b='c'\"\n"))

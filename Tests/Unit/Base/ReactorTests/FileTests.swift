@@ -158,14 +158,14 @@ private func allocatedBytes(_ path: String) -> Int {
         try withDirectory { directory in
             let file = try files.open("\(directory)/f", mode: .create)
             try file.write([ByteSlice(pattern(10_000))], at: 0)
-            let window = try file.window(count: 10_000)
+            let window = try file.mapping(count: 10_000)
             let block = Memory(capacity: 100)
             try window.copy(at: 9_900, count: 100, into: block)
             #expect(ByteSlice(block, offset: 0, count: 100).array == Array(pattern(10_000).suffix(100)))
             let value = try window.load(UInt32.self, at: 8_191)
             #expect(value == ByteSlice(pattern(10_000)).load(UInt32.self, at: 8_191))
-            #expect(try file.window(count: 0).count == 0)
-            let growing = try file.window(count: 100_000)
+            #expect(try file.mapping(count: 0).count == 0)
+            let growing = try file.mapping(count: 100_000)
             #expect(throws: FileError.self) { try growing.load(Int64.self, at: 50_000) }
             try file.write([ByteSlice(pattern(60_000))], at: 0)
             #expect(
@@ -178,7 +178,7 @@ private func allocatedBytes(_ path: String) -> Int {
         try withDirectory { directory in
             let file = try real.environment.fileSystem.open("\(directory)/f", mode: .create)
             try file.write([ByteSlice(pattern(100_000))], at: 0)
-            let window = try file.window(count: 100_000)
+            let window = try file.mapping(count: 100_000)
             try file.truncate(to: 4096)
             let block = Memory(capacity: 100_000)
             let error = FileError(.inputOutput, operation: "read mapping", path: "\(directory)/f", errno: EIO)
@@ -236,7 +236,7 @@ private func allocatedBytes(_ path: String) -> Int {
         try withDirectory { directory in
             let file = try files.open("\(directory)/f", mode: .create)
             try file.write([ByteSlice(pattern(100_000))], at: 0)
-            let window = try file.window(count: 100_000)
+            let window = try file.mapping(count: 100_000)
             #expect(window.isResident(0..<100_000))
             #expect(window.isResident(4_095..<4_097))
             #expect(window.isResident(5..<5))

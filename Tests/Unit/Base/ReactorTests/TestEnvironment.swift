@@ -64,7 +64,7 @@ final class Recorder: TransportHandler {
         answer(transport, bytes)
     }
 
-    func sent() { inbox.put(.sent(unsent: transport.unsentCount)) }
+    func sent() { inbox.put(.sent(unsent: transport.unsentBytes)) }
     func closed(_ reason: CloseReason) { inbox.put(.closed(reason)) }
 }
 

@@ -81,7 +81,7 @@ import Testing
         if isKnown { broker.on(VoteRequest.self, 0...1) { _, _ in .respond(VoteResponse()) } }
         let channel = open()
         let box = Box<Result<MetadataResponse, ChannelError>>()
-        channel.send(MetadataRequest(), timeout: .seconds(5), carriedKey: .vote) { box.values.append($0) }
+        channel.send(MetadataRequest(), timeout: .seconds(5), embeddedApiKey: .vote) { box.values.append($0) }
         world.loop.run()
         #expect(box.only?.failure == (isKnown ? nil : .unsupported(.vote)))
         #expect(broker.requests.count == (isKnown ? 2 : 1))

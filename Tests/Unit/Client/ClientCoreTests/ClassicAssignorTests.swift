@@ -11,7 +11,7 @@ import Testing
 
     @Test func `range assigns contiguous partitions, with extras going to the first members`() {
         let members = ["b", "a", "c"].map { Member(id: $0, topics: ["t", "u"]) }
-        let found = ClassicAssignor.range.assign(members, counts: ["t": 7, "u": 2])
+        let found = ClassicAssignor.range.assign(members, partitionCounts: ["t": 7, "u": 2])
         #expect(found["a"] == Self.partitions("t", 0..<3) + Self.partitions("u", 0..<1))
         #expect(found["b"] == Self.partitions("t", 3..<5) + Self.partitions("u", 1..<2))
         #expect(found["c"] == Self.partitions("t", 5..<7))
@@ -19,14 +19,14 @@ import Testing
 
     @Test func `static members sort first, by instance ID`() {
         let members = [Member(id: "a", topics: ["t"]), Member(id: "z", instanceId: "i", topics: ["t"])]
-        let found = ClassicAssignor.range.assign(members, counts: ["t": 1])
+        let found = ClassicAssignor.range.assign(members, partitionCounts: ["t": 1])
         #expect(found["z"] == [TopicPartition("t", 0)])
         #expect(found["a"] == [])
     }
 
     @Test func `round robin alternates among the subscribers of a topic`() {
         let members = [Member(id: "a", topics: ["t"]), Member(id: "b", topics: ["t", "u"])]
-        let found = ClassicAssignor.roundRobin.assign(members, counts: ["t": 3, "u": 2])
+        let found = ClassicAssignor.roundRobin.assign(members, partitionCounts: ["t": 3, "u": 2])
         #expect(found["a"] == [TopicPartition("t", 0), TopicPartition("t", 2)])
         #expect(found["b"] == [TopicPartition("t", 1), TopicPartition("u", 0), TopicPartition("u", 1)])
     }
@@ -35,7 +35,7 @@ import Testing
         let all = Self.partitions("t", 0..<4)
         let first = Member(id: "a", topics: ["t"], owned: all, generation: 3)
         let second = Member(id: "b", topics: ["t"])
-        var found = ClassicAssignor.cooperativeSticky.assign([first, second], counts: ["t": 4])
+        var found = ClassicAssignor.cooperativeSticky.assign([first, second], partitionCounts: ["t": 4])
         #expect(found["a"]?.count == 2)
         #expect(found["b"] == [])
         let kept = found["a"] ?? []
@@ -44,7 +44,7 @@ import Testing
                 Member(id: "a", topics: ["t"], owned: kept, generation: 4),
                 Member(id: "b", topics: ["t"], generation: 4),
             ],
-            counts: ["t": 4])
+            partitionCounts: ["t": 4])
         #expect(found["a"] == kept)
         #expect(Set(found["b"] ?? []) == Set(all).subtracting(kept))
     }
@@ -53,11 +53,12 @@ import Testing
         let claim = [TopicPartition("t", 0)]
         let old = Member(id: "a", topics: ["t"], owned: claim, generation: 1)
         let new = Member(id: "b", topics: ["t"], owned: claim, generation: 2)
-        let found = ClassicAssignor.cooperativeSticky.assign([old, new], counts: ["t": 1])
+        let found = ClassicAssignor.cooperativeSticky.assign([old, new], partitionCounts: ["t": 1])
         #expect(found["b"] == claim && found["a"] == [])
         let equal = Member(id: "b", topics: ["t"], owned: claim, generation: 1)
         #expect(
-            ClassicAssignor.cooperativeSticky.assign([old, equal], counts: ["t": 1]).values.flatMap(\.self) == claim)
+            ClassicAssignor.cooperativeSticky.assign([old, equal], partitionCounts: ["t": 1]).values.flatMap(\.self)
+                == claim)
     }
 
     @Test(arguments: ClassicAssignor.allCases)
@@ -71,7 +72,7 @@ import Testing
             var before: [String: [TopicPartition]] = [:]
             // Rebalances until no partition moves.
             for generation in 1...3 {
-                before = assignor.assign(members, counts: counts)
+                before = assignor.assign(members, partitionCounts: counts)
                 for index in members.indices {
                     members[index].owned = before[members[index].id] ?? []
                     members[index].generation = Int32(generation)
@@ -84,7 +85,7 @@ import Testing
             #expect((loads.max() ?? 0) - (loads.min() ?? 0) <= (assignor == .range ? 2 : 1))
             guard assignor == .cooperativeSticky, members.count > 1 else { continue }
             let gone = members.remove(at: Int.random(in: 0..<members.count, using: &random))
-            let after = assignor.assign(members, counts: counts)
+            let after = assignor.assign(members, partitionCounts: counts)
             for member in members {
                 #expect(Set(after[member.id] ?? []).isSuperset(of: member.owned), "\(seed) \(gone.id)")
             }
@@ -97,7 +98,7 @@ import Testing
         let first = Member(id: "b", topics: ["t", "u"], owned: owned, generation: 1)
         for id in ["a", "c"] {
             let found = ClassicAssignor.cooperativeSticky.assign(
-                [first, Member(id: id, topics: ["u"])], counts: ["t": 2, "u": 2])
+                [first, Member(id: id, topics: ["u"])], partitionCounts: ["t": 2, "u": 2])
             #expect(found["b"] == Self.partitions("t", 0..<2))
         }
         // The balance needs a chain of moves: c can only get t from b, which then gets a partition of u.
@@ -106,7 +107,7 @@ import Testing
             Member(id: "b", topics: ["t", "u"], owned: Self.partitions("t", 0..<2), generation: 1),
             Member(id: "c", topics: ["t"]),
         ]
-        let found = ClassicAssignor.cooperativeSticky.assign(members, counts: ["t": 2, "u": 3])
+        let found = ClassicAssignor.cooperativeSticky.assign(members, partitionCounts: ["t": 2, "u": 3])
         #expect(["a", "b", "c"].map { found[$0]?.count } == [2, 1, 0], "one leaves a for b, one b for c")
     }
 }

@@ -95,12 +95,12 @@ import Testing
         coordinator.heartbeat = .unknownMemberId
         #expect(loop.advance { recorder.records.count == 2 })
         #expect(recorder.lost == [0])
-        #expect(!consumer.hasKept(recorder.records[0].partition, since: recorder.records[0].progress))
-        #expect(consumer.hasKept(recorder.records[1].partition, since: recorder.records[1].progress))
+        #expect(!consumer.hasOwned(recorder.records[0].partition, since: recorder.records[0].progress))
+        #expect(consumer.hasOwned(recorder.records[1].partition, since: recorder.records[1].progress))
         consumer.release(recorder.records[0])
         // The later batch is still being processed when the partition is revoked.
         coordinator.heartbeat = .rebalanceInProgress
-        #expect(loop.advance { recorder.records[1].progress?.isWithdrawn ?? false })
+        #expect(loop.advance { recorder.records[1].progress?.isInvalidated ?? false })
         loop.advance(.seconds(5))
         #expect(recorder.revoked.isEmpty && coordinator.committed == [0: 5])
         consumer.release(recorder.records[1])
@@ -120,7 +120,7 @@ import Testing
         consumer.start()
         #expect(loop.advance { coordinator.positions[0] == 100 })
         let records = try #require(recorder.records.first)
-        #expect(records.progress?.isWithdrawn == false)
+        #expect(records.progress?.isInvalidated == false)
         records.progress?.finish(upTo: Offset(6))
         #expect(loop.advance { coordinator.committed[0] == 6 })
         loop.advance(.seconds(10))
@@ -138,7 +138,7 @@ import Testing
         #expect(loop.advance { recorder.records.count == 1 })
         coordinator.heartbeat = .fencedInstanceId
         #expect(loop.advance { recorder.failure != nil })
-        #expect(recorder.records[0].progress?.isWithdrawn == true)
+        #expect(recorder.records[0].progress?.isInvalidated == true)
     }
 
     @Test func `an unreadable partition shuts the member down gracefully`() throws {
@@ -150,7 +150,7 @@ import Testing
         let recorder = MemberEventRecorder()
         let consumer = member(recorder)
         consumer.start()
-        #expect(loop.advance { recorder.records.first?.progress?.isWithdrawn ?? false })
+        #expect(loop.advance { recorder.records.first?.progress?.isInvalidated ?? false })
         loop.advance(.seconds(5))
         #expect(recorder.failure == nil && coordinator.leaves == 0)
         consumer.release(try #require(recorder.records.first))
@@ -167,7 +167,7 @@ import Testing
         let recorder = MemberEventRecorder()
         let consumer = member(recorder)
         consumer.start()
-        #expect(loop.advance { recorder.records.first?.progress?.isWithdrawn ?? false })
+        #expect(loop.advance { recorder.records.first?.progress?.isInvalidated ?? false })
         coordinator.heartbeat = .unknownMemberId
         #expect(loop.advance { recorder.lost == [0, 1] })
         loop.advance(.seconds(1))
@@ -197,7 +197,7 @@ import Testing
         coordinator.heartbeat = .rebalanceInProgress
         #expect(loop.advance { consumer.assignment.count == 2 })
         coordinator.heartbeat = .rebalanceInProgress
-        #expect(loop.advance { recorder.records[0].progress?.isWithdrawn ?? false })
+        #expect(loop.advance { recorder.records[0].progress?.isInvalidated ?? false })
         coordinator.offsets = .none
         // Long enough for a retry, but below the timeout of a revocation.
         loop.advance(.seconds(15))
@@ -215,7 +215,7 @@ import Testing
         consumer.start()
         #expect(loop.advance { recorder.records.count == 1 })
         coordinator.assignments = [[]]
-        #expect(loop.advance { recorder.records[0].progress?.isWithdrawn ?? false })
+        #expect(loop.advance { recorder.records[0].progress?.isInvalidated ?? false })
         // Longer than the session timeout, but less than half of the rebalance timeout.
         loop.advance(.seconds(100))
         #expect(recorder.revoked.isEmpty)

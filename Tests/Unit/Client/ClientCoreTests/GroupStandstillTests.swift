@@ -17,8 +17,8 @@ import Testing
                 number: Int64(index), time: Timestamp(milliseconds: event.second * 1000), kind: event.kind,
                 member: event.member, reason: "")
         }
-        let unread = UnreadPartition(partition: partition, next: Offset(7), age: .seconds(90), reader: nil)
-        return GroupStall.all([unread], history: history, now: Timestamp(milliseconds: 100_000)).map(\.cause)
+        let unread = LaggingPartition(partition: partition, next: Offset(7), age: .seconds(90), owner: nil)
+        return GroupStall.detect([unread], history: history, now: Timestamp(milliseconds: 100_000)).map(\.cause)
     }
 
     @Test func `members that join and leave without progress are reported as failing`() {

@@ -75,7 +75,7 @@ import Testing
         cluster.nextOffsets = [9]
         stopLeader(at: ListOffsetsRequest.self)
         let client = cluster.client()
-        let found = Box<Result<[FoundOffset], ClientError>>()
+        let found = Box<Result<[OffsetLookupResult], ClientError>>()
         Admin(client, timeout: .seconds(30)).listOffsets([(partition, .end)], readsCommitted: false) {
             found.values.append($0)
         }
@@ -89,7 +89,7 @@ import Testing
         // Broker 2 does not know the request.
         cluster.brokers[1]?.on(DeleteRecordsRequest.self) { _, _ in .park }
         let client = cluster.client()
-        let found = Box<Result<[FoundOffset], ClientError>>()
+        let found = Box<Result<[OffsetLookupResult], ClientError>>()
         Admin(client, timeout: .seconds(30)).deleteRecords([(partition, .zero), (TopicPartition("t", 1), .zero)]) {
             found.values.append($0)
         }

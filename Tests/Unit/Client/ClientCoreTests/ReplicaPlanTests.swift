@@ -29,7 +29,7 @@ import Testing
         var plan = ReassignmentPlan([topic([[1, 2, 3], [1, 2, 3], [2, 1, 3]])], nodes: [node(1), node(2), node(3)])
         plan.moveLeaders(from: NodeId(1))
         #expect(plan.moves.map { $0.to.map(\.rawValue) } == [[3, 2, 1], [2, 3, 1]])
-        #expect(plan.moves.allSatisfy { !$0.copiesData } && plan.stuck.isEmpty)
+        #expect(plan.moves.allSatisfy { !$0.copiesData } && plan.unassignable.isEmpty)
     }
 
     @Test func `only a live in-sync replica is chosen as leader`() {
@@ -37,7 +37,7 @@ import Testing
         var plan = ReassignmentPlan(topics, nodes: [node(1), node(2), node(3)])
         plan.moveLeaders(from: NodeId(1))
         #expect(plan.moves.map { $0.to.map(\.rawValue) } == [[3, 2, 1]])
-        #expect(plan.stuck.map(\.partition.partition) == [1, 2])
+        #expect(plan.unassignable.map(\.partition.partition) == [1, 2])
     }
 
     @Test func `replicas go to the brokers that have the fewest, and others stay`() {
@@ -50,17 +50,17 @@ import Testing
     @Test func `partitions that move as a whole get different leaders`() {
         var plan = ReassignmentPlan(
             [topic([[1, 2], [2, 1], [1, 2], [2, 1]])], nodes: [node(1), node(2), node(3), node(4)])
-        plan.spread([], on: [NodeId(3), NodeId(4)], factor: nil)
+        plan.spread([], on: [NodeId(3), NodeId(4)], replicationFactor: nil)
         #expect(plan.moves.map { $0.to.map(\.rawValue) } == [[3, 4], [4, 3], [3, 4], [4, 3]])
     }
 
     @Test func `lowering the replication factor keeps live in-sync replicas`() {
         let topics = [topic([[1, 2, 3], [2, 3, 1], [3, 1, 2]], inSync: [[2, 3], [3], [3]])]
         var plan = ReassignmentPlan(topics, nodes: [node(1, fenced: true), node(2), node(3)])
-        plan.spread([], on: [NodeId(1), NodeId(2), NodeId(3)], factor: 1)
+        plan.spread([], on: [NodeId(1), NodeId(2), NodeId(3)], replicationFactor: 1)
         #expect(plan.moves.map { $0.to.map(\.rawValue) } == [[2], [3], [3]])
         plan = ReassignmentPlan(topics, nodes: [node(1, fenced: true), node(2), node(3)])
-        plan.spread([], on: [NodeId(1), NodeId(2), NodeId(3)], factor: 2)
+        plan.spread([], on: [NodeId(1), NodeId(2), NodeId(3)], replicationFactor: 2)
         #expect(plan.moves.map { $0.to.map(\.rawValue) } == [[2, 3], [2, 3], [3, 2]])
     }
 
@@ -74,7 +74,7 @@ import Testing
     @Test func `an unmovable partition is reported, and fenced brokers get no replicas`() {
         var plan = ReassignmentPlan([topic([[1, 2, 3]])], nodes: [node(1), node(2), node(3), node(4, fenced: true)])
         plan.moveReplicas(from: NodeId(1))
-        #expect(plan.moves.isEmpty && plan.stuck.count == 1)
+        #expect(plan.moves.isEmpty && plan.unassignable.count == 1)
     }
 
     /// A reassignment of partition 0 that is not complete.
@@ -89,7 +89,7 @@ import Testing
         let nodes = [node(1), node(2), node(3), node(4), node(5)]
         var plan = ReassignmentPlan([topic([[2, 3, 5, 4]], inSync: [[2, 3, 4]])], nodes: nodes, ongoing: [move])
         plan.moveReplicas(from: NodeId(4))
-        #expect(plan.moves.isEmpty && plan.stuck.isEmpty)
+        #expect(plan.moves.isEmpty && plan.unassignable.isEmpty)
         #expect(plan.pending.map { $0.to.map(\.rawValue) } == [[2, 3, 5]])
         // A reassignment away from another broker is in progress, so its target replica count applies.
         var other = ReassignmentPlan([topic([[2, 3, 5, 4]], inSync: [[2, 3, 4]])], nodes: nodes, ongoing: [move])
@@ -101,7 +101,7 @@ import Testing
         let move = ongoing([5, 4], adding: [5], removing: [4])
         var plan = ReassignmentPlan([topic([[4]])], nodes: [node(4), node(5)], ongoing: [move])
         plan.moveLeaders(from: NodeId(4))
-        #expect(plan.moves.isEmpty && plan.stuck.isEmpty)
+        #expect(plan.moves.isEmpty && plan.unassignable.isEmpty)
         #expect(plan.pending.map(\.from) == [[NodeId(4)]] && plan.pending.map(\.to) == [[NodeId(5)]])
     }
 
@@ -126,15 +126,15 @@ import Testing
             plan.assign(TopicPartition("t", number), to: replicas.map(NodeId.init))
         }
         #expect(plan.moves.map(\.partition.partition) == [2])
-        #expect(plan.stuck.map(\.partition.partition) == [0, 1, 2, 3])
+        #expect(plan.unassignable.map(\.partition.partition) == [0, 1, 2, 3])
     }
 
     @Test func `a spread changes the number of replicas`() {
         var plan = ReassignmentPlan([topic([[1, 2, 3]])], nodes: [node(1), node(2), node(3)])
-        plan.spread(["t"], on: [NodeId(2), NodeId(3)], factor: 1)
+        plan.spread(["t"], on: [NodeId(2), NodeId(3)], replicationFactor: 1)
         #expect(ids(plan.moves.first) == [2])
         var same = ReassignmentPlan([topic([[1, 2, 3]])], nodes: [node(1), node(2), node(3)])
-        same.spread([], on: [NodeId(1), NodeId(2), NodeId(3)], factor: nil)
+        same.spread([], on: [NodeId(1), NodeId(2), NodeId(3)], replicationFactor: nil)
         #expect(same.moves.isEmpty)
     }
 }

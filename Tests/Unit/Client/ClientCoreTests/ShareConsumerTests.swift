@@ -74,11 +74,11 @@ import Testing
     @Test func `the record limit is respected, and acks do not wait for a fetch`() throws {
         let shares = FakeShares(cluster, records: 10)
         let recorder = ShareEventRecorder()
-        let consumer = member(recorder) { $0.isExact = true }
+        let consumer = member(recorder) { $0.usesRecordLimitMode = true }
         #expect(loop.advance { recorder.records.count == 1 })
         loop.advance(.seconds(3))
         #expect(recorder.values.count == 4 && consumer.unackedCount == 4)
-        consumer.setLimit(3)
+        consumer.setMaxRecords(3)
         consumer.acknowledge(recorder.records[0].id, offsets: 1...1, type: .release)
         #expect(loop.advance(upTo: .seconds(1)) { shares.outcomes == [1: .release] })
         #expect(recorder.records.count == 1)
@@ -129,7 +129,7 @@ import Testing
         let shares = FakeShares(cluster, records: 2)
         shares.lockTimeoutMs = 10_000
         let recorder = ShareEventRecorder()
-        let consumer = member(recorder) { $0.maxHold = .seconds(60) }
+        let consumer = member(recorder) { $0.maxLockDuration = .seconds(60) }
         #expect(loop.advance { recorder.records.count == 1 })
         consumer.acknowledge(recorder.records[0].id, offsets: 0...0, type: .accept)
         loop.advance(.seconds(55))
@@ -176,6 +176,6 @@ import Testing
         #expect(content.items.map(\.record.offset.rawValue) == [1, 2, 4, 8, 9])
         #expect(content.items.map(\.deliveryCount) == [1, 1, 2, 2, 2])
         #expect(content.gaps == [5...7])
-        #expect(content.damage.map(\.offsets) == [10...11])
+        #expect(content.corruptRanges.map(\.offsets) == [10...11])
     }
 }

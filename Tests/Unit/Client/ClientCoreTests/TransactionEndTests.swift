@@ -49,7 +49,7 @@ import Testing
         var records: FetchedRecords?
         consumer.onEvent = { event in if case .records(let fetched) = event { records = fetched } }
         let results = Box<Result<Void, ClientError>>()
-        producer.beginTransactions(deadline: loop.now + .seconds(10)) { results.values.append($0) }
+        producer.initTransactions(deadline: loop.now + .seconds(10)) { results.values.append($0) }
         consumer.start()
         #expect(loop.advance { results.values.count == 1 && records != nil })
         before(consumer)
@@ -98,7 +98,7 @@ import Testing
         settings.transactionalId = "copier"
         let producer = Producer(cluster.client(), settings: settings)
         let result = Box<Result<Void, ClientError>>()
-        producer.beginTransactions(deadline: loop.now + .seconds(10)) { result.values.append($0) }
+        producer.initTransactions(deadline: loop.now + .seconds(10)) { result.values.append($0) }
         #expect(loop.advance { result.only?.isSuccess ?? false })
         return producer
     }

@@ -7,7 +7,8 @@ import KafkaProtocol
 import Testing
 
 @Suite struct ClusterFeatureTests {
-    /// An image with brokers and controllers by id. Those with nil have no `martlet.version`.
+    /// Builds an image from the `martlet.version` level of each broker and controller. A nil level means that the node
+    /// does not register that feature.
     private func image(_ brokers: [Int32: Int16?], controllers: [Int32: Int16?] = [:], fenced: Set<Int32> = [])
         -> ClusterImage
     {
@@ -35,7 +36,7 @@ import Testing
         return image
     }
 
-    private func gaps(
+    private func blockedFeatures(
         _ image: ClusterImage, voters: Set<Int32> = [], _ software: [Int32: UnversionedSoftware] = [:]
     ) -> BlockedFeatures {
         BlockedFeatures(
@@ -45,51 +46,51 @@ import Testing
 
     @Test func `all features are available on an up-to-date cluster, even with nodes down`() {
         let nodes: [Int32: Int16?] = [1: 4, 2: 4, 3: 4]
-        let found = gaps(image(nodes, controllers: nodes, fenced: [2, 3]), voters: [1, 2, 3, 4])
-        #expect(found == BlockedFeatures())
+        let blocked = blockedFeatures(image(nodes, controllers: nodes, fenced: [2, 3]), voters: [1, 2, 3, 4])
+        #expect(blocked == BlockedFeatures())
     }
 
     @Test(arguments: [true, false])
     func `an older node blocks the features it lacks, even while down`(isFenced: Bool) {
-        let found = gaps(
+        let blocked = blockedFeatures(
             image([1: 1, 2: 1, 3: nil], fenced: isFenced ? [3] : []), voters: [1, 2, 3], [3: .olderMartlet])
-        #expect(found[.transactions]?.olderNodes == [NodeId(3)] && found[.shareGroups]?.olderNodes == [NodeId(3)])
-        #expect(found[.groupSettings]?.isConfirmed == true)
-        #expect(found[.topicSettings] == nil, "every release keeps and obeys it")
-        #expect(found[.transactions]?.enablingCondition == "node 3 is upgraded")
+        #expect(blocked[.transactions]?.olderNodes == [NodeId(3)] && blocked[.shareGroups]?.olderNodes == [NodeId(3)])
+        #expect(blocked[.groupSettings]?.isConfirmed == true)
+        #expect(blocked[.topicSettings] == nil, "every release keeps and obeys it")
+        #expect(blocked[.transactions]?.enablingCondition == "node 3 is upgraded")
     }
 
     @Test func `a feature is blocked by nodes below its level`() {
         let level3: [ClusterFeature] = [.objectStorage, .streamsGroups, .balance]
         let level4: [ClusterFeature] = [.queueRecovery, .bucketWriters]
-        let found = gaps(image([1: 4, 2: 1]))
-        #expect(found.confirmed.map(\.feature) == [.delaysAndIds] + level3 + level4)
-        #expect(found[.delaysAndIds]?.enablingCondition == "node 2 is upgraded")
-        #expect(gaps(image([1: 4, 2: 2])).confirmed.map(\.feature) == level3 + level4)
-        #expect(gaps(image([1: 4, 2: 3])).confirmed.map(\.feature) == level4)
+        let blocked = blockedFeatures(image([1: 4, 2: 1]))
+        #expect(blocked.confirmed.map(\.feature) == [.delaysAndIds] + level3 + level4)
+        #expect(blocked[.delaysAndIds]?.enablingCondition == "node 2 is upgraded")
+        #expect(blockedFeatures(image([1: 4, 2: 2])).confirmed.map(\.feature) == level3 + level4)
+        #expect(blockedFeatures(image([1: 4, 2: 3])).confirmed.map(\.feature) == level4)
     }
 
     @Test func `Apache Kafka voters block only features stored as settings`() {
         let mixed = image([1: 1, 2: nil], controllers: [1: 1, 7: nil])
-        let found = gaps(mixed, voters: [1, 2, 7], [2: .kafka, 7: .kafka])
-        #expect(found[.transactions] == nil && found[.shareGroups] == nil)
+        let blocked = blockedFeatures(mixed, voters: [1, 2, 7], [2: .kafka, 7: .kafka])
+        #expect(blocked[.transactions] == nil && blocked[.shareGroups] == nil)
         for feature in [ClusterFeature.topicSettings, .groupSettings] {
-            #expect(found[feature]?.kafkaVoters == [NodeId(2), NodeId(7)])
-            #expect(found[feature]?.enablingCondition == "nodes 2, 7 of Apache Kafka vote no more")
+            #expect(blocked[feature]?.kafkaVoters == [NodeId(2), NodeId(7)])
+            #expect(blocked[feature]?.enablingCondition == "nodes 2, 7 of Apache Kafka vote no more")
         }
-        let withoutVotes = gaps(mixed, voters: [1], [2: .kafka, 7: .kafka])
+        let withoutKafkaVoters = blockedFeatures(mixed, voters: [1], [2: .kafka, 7: .kafka])
         #expect(
-            withoutVotes.confirmed.map(\.feature) == [.delaysAndIds, .objectStorage, .balance]
-                && withoutVotes[.delaysAndIds]?.kafkaBrokers == [NodeId(2)])
+            withoutKafkaVoters.confirmed.map(\.feature) == [.delaysAndIds, .objectStorage, .balance]
+                && withoutKafkaVoters[.delaysAndIds]?.kafkaBrokers == [NodeId(2)])
     }
 
     @Test func `an unprobed node makes clients wait, but an unreachable node does not`() {
         let mixed = image([1: 1, 2: nil])
-        #expect(gaps(mixed)[.transactions]?.unknownNodes == [NodeId(2)])
-        #expect(gaps(mixed)[.transactions]?.isConfirmed == false)
-        #expect(gaps(image([1: 1, 2: nil], fenced: [2]))[.transactions] == nil)
-        #expect(gaps(mixed, [2: .unreachable])[.transactions] == nil)
-        // A voter may forget a setting when it comes back.
-        #expect(gaps(mixed, voters: [1, 2], [2: .unreachable])[.topicSettings]?.unknownNodes == [NodeId(2)])
+        #expect(blockedFeatures(mixed)[.transactions]?.unknownNodes == [NodeId(2)])
+        #expect(blockedFeatures(mixed)[.transactions]?.isConfirmed == false)
+        #expect(blockedFeatures(image([1: 1, 2: nil], fenced: [2]))[.transactions] == nil)
+        #expect(blockedFeatures(mixed, [2: .unreachable])[.transactions] == nil)
+        // An unreachable voter could drop the setting when it rejoins.
+        #expect(blockedFeatures(mixed, voters: [1, 2], [2: .unreachable])[.topicSettings]?.unknownNodes == [NodeId(2)])
     }
 }

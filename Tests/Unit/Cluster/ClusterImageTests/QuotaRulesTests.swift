@@ -5,7 +5,7 @@ import ClusterImage
 import KafkaProtocol
 import Testing
 
-/// Quotas as a list, searched from its start.
+/// A reference implementation that stores quotas in a list and searches it linearly.
 private struct QuotaList {
     var entries: [(names: [String: String?], key: String, value: Double)] = []
 
@@ -53,7 +53,7 @@ private struct QuotaList {
         }
     }
 
-    @Test func `a client has the limit that the first match in a plain list gives`() {
+    @Test func `quota lookup matches the reference implementation`() {
         for seed in UInt64(1)...100 {
             var random = SeededRandom(seed: seed)
             var rules = QuotaRules()
@@ -101,15 +101,15 @@ private struct QuotaList {
             (["user": "a"], .fetch, 1), (["user": nil], .fetch, 2), (["client-id": "x"], .produce, 3),
             (["user": "a", "client-id": nil], .produce, 4),
         ])
-        func sharing(_ kind: QuotaKind, _ user: String, _ id: String) -> QuotaClient? {
+        func sharedBy(_ kind: QuotaKind, _ user: String, _ id: String) -> QuotaClient? {
             rules.match(kind, client: QuotaClient(user: user, clientId: id))?.sharedBy
         }
-        #expect(sharing(.fetch, "a", "x") == sharing(.fetch, "a", "y"))
-        #expect(sharing(.fetch, "b", "x") == sharing(.fetch, "b", "y"))
-        #expect(sharing(.fetch, "b", "x") != sharing(.fetch, "c", "x"))
-        #expect(sharing(.produce, "b", "x") == sharing(.produce, "c", "x"))
-        #expect(sharing(.produce, "a", "x") != sharing(.produce, "a", "y"))
-        #expect(sharing(.produce, "b", "y") == nil)
+        #expect(sharedBy(.fetch, "a", "x") == sharedBy(.fetch, "a", "y"))
+        #expect(sharedBy(.fetch, "b", "x") == sharedBy(.fetch, "b", "y"))
+        #expect(sharedBy(.fetch, "b", "x") != sharedBy(.fetch, "c", "x"))
+        #expect(sharedBy(.produce, "b", "x") == sharedBy(.produce, "c", "x"))
+        #expect(sharedBy(.produce, "a", "x") != sharedBy(.produce, "a", "y"))
+        #expect(sharedBy(.produce, "b", "y") == nil)
     }
 
     @Test func `an IP quota applies to every notation of the address`() {
@@ -126,7 +126,7 @@ private struct QuotaList {
             (["user": "a"], .fetch, 1), (["user": nil], .fetch, 2), (["user": "a", "client-id": "x"], .fetch, 3),
             (["client-id": "x"], .fetch, 4), (["ip": "10.0.0.1"], .connection, 5),
         ])
-        func found(_ components: [(String, Int8, String?)], strict: Bool = false) -> [Double]? {
+        func describe(_ components: [(String, Int8, String?)], strict: Bool = false) -> [Double]? {
             let response = rules.describe(
                 DescribeClientQuotasRequest {
                     $0.strict = strict
@@ -141,20 +141,20 @@ private struct QuotaList {
             #expect((response.entries == nil) == response.errorCode.isError)
             return response.entries?.flatMap { $0.values.map(\.value) }.sorted()
         }
-        #expect(found([]) == [1, 2, 3, 4, 5])
-        #expect(found([], strict: true) == [])
-        #expect(found([("user", 0, "a")]) == [1, 3])
-        #expect(found([("user", 0, "a")], strict: true) == [1])
-        #expect(found([("user", 1, nil)]) == [2])
-        #expect(found([("user", 2, nil)]) == [1, 2, 3])
-        #expect(found([("client-id", 2, nil)], strict: true) == [4])
-        #expect(found([("user", 2, nil), ("client-id", 0, "x")], strict: true) == [3])
-        #expect(found([("ip", 2, nil)]) == [5])
-        for wrong: [(String, Int8, String?)] in [
+        #expect(describe([]) == [1, 2, 3, 4, 5])
+        #expect(describe([], strict: true) == [])
+        #expect(describe([("user", 0, "a")]) == [1, 3])
+        #expect(describe([("user", 0, "a")], strict: true) == [1])
+        #expect(describe([("user", 1, nil)]) == [2])
+        #expect(describe([("user", 2, nil)]) == [1, 2, 3])
+        #expect(describe([("client-id", 2, nil)], strict: true) == [4])
+        #expect(describe([("user", 2, nil), ("client-id", 0, "x")], strict: true) == [3])
+        #expect(describe([("ip", 2, nil)]) == [5])
+        for invalidFilter: [(String, Int8, String?)] in [
             [("", 0, "a")], [("group", 0, "a")], [("user", 0, nil)], [("user", 1, "a")], [("user", 2, "a")],
             [("user", 3, nil)], [("user", 2, nil), ("user", 2, nil)], [("ip", 2, nil), ("user", 2, nil)],
         ] {
-            #expect(found(wrong) == nil, "\(wrong)")
+            #expect(describe(invalidFilter) == nil, "\(invalidFilter)")
         }
     }
 }

@@ -13,11 +13,11 @@ import Records
 import Testing
 
 @Suite struct SnapshotRecordsTests {
-    @Test func `an image that replays the records of another equals it`() throws {
+    @Test func `replaying an image's snapshot records reproduces the image`() throws {
         for seed in UInt64(1)...300 {
             var records = RandomRecords(seed: seed)
             var image = ClusterImage(clusterId: "c")
-            // The level at which no record loses a field.
+            // At this `metadata.version`, every record field is encoded.
             let level = FeatureLevelRecord {
                 $0.name = "metadata.version"
                 $0.featureLevel = 33
@@ -57,22 +57,23 @@ import Testing
     @Test func `a Kafka snapshot plus the log tail equals a full log replay`() throws {
         let directory = try GoldenDirectory("metadata-cluster")
         let log = try directory.batches(in: try #require(try directory.files(".log").first))
-        var whole = ClusterImage(clusterId: "c")
+        var fullReplay = ClusterImage(clusterId: "c")
         var compared = 0
         let snapshots = try directory.files(".checkpoint").map { path in
             (end: try #require(Int64(path.split(separator: "/").last?.prefix(20) ?? "")), path: path)
         }.filter { $0.end > 0 }
         for batch in log where !batch.header.isControl {
-            let passed = whole.endOffset.rawValue...max(whole.endOffset.rawValue, batch.header.baseOffset.rawValue)
+            let passed =
+                fullReplay.endOffset.rawValue...max(fullReplay.endOffset.rawValue, batch.header.baseOffset.rawValue)
             for (end, path) in snapshots where passed.contains(end) {
                 var image = ClusterImage(clusterId: "c")
                 for record in try directory.records(in: path) { image.replay(record.record, at: .none) }
-                let isSame = image.records.map(sorted) == whole.records.map(sorted)
+                let isSame = image.records.map(sorted) == fullReplay.records.map(sorted)
                 #expect(isSame, "\(path)")
                 compared += 1
             }
             for (offset, record) in try batch.plainRecords() {
-                whole.replay(try MetadataRecord(decoding: ByteSlice(record.value ?? [])), at: offset)
+                fullReplay.replay(try MetadataRecord(decoding: ByteSlice(record.value ?? [])), at: offset)
             }
         }
         #expect(compared == snapshots.count)
@@ -119,7 +120,7 @@ private func sorted(_ record: VersionedRecord) -> VersionedRecord {
     return VersionedRecord(.registerBroker(broker), version: record.version)
 }
 
-/// Metadata files that Kafka left, unpacked.
+/// A temporary directory with Kafka metadata files unpacked from a recorded archive.
 private struct GoldenDirectory {
     let path: String
 

@@ -20,7 +20,7 @@ import Testing
         #expect(sessions.deadline == .distantFuture)
     }
 
-    @Test func `a broker that could not be fenced is overdue again later`() {
+    @Test func `the session of a broker that could not be fenced expires again later`() {
         var sessions = BrokerSessions(timeout: .seconds(9), local: one)
         sessions.begin([two], at: .none, now: Self.at(0))
         sessions.removeSession(two)
@@ -93,7 +93,7 @@ import Testing
         #expect(sessions.haveAppliedShutdown(of: three, others: [one, two], now: Self.at(2)))
     }
 
-    @Test func `a broker with stalled metadata is awaited as long as a silent broker`() {
+    @Test func `controlled shutdown waits one session timeout for a broker with stalled metadata`() {
         let three = NodeId(3)
         var sessions = BrokerSessions(timeout: .seconds(9), local: one)
         sessions.begin([one, two, three], at: Offset(10), now: Self.at(0))

@@ -8,7 +8,7 @@ import KafkaProtocol
 import Testing
 
 /// A controller that replays its records immediately.
-private struct World {
+private struct ControllerFixture {
     var controller: Controller
 
     init(brokers: Int32 = 1, _ settings: [String: String] = [:]) throws {
@@ -61,7 +61,7 @@ private struct World {
         return decision.response.topics[0]
     }
 
-    mutating func grow(_ name: String, to count: Int32, _ assignments: [[Int32]]? = nil) -> ErrorCode {
+    mutating func addPartitions(_ name: String, to count: Int32, _ assignments: [[Int32]]? = nil) -> ErrorCode {
         let decision = controller.createPartitions(
             CreatePartitionsRequest {
                 $0.topics = [
@@ -96,20 +96,20 @@ private struct World {
 
 @Suite struct ControllerTests {
     @Test func `a transaction left open by the previous controller is aborted`() throws {
-        var world = try World()
-        #expect(world.controller.abortOpenTransaction().isEmpty)
-        world.commit([VersionedRecord(.beginTransaction(BeginTransactionRecord()), version: 0)])
-        world.commit(world.controller.abortOpenTransaction())
-        #expect(world.create("t").errorCode == .none)
-        #expect(world.controller.image.topic(named: "t") != nil)
+        var fixture = try ControllerFixture()
+        #expect(fixture.controller.abortOpenTransaction().isEmpty)
+        fixture.commit([VersionedRecord(.beginTransaction(BeginTransactionRecord()), version: 0)])
+        fixture.commit(fixture.controller.abortOpenTransaction())
+        #expect(fixture.create("t").errorCode == .none)
+        #expect(fixture.controller.image.topic(named: "t") != nil)
     }
 
     @Test func `creates a topic with its partitions, settings and leaders`() throws {
-        var world = try World(brokers: 3)
-        let result = world.create("t", partitions: 6, factor: 2, ["retention.ms": "5"])
+        var fixture = try ControllerFixture(brokers: 3)
+        let result = fixture.create("t", partitions: 6, factor: 2, ["retention.ms": "5"])
         #expect(result.errorCode == .none && result.numPartitions == 6 && result.replicationFactor == 2)
         #expect(result.configs?.first { $0.name == "retention.ms" }?.configSource == 1)
-        let topic = try #require(world.controller.image.topic(named: "t"))
+        let topic = try #require(fixture.controller.image.topic(named: "t"))
         #expect(topic.id == result.topicId && topic.partitions.count == 6)
         for (_, partition) in topic.sortedPartitions {
             #expect(Set(partition.replicas).count == 2 && partition.inSync == partition.replicas)
@@ -117,65 +117,65 @@ private struct World {
         }
         let leaders = topic.partitions.values.map(\.leader)
         for id in 1...3 { #expect(leaders.count { $0 == NodeId(Int32(id)) } == 2) }
-        #expect(world.controller.image.configuration(.topic, name: "t") == ["retention.ms": "5"])
+        #expect(fixture.controller.image.configuration(.topic, name: "t") == ["retention.ms": "5"])
     }
 
     @Test func `a dry run changes nothing`() throws {
-        var world = try World()
-        let before = world.controller.image.endOffset
-        #expect(world.create("t", dryRun: true).errorCode == .none)
-        #expect(world.controller.image.endOffset == before)
+        var fixture = try ControllerFixture()
+        let before = fixture.controller.image.endOffset
+        #expect(fixture.create("t", dryRun: true).errorCode == .none)
+        #expect(fixture.controller.image.endOffset == before)
     }
 
     @Test(arguments: [
         "", ".", "..", "a/b", "a b", "ä", "a:b", String(repeating: "x", count: 250), "bad\u{0}name",
     ])
     func `rejects invalid topic names`(name: String) throws {
-        var world = try World()
-        #expect(world.create(name).errorCode == .invalidTopicException)
+        var fixture = try ControllerFixture()
+        #expect(fixture.create(name).errorCode == .invalidTopicException)
     }
 
     @Test func `accepts the longest name and all legal characters`() throws {
-        var world = try World()
-        #expect(world.create(String(repeating: "x", count: 249)).errorCode == .none)
-        #expect(world.create("aZ09._-").errorCode == .none)
+        var fixture = try ControllerFixture()
+        #expect(fixture.create(String(repeating: "x", count: 249)).errorCode == .none)
+        #expect(fixture.create("aZ09._-").errorCode == .none)
     }
 
-    @Test func `refuses a name that differs from another in dots and underscores alone`() throws {
-        var world = try World()
-        #expect(world.create("a.b_c").errorCode == .none)
-        let result = world.create("a_b.c")
+    @Test func `rejects a name that differs from another only in dots and underscores`() throws {
+        var fixture = try ControllerFixture()
+        #expect(fixture.create("a.b_c").errorCode == .none)
+        let result = fixture.create("a_b.c")
         #expect(result.errorCode == .invalidTopicException)
         #expect(result.errorMessage == "Topic 'a_b.c' collides with existing topic: a.b_c")
-        #expect(world.create("a-b-c").errorCode == .none)
-        #expect(world.create("a.b_c").errorCode == .topicAlreadyExists)
+        #expect(fixture.create("a-b-c").errorCode == .none)
+        #expect(fixture.create("a.b_c").errorCode == .topicAlreadyExists)
     }
 
-    @Test func `no topic takes the name of the metadata log`() throws {
-        var world = try World()
-        #expect(world.create("__cluster_metadata").errorCode == .invalidRequest)
-        #expect(world.create("__cluster_metadat").errorCode == .none)
+    @Test func `the metadata log's topic name is reserved`() throws {
+        var fixture = try ControllerFixture()
+        #expect(fixture.create("__cluster_metadata").errorCode == .invalidRequest)
+        #expect(fixture.create("__cluster_metadat").errorCode == .none)
     }
 
-    @Test func `refuses impossible counts and assignments`() throws {
-        var world = try World(brokers: 2)
-        #expect(world.create("t", partitions: 0).errorCode == .invalidPartitions)
-        #expect(world.create("t", partitions: -3).errorCode == .invalidPartitions)
-        #expect(world.create("t", factor: 0).errorCode == .invalidReplicationFactor)
-        #expect(world.create("t", factor: 3).errorCode == .invalidReplicationFactor)
+    @Test func `rejects invalid partition counts, replication factors and assignments`() throws {
+        var fixture = try ControllerFixture(brokers: 2)
+        #expect(fixture.create("t", partitions: 0).errorCode == .invalidPartitions)
+        #expect(fixture.create("t", partitions: -3).errorCode == .invalidPartitions)
+        #expect(fixture.create("t", factor: 0).errorCode == .invalidReplicationFactor)
+        #expect(fixture.create("t", factor: 3).errorCode == .invalidReplicationFactor)
         func manual(_ assignments: [[Int32]]) -> ErrorCode {
-            world.create("t", partitions: -1, factor: -1, assignments: assignments).errorCode
+            fixture.create("t", partitions: -1, factor: -1, assignments: assignments).errorCode
         }
         #expect(manual([[1, 2], [1]]) == .invalidReplicaAssignment)
         #expect(manual([[1, 1]]) == .invalidReplicaAssignment)
         #expect(manual([[9]]) == .invalidReplicaAssignment)
         #expect(manual([[]]) == .invalidReplicaAssignment)
-        #expect(world.create("t", partitions: 2, factor: -1, assignments: [[1], [2]]).errorCode == .invalidRequest)
+        #expect(fixture.create("t", partitions: 2, factor: -1, assignments: [[1], [2]]).errorCode == .invalidRequest)
         #expect(manual([[2], [1]]) == .none)
-        #expect(world.controller.image.topic(named: "t")?.partitions[0]?.leader == NodeId(2))
+        #expect(fixture.controller.image.topic(named: "t")?.partitions[0]?.leader == NodeId(2))
     }
 
-    @Test func `a request for more than ten thousand partitions is refused as a whole`() throws {
+    @Test func `a request for more than ten thousand partitions is rejected entirely`() throws {
         var cluster = try ReplicatedCluster()
         func create(_ counts: [String: Int32]) -> ControllerResult<CreateTopicsResponse> {
             cluster.controller.createTopics(
@@ -189,15 +189,15 @@ private struct World {
                     }
                 })
         }
-        let refused = create(["a": 9999, "b": 1, "c": 1])
+        let rejected = create(["a": 9999, "b": 1, "c": 1])
         #expect(
-            refused.records.isEmpty
-                && refused.response.topics.map(\.errorCode) == Array(repeating: .policyViolation, count: 3))
-        #expect(refused.response.topics.last?.errorMessage == "Excessively large number of partitions per request.")
-        let made = create(["a": 9999, "b": 1])
-        #expect(made.response.topics.map(\.errorCode) == [.none, .none])
-        cluster.commit(made.records)
-        func grow(_ counts: [String: Int32]) -> [ErrorCode] {
+            rejected.records.isEmpty
+                && rejected.response.topics.map(\.errorCode) == Array(repeating: .policyViolation, count: 3))
+        #expect(rejected.response.topics.last?.errorMessage == "Excessively large number of partitions per request.")
+        let accepted = create(["a": 9999, "b": 1])
+        #expect(accepted.response.topics.map(\.errorCode) == [.none, .none])
+        cluster.commit(accepted.records)
+        func addPartitions(_ counts: [String: Int32]) -> [ErrorCode] {
             let decision = cluster.controller.createPartitions(
                 CreatePartitionsRequest {
                     $0.topics = counts.sorted { $0.key < $1.key }.map { name, count in
@@ -210,8 +210,8 @@ private struct World {
                 })
             return decision.response.results.map(\.errorCode)
         }
-        #expect(grow(["a": 19_999, "b": 2]) == [.policyViolation, .policyViolation])
-        #expect(grow(["a": 19_998, "b": 2, "nosuch": .max]) == [.none, .none, .unknownTopicOrPartition])
+        #expect(addPartitions(["a": 19_999, "b": 2]) == [.policyViolation, .policyViolation])
+        #expect(addPartitions(["a": 19_998, "b": 2, "nosuch": .max]) == [.none, .none, .unknownTopicOrPartition])
     }
 
     @Test func `a fully cordoned broker keeps its replicas and gets no new ones`() throws {
@@ -222,13 +222,13 @@ private struct World {
         let reason = "The manual partition assignment includes broker 3, but all its log directories are cordoned."
         let created = cluster.controller.createTopics(
             CreateTopicsRequest {
-                let here = CreateTopicsRequest.CreatableReplicaAssignment { $0.brokerIds = [3] }
+                let assignment = CreateTopicsRequest.CreatableReplicaAssignment { $0.brokerIds = [3] }
                 $0.topics = [
                     CreateTopicsRequest.CreatableTopic {
                         $0.name = "u"
                         $0.numPartitions = -1
                         $0.replicationFactor = -1
-                        $0.assignments = [here]
+                        $0.assignments = [assignment]
                     }
                 ]
             })
@@ -238,14 +238,14 @@ private struct World {
         func move(_ topic: String, to replicas: [Int32]) -> String? {
             let decision = cluster.controller.alterReassignments(
                 AlterPartitionReassignmentsRequest {
-                    let asked = AlterPartitionReassignmentsRequest.ReassignablePartition {
+                    let partition = AlterPartitionReassignmentsRequest.ReassignablePartition {
                         $0.partitionIndex = 0
                         $0.replicas = replicas
                     }
                     $0.topics = [
                         .init {
                             $0.name = topic
-                            $0.partitions = [asked]
+                            $0.partitions = [partition]
                         }
                     ]
                 })
@@ -256,23 +256,23 @@ private struct World {
         #expect(move("u", to: [3, 2]) == reason)
     }
 
-    @Test func `a topic named twice in one request is refused once`() throws {
-        var world = try World()
+    @Test func `a topic listed twice in one request gets a single error`() throws {
+        var fixture = try ControllerFixture()
         let topic = CreateTopicsRequest.CreatableTopic {
             $0.name = "t"
             $0.numPartitions = 1
             $0.replicationFactor = 1
         }
-        let decision = world.controller.createTopics(CreateTopicsRequest { $0.topics = [topic, topic] })
+        let decision = fixture.controller.createTopics(CreateTopicsRequest { $0.topics = [topic, topic] })
         #expect(decision.response.topics.map(\.errorCode) == [.invalidRequest])
         #expect(decision.records.isEmpty)
     }
 
-    @Test func `grows a topic and never shrinks it`() throws {
-        var world = try World(brokers: 2)
-        _ = world.create("t", partitions: 2, factor: 2)
-        #expect(world.grow("t", to: 2) == .invalidPartitions)
-        let same = world.controller.createPartitions(
+    @Test func `the partition count can increase but not decrease`() throws {
+        var fixture = try ControllerFixture(brokers: 2)
+        _ = fixture.create("t", partitions: 2, factor: 2)
+        #expect(fixture.addPartitions("t", to: 2) == .invalidPartitions)
+        let same = fixture.controller.createPartitions(
             CreatePartitionsRequest {
                 $0.topics = [
                     .init {
@@ -282,27 +282,27 @@ private struct World {
                 ]
             })
         #expect(same.response.results[0].errorMessage == "Topic already has 2 partition(s).")
-        #expect(world.grow("t", to: 1) == .invalidPartitions)
-        #expect(world.grow("nosuch", to: 4) == .unknownTopicOrPartition)
-        #expect(world.grow("t", to: 4, [[1, 2]]) == .invalidReplicaAssignment)
-        #expect(world.grow("t", to: 3, [[1, 99]]) == .invalidReplicaAssignment)
-        #expect(world.grow("t", to: 4) == .none)
-        let topic = try #require(world.controller.image.topic(named: "t"))
+        #expect(fixture.addPartitions("t", to: 1) == .invalidPartitions)
+        #expect(fixture.addPartitions("nosuch", to: 4) == .unknownTopicOrPartition)
+        #expect(fixture.addPartitions("t", to: 4, [[1, 2]]) == .invalidReplicaAssignment)
+        #expect(fixture.addPartitions("t", to: 3, [[1, 99]]) == .invalidReplicaAssignment)
+        #expect(fixture.addPartitions("t", to: 4) == .none)
+        let topic = try #require(fixture.controller.image.topic(named: "t"))
         #expect(topic.sortedPartitions.map(\.index) == [0, 1, 2, 3])
         #expect(topic.partitions.values.allSatisfy { $0.replicas.count == 2 })
     }
 
     @Test func `topics that locate data by partition count cannot grow`() throws {
-        var world = try World()
-        _ = world.create("__consumer_offsets", partitions: 2)
-        #expect(world.grow("__consumer_offsets", to: 4) == .invalidRequest)
+        var fixture = try ControllerFixture()
+        _ = fixture.create("__consumer_offsets", partitions: 2)
+        #expect(fixture.addPartitions("__consumer_offsets", to: 4) == .invalidRequest)
     }
 
-    @Test func `deletes by name and by id, with the settings`() throws {
-        var world = try World()
-        let first = world.create("a", ["retention.ms": "5"])
-        _ = world.create("b")
-        let decision = world.controller.deleteTopics(
+    @Test func `deletes topics by name or id, along with their settings`() throws {
+        var fixture = try ControllerFixture()
+        let first = fixture.create("a", ["retention.ms": "5"])
+        _ = fixture.create("b")
+        let decision = fixture.controller.deleteTopics(
             DeleteTopicsRequest {
                 $0.topics = [
                     DeleteTopicsRequest.DeleteTopicState {
@@ -316,17 +316,17 @@ private struct World {
                     },
                 ]
             })
-        world.commit(decision.records)
+        fixture.commit(decision.records)
         #expect(decision.response.responses.map(\.errorCode) == [.none, .unknownTopicOrPartition, .unknownTopicId])
         #expect(decision.response.responses[0].name == "a")
-        #expect(world.controller.image.topicIds.keys.sorted() == ["b"])
-        #expect(world.controller.image.configuration(.topic, name: "a").isEmpty)
-        #expect(world.create("a").topicId != first.topicId)
+        #expect(fixture.controller.image.topicIds.keys.sorted() == ["b"])
+        #expect(fixture.controller.image.configuration(.topic, name: "a").isEmpty)
+        #expect(fixture.create("a").topicId != first.topicId)
     }
 
-    @Test func `deletes nothing that is named twice or in two ways`() throws {
-        var world = try World()
-        let ids = Dictionary(uniqueKeysWithValues: ["a", "b", "c", "d", "e"].map { ($0, world.create($0).topicId) })
+    @Test func `duplicate or ambiguous topic deletions are rejected`() throws {
+        var fixture = try ControllerFixture()
+        let ids = Dictionary(uniqueKeysWithValues: ["a", "b", "c", "d", "e"].map { ($0, fixture.create($0).topicId) })
         func entry(_ name: String?, _ id: String? = nil) -> DeleteTopicsRequest.DeleteTopicState {
             DeleteTopicsRequest.DeleteTopicState {
                 $0.name = name
@@ -337,157 +337,158 @@ private struct World {
             entry("a", "b"), entry("a"), entry(nil), entry("b"), entry("b"), entry(nil, "c"), entry(nil, "c"),
             entry(nil, "d"), entry("d"),
         ]
-        let decision = world.controller.deleteTopics(DeleteTopicsRequest { $0.topics = entries })
+        let decision = fixture.controller.deleteTopics(DeleteTopicsRequest { $0.topics = entries })
         let codes = decision.response.responses.map(\.errorCode)
         #expect(codes == [.invalidRequest, .none] + Array(repeating: .invalidRequest, count: 4))
-        world.commit(decision.records)
-        #expect(world.controller.image.topicIds.keys.sorted() == ["b", "c", "d", "e"])
+        fixture.commit(decision.records)
+        #expect(fixture.controller.image.topicIds.keys.sorted() == ["b", "c", "d", "e"])
         // A duplicated name is ignored, so the ID is the only reference to the topic.
-        let again = world.controller.deleteTopics(
+        let again = fixture.controller.deleteTopics(
             DeleteTopicsRequest { $0.topics = [entry("e"), entry("e"), entry(nil, "e")] })
         #expect(again.response.responses.map(\.errorCode) == [.invalidRequest, .none] && again.records.count == 1)
     }
 
-    @Test func `deletes nothing where deletion is switched off`() throws {
-        var world = try World(["delete.topic.enable": "false"])
-        _ = world.create("a")
-        let decision = world.controller.deleteTopics(DeleteTopicsRequest { $0.topicNames = ["a"] })
+    @Test func `deletion is rejected when delete.topic.enable is false`() throws {
+        var fixture = try ControllerFixture(["delete.topic.enable": "false"])
+        _ = fixture.create("a")
+        let decision = fixture.controller.deleteTopics(DeleteTopicsRequest { $0.topicNames = ["a"] })
         #expect(decision.response.responses[0].errorCode == .topicDeletionDisabled && decision.records.isEmpty)
     }
 
-    @Test func `hands out each block of producer ids once`() throws {
-        var world = try World()
-        var firsts: [Int64] = []
+    @Test func `allocates each producer id block only once`() throws {
+        var fixture = try ControllerFixture()
+        var blockStarts: [Int64] = []
         for _ in 0..<3 {
-            let decision = world.controller.allocateProducerIds(for: NodeId(1), epoch: 1)
-            firsts.append(decision.response)
-            world.commit(decision.records)
+            let decision = fixture.controller.allocateProducerIds(for: NodeId(1), epoch: 1)
+            blockStarts.append(decision.response)
+            fixture.commit(decision.records)
         }
-        #expect(firsts == [0, 1000, 2000] && world.controller.canAllocateProducerIds)
+        #expect(blockStarts == [0, 1000, 2000] && fixture.controller.canAllocateProducerIds)
         let last = ProducerIdsRecord { $0.nextProducerId = .max - 999 }
-        world.commit([VersionedRecord(.producerIds(last), version: 0)])
-        #expect(!world.controller.canAllocateProducerIds)
+        fixture.commit([VersionedRecord(.producerIds(last), version: 0)])
+        #expect(!fixture.controller.canAllocateProducerIds)
     }
 
     // MARK: Configurations
 
     @Test func `rejects invalid settings with Kafka's error messages`() throws {
-        var world = try World()
-        _ = world.create("t")
-        let unknown = world.alter(2, "t", "retention.mss", "1")
+        var fixture = try ControllerFixture()
+        _ = fixture.create("t")
+        let unknown = fixture.alter(2, "t", "retention.mss", "1")
         #expect(unknown.code == .invalidConfig)
         #expect(unknown.message == "Unknown topic config name: retention.mss, did you mean retention.ms?")
-        #expect(world.alter(2, "nosuch", "a", "b").message == "Unknown topic config name: a")
-        #expect(world.alter(2, "nosuch", "retention.ms", "1").code == .unknownTopicOrPartition)
-        let letter = world.alter(2, "t", "retention.ms", "x")
-        #expect(letter.message == "Invalid value x for configuration retention.ms: Not a number of type LONG")
-        #expect(world.alter(2, "t", "retention.ms", nil).message == "Null value not supported for : retention.ms")
-        #expect(world.alter(2, "t", "retention.ms", "-2").code == .invalidConfig)
-        #expect(world.alter(2, "t", "remote.storage.enable", "true").code == .invalidConfig)
-        #expect(world.alter(2, "t", "retention.ms", "1", nil).code == .unknownServerError)
-        #expect(world.alter(2, "t", "retention.ms", "1", .append).code == .invalidConfig)
-        #expect(world.alter(7, "t", "retention.ms", "1").code == .invalidRequest)
-        #expect(world.controller.image.configuration(.topic, name: "t").isEmpty)
+        #expect(fixture.alter(2, "nosuch", "a", "b").message == "Unknown topic config name: a")
+        #expect(fixture.alter(2, "nosuch", "retention.ms", "1").code == .unknownTopicOrPartition)
+        let nonNumeric = fixture.alter(2, "t", "retention.ms", "x")
+        #expect(nonNumeric.message == "Invalid value x for configuration retention.ms: Not a number of type LONG")
+        #expect(fixture.alter(2, "t", "retention.ms", nil).message == "Null value not supported for : retention.ms")
+        #expect(fixture.alter(2, "t", "retention.ms", "-2").code == .invalidConfig)
+        #expect(fixture.alter(2, "t", "remote.storage.enable", "true").code == .invalidConfig)
+        #expect(fixture.alter(2, "t", "retention.ms", "1", nil).code == .unknownServerError)
+        #expect(fixture.alter(2, "t", "retention.ms", "1", .append).code == .invalidConfig)
+        #expect(fixture.alter(7, "t", "retention.ms", "1").code == .invalidRequest)
+        #expect(fixture.controller.image.configuration(.topic, name: "t").isEmpty)
     }
 
     @Test func `rejects invalid combinations of valid values`() throws {
-        var world = try World()
-        let wrong = world.create("t", ["min.compaction.lag.ms": "2", "max.compaction.lag.ms": "1"])
-        #expect(wrong.errorCode == .invalidConfig)
+        var fixture = try ControllerFixture()
+        let invalid = fixture.create("t", ["min.compaction.lag.ms": "2", "max.compaction.lag.ms": "1"])
+        #expect(invalid.errorCode == .invalidConfig)
         #expect(
-            wrong.errorMessage == "conflict topic config setting min.compaction.lag.ms (2) > max.compaction.lag.ms (1)")
-        #expect(world.create("t", ["min.compaction.lag.ms": "2", "max.compaction.lag.ms": "2"]).errorCode == .none)
-        #expect(world.alter(2, "t", "max.compaction.lag.ms", "1").code == .invalidConfig)
-        #expect(world.alter(2, "t", "min.compaction.lag.ms", nil, .delete).code == .none)
-        #expect(world.alter(2, "t", "max.compaction.lag.ms", "1").code == .none)
+            invalid.errorMessage
+                == "conflict topic config setting min.compaction.lag.ms (2) > max.compaction.lag.ms (1)")
+        #expect(fixture.create("t", ["min.compaction.lag.ms": "2", "max.compaction.lag.ms": "2"]).errorCode == .none)
+        #expect(fixture.alter(2, "t", "max.compaction.lag.ms", "1").code == .invalidConfig)
+        #expect(fixture.alter(2, "t", "min.compaction.lag.ms", nil, .delete).code == .none)
+        #expect(fixture.alter(2, "t", "max.compaction.lag.ms", "1").code == .none)
         for policy in ["compact,compact", "compcat"] {
-            #expect(world.alter(2, "t", "cleanup.policy", policy).code == .invalidConfig)
+            #expect(fixture.alter(2, "t", "cleanup.policy", policy).code == .invalidConfig)
         }
     }
 
     @Test func `only dynamic broker settings can be altered`() throws {
-        var world = try World()
-        #expect(world.alter(4, "", "log.cleaner.threads", "2").code == .none)
-        #expect(world.alter(4, "1", "max.connections", "20").code == .none)
-        #expect(world.alter(4, "1", "node.id", "2").code == .invalidRequest)
-        #expect(world.alter(4, "1", "listeners", "PLAINTEXT://:1").code == .invalidRequest)
-        let other = world.alter(4, "2", "max.connections", "20")
+        var fixture = try ControllerFixture()
+        #expect(fixture.alter(4, "", "log.cleaner.threads", "2").code == .none)
+        #expect(fixture.alter(4, "1", "max.connections", "20").code == .none)
+        #expect(fixture.alter(4, "1", "node.id", "2").code == .invalidRequest)
+        #expect(fixture.alter(4, "1", "listeners", "PLAINTEXT://:1").code == .invalidRequest)
+        let other = fixture.alter(4, "2", "max.connections", "20")
         #expect(other.code == .invalidRequest)
         #expect(other.message == "Unexpected broker id, expected 1, but received 2")
-        #expect(world.controller.image.configuration(.broker, name: "1") == ["max.connections": "20"])
+        #expect(fixture.controller.image.configuration(.broker, name: "1") == ["max.connections": "20"])
     }
 
     @Test func `per-broker settings cannot be set cluster-wide`() throws {
-        var world = try World()
-        let refused = world.alter(4, "", "cordoned.log.dirs", "*")
-        #expect(refused.code == .invalidRequest)
+        var fixture = try ControllerFixture()
+        let rejected = fixture.alter(4, "", "cordoned.log.dirs", "*")
+        #expect(rejected.code == .invalidRequest)
         #expect(
-            refused.message
+            rejected.message
                 == "Cannot update these configs at default cluster level, broker id must be specified: [cordoned.log.dirs]"
         )
         for key in ["max.connections", "max.connection.creation.rate", "num.network.threads"] {
-            #expect(world.alter(4, "", key, "20").code == .none, "\(key)")
+            #expect(fixture.alter(4, "", key, "20").code == .none, "\(key)")
         }
-        #expect(world.controller.image.configuration(.broker, name: "")["cordoned.log.dirs"] == nil)
+        #expect(fixture.controller.image.configuration(.broker, name: "")["cordoned.log.dirs"] == nil)
     }
 
     @Test func `supports append, subtract and delete operations`() throws {
-        var world = try World()
-        _ = world.create("t")
-        #expect(world.alter(2, "t", "cleanup.policy", "compact", .append).code == .none)
-        #expect(world.controller.image.configuration(.topic, name: "t")["cleanup.policy"] == "delete,compact")
+        var fixture = try ControllerFixture()
+        _ = fixture.create("t")
+        #expect(fixture.alter(2, "t", "cleanup.policy", "compact", .append).code == .none)
+        #expect(fixture.controller.image.configuration(.topic, name: "t")["cleanup.policy"] == "delete,compact")
         // Existing items keep their position.
-        #expect(world.alter(2, "t", "cleanup.policy", "delete", .append).code == .none)
-        #expect(world.controller.image.configuration(.topic, name: "t")["cleanup.policy"] == "delete,compact")
-        #expect(world.alter(2, "t", "cleanup.policy", "delete", .subtract).code == .none)
-        #expect(world.controller.image.configuration(.topic, name: "t")["cleanup.policy"] == "compact")
-        #expect(world.alter(2, "t", "cleanup.policy", nil, .delete).code == .none)
-        #expect(world.controller.image.configuration(.topic, name: "t").isEmpty)
+        #expect(fixture.alter(2, "t", "cleanup.policy", "delete", .append).code == .none)
+        #expect(fixture.controller.image.configuration(.topic, name: "t")["cleanup.policy"] == "delete,compact")
+        #expect(fixture.alter(2, "t", "cleanup.policy", "delete", .subtract).code == .none)
+        #expect(fixture.controller.image.configuration(.topic, name: "t")["cleanup.policy"] == "compact")
+        #expect(fixture.alter(2, "t", "cleanup.policy", nil, .delete).code == .none)
+        #expect(fixture.controller.image.configuration(.topic, name: "t").isEmpty)
     }
 
     @Test func `legacy AlterConfigs removes omitted settings`() throws {
-        var world = try World()
-        _ = world.create("t", ["retention.ms": "5", "segment.ms": "6"])
-        #expect(world.alter(2, "t", "retention.ms", "7", replacesAll: true).code == .none)
-        #expect(world.controller.image.configuration(.topic, name: "t") == ["retention.ms": "7"])
+        var fixture = try ControllerFixture()
+        _ = fixture.create("t", ["retention.ms": "5", "segment.ms": "6"])
+        #expect(fixture.alter(2, "t", "retention.ms", "7", replacesAll: true).code == .none)
+        #expect(fixture.controller.image.configuration(.topic, name: "t") == ["retention.ms": "7"])
     }
 
     @Test func `duplicate resources and settings are rejected`() throws {
-        var world = try World()
-        _ = world.create("t")
+        var fixture = try ControllerFixture()
+        _ = fixture.create("t")
         let change = ConfigurationChange(key: "retention.ms", operation: .set, value: "5")
         let once = ResourceChange(type: 2, name: "t", changes: [change], replacesAll: false)
         let twice = ResourceChange(type: 2, name: "t", changes: [change, change], replacesAll: false)
-        let resources = world.controller.alterConfigurations([once, once], validateOnly: false)
+        let resources = fixture.controller.alterConfigurations([once, once], validateOnly: false)
         #expect(resources.response.map(\.code) == [.invalidRequest, .invalidRequest] && resources.records.isEmpty)
-        let keys = world.controller.alterConfigurations([twice], validateOnly: false)
+        let keys = fixture.controller.alterConfigurations([twice], validateOnly: false)
         #expect(keys.response.map(\.code) == [.invalidRequest])
     }
 
     @Test func `a setting that Apache Kafka drops is rejected while a Kafka controller is a voter`() throws {
-        var world = try World()
+        var fixture = try ControllerFixture()
         let kafka = RegisterControllerRecord { $0.controllerId = 7 }
-        world.commit([VersionedRecord(.registerController(kafka), version: 0)])
-        #expect(world.create("before", [:]).errorCode == .none)
-        #expect(world.alter(2, "before", "durability", "fsync").code == .none)
-        func gaps(voters: Set<NodeId>) -> BlockedFeatures {
-            BlockedFeatures(world.controller.image, voters: voters, local: NodeId(1), software: [NodeId(7): .kafka])
+        fixture.commit([VersionedRecord(.registerController(kafka), version: 0)])
+        #expect(fixture.create("before", [:]).errorCode == .none)
+        #expect(fixture.alter(2, "before", "durability", "fsync").code == .none)
+        func blockedFeatures(voters: Set<NodeId>) -> BlockedFeatures {
+            BlockedFeatures(fixture.controller.image, voters: voters, local: NodeId(1), software: [NodeId(7): .kafka])
         }
-        world.controller.blockedFeatures = gaps(voters: [NodeId(1), NodeId(7)])
+        fixture.controller.blockedFeatures = blockedFeatures(voters: [NodeId(1), NodeId(7)])
         let reason = "cannot be set until node 7 of Apache Kafka votes no more: not all nodes would keep and obey it."
-        let created = world.create("t", ["durability": "fsync"])
+        let created = fixture.create("t", ["durability": "fsync"])
         #expect(created.errorCode == .invalidConfig && created.errorMessage == "durability \(reason)")
         for (type, name, key, value) in [
             (Int8(2), "before", "durability", "page-cache"), (32, "g", "martlet.paused.until.ms", "-1"),
             (32, "g", "share.release.backoff.mode", "fixed"),
         ] {
-            let result = world.alter(type, name, key, value)
+            let result = fixture.alter(type, name, key, value)
             #expect(result.code == .invalidConfig && result.message == "\(key) \(reason)")
         }
         // Other settings work, and existing values can be deleted.
-        #expect(world.alter(2, "before", "retention.ms", "1000").code == .none)
-        #expect(world.alter(2, "before", "durability", nil, .delete).code == .none)
-        world.controller.blockedFeatures = gaps(voters: [NodeId(1)])
-        #expect(world.alter(32, "g", "martlet.paused.until.ms", "-1").code == .none)
+        #expect(fixture.alter(2, "before", "retention.ms", "1000").code == .none)
+        #expect(fixture.alter(2, "before", "durability", nil, .delete).code == .none)
+        fixture.controller.blockedFeatures = blockedFeatures(voters: [NodeId(1)])
+        #expect(fixture.alter(32, "g", "martlet.paused.until.ms", "-1").code == .none)
     }
 }

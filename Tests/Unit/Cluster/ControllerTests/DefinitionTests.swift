@@ -54,16 +54,16 @@ extension ReplicatedCluster {
     }
 
     @Test(arguments: [(1, 1, nil), (5, 3, "2")] as [(Int, Int, String?)])
-    func `a queue is replicated when there are enough nodes`(brokers: Int, replicas: Int, minimum: String?) throws {
+    func `a queue is replicated when there are enough nodes`(brokers: Int, replicas: Int, minInSync: String?) throws {
         var cluster = try ReplicatedCluster(brokers: brokers)
         #expect(cluster.declare("queue.a.b").code == .none && cluster.declare("queue.a_b").code == .none)
         let settings = cluster.controller.image.configuration(.topic, name: "queue.a_b")
         #expect(cluster.controller.image.topic(named: "queue.a_b")?.partitions[0]?.replicas.count == replicas)
-        #expect(settings["min.insync.replicas"] == minimum && (settings["durability"] == "fsync") == (replicas == 1))
+        #expect(settings["min.insync.replicas"] == minInSync && (settings["durability"] == "fsync") == (replicas == 1))
     }
 
     @Test(arguments: [[:], ["default.replication.factor": "3"]], [false, true])
-    func `a queue declared while a broker stops or is stopped has all its replicas`(
+    func `a queue declared while a broker is stopping or stopped gets all its replicas`(
         settings: [String: String], isStopped: Bool
     )
         throws
@@ -77,7 +77,7 @@ extension ReplicatedCluster {
         #expect(partition.inSync.sorted() == ids(1, 2))
     }
 
-    @Test func `a former leader does not delete a queue`() throws {
+    @Test func `a stale leader cannot delete a queue`() throws {
         var cluster = try ReplicatedCluster()
         cluster.declare("queue.q")
         let topic = try #require(cluster.controller.image.topic(named: "queue.q"))
@@ -96,8 +96,8 @@ extension ReplicatedCluster {
         ])
         cluster.controller.blockedFeatures = BlockedFeatures(
             cluster.controller.image, voters: [NodeId(1), NodeId(7)], local: NodeId(1), software: [NodeId(7): .kafka])
-        for refused in [cluster.define((.append, "other", "v")), cluster.declare("queue.q")] {
-            #expect(refused.message?.contains("until node 7 of Apache Kafka votes no more") == true)
+        for rejected in [cluster.define((.append, "other", "v")), cluster.declare("queue.q")] {
+            #expect(rejected.message?.contains("until node 7 of Apache Kafka votes no more") == true)
         }
         #expect(cluster.define((.subtract, "k", "v")).code == .none && !cluster.controller.image.hasAmqpDefinitions)
     }

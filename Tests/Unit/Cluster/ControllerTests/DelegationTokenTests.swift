@@ -18,12 +18,12 @@ import Testing
     init() throws { cluster = try ReplicatedCluster(brokers: 1) }
 
     private mutating func create(
-        owner: Principal? = nil, renewers: [Principal] = [], life: Int64 = -1, by requester: Principal = alice
+        owner: Principal? = nil, renewers: [Principal] = [], maxLifetimeMs: Int64 = -1, by requester: Principal = alice
     ) -> CreateDelegationTokenResponse {
         let request = CreateDelegationTokenRequest {
             $0.ownerPrincipalType = owner?.type
             $0.ownerPrincipalName = owner?.name
-            $0.maxLifetimeMs = life
+            $0.maxLifetimeMs = maxLifetimeMs
             $0.renewers = renewers.map { renewer in
                 CreateDelegationTokenRequest.CreatableRenewers {
                     $0.principalType = renewer.type
@@ -37,12 +37,13 @@ import Testing
     }
 
     /// Changes a token's expiry `days` after the start. Returns the error and the new expiry in days from the start.
-    private mutating func change(
-        _ id: String, period: Int64 = -1, isExpiry: Bool = false, by requester: Principal = alice, after days: Int64 = 0
+    private mutating func updateExpiry(
+        _ id: String, period: Int64 = -1, isExpireRequest: Bool = false, by requester: Principal = alice,
+        after days: Int64 = 0
     ) -> (ErrorCode, Int64) {
         let now = Timestamp(milliseconds: Self.start.milliseconds + days * Self.day)
         let decision = cluster.controller.updateTokenExpiry(
-            id, period: period, isExpireRequest: isExpiry, by: requester, at: now)
+            id, period: period, isExpireRequest: isExpireRequest, by: requester, at: now)
         cluster.commit(decision.records)
         let end = decision.response.milliseconds
         return (decision.response.errorCode, end == 0 ? 0 : (end - Self.start.milliseconds) / Self.day)
@@ -52,31 +53,31 @@ import Testing
         let token = create()
         #expect(token.expiryTimestampMs == Self.start.milliseconds + Self.day)
         #expect(token.maxTimestampMs == Self.start.milliseconds + 7 * Self.day)
-        #expect(change(token.tokenId, after: 1) == (.none, 2))
-        #expect(change(token.tokenId, period: .max, after: 2) == (.none, 3))
-        for day in 3...6 { #expect(change(token.tokenId, after: Int64(day)) == (.none, Int64(day) + 1)) }
-        #expect(change(token.tokenId, after: 7) == (.none, 7))
-        #expect(change(token.tokenId, after: 8) == (.delegationTokenExpired, 0))
-        #expect(change(token.tokenId, period: 1, isExpiry: true, after: 8) == (.delegationTokenExpired, 0))
+        #expect(updateExpiry(token.tokenId, after: 1) == (.none, 2))
+        #expect(updateExpiry(token.tokenId, period: .max, after: 2) == (.none, 3))
+        for day in 3...6 { #expect(updateExpiry(token.tokenId, after: Int64(day)) == (.none, Int64(day) + 1)) }
+        #expect(updateExpiry(token.tokenId, after: 7) == (.none, 7))
+        #expect(updateExpiry(token.tokenId, after: 8) == (.delegationTokenExpired, 0))
+        #expect(updateExpiry(token.tokenId, period: 1, isExpireRequest: true, after: 8) == (.delegationTokenExpired, 0))
     }
 
     @Test mutating func `a client can shorten but not extend the maximum lifetime`() {
-        #expect(create(life: 1000).expiryTimestampMs == Self.start.milliseconds + 1000)
-        #expect(create(life: .max).maxTimestampMs == Self.start.milliseconds + 7 * Self.day)
+        #expect(create(maxLifetimeMs: 1000).expiryTimestampMs == Self.start.milliseconds + 1000)
+        #expect(create(maxLifetimeMs: .max).maxTimestampMs == Self.start.milliseconds + 7 * Self.day)
     }
 
-    @Test mutating func `only the owner and the renewers change a token`() {
+    @Test mutating func `only the owner and renewers can renew or expire a token`() {
         let token = create(owner: Self.bob, renewers: [Self.carol])
         #expect(token.principalName == "bob" && token.tokenRequesterPrincipalName == "alice")
-        #expect(change(token.tokenId) == (.delegationTokenOwnerMismatch, 0))
-        #expect(change(token.tokenId, isExpiry: true) == (.delegationTokenOwnerMismatch, 0))
-        #expect(change(token.tokenId, by: Self.carol) == (.none, 1))
-        #expect(change(token.tokenId, isExpiry: true, by: Self.bob) == (.none, 0))
+        #expect(updateExpiry(token.tokenId) == (.delegationTokenOwnerMismatch, 0))
+        #expect(updateExpiry(token.tokenId, isExpireRequest: true) == (.delegationTokenOwnerMismatch, 0))
+        #expect(updateExpiry(token.tokenId, by: Self.carol) == (.none, 1))
+        #expect(updateExpiry(token.tokenId, isExpireRequest: true, by: Self.bob) == (.none, 0))
         #expect(cluster.controller.image.delegationTokens.isEmpty)
-        #expect(change(token.tokenId, by: Self.bob) == (.delegationTokenNotFound, 0))
+        #expect(updateExpiry(token.tokenId, by: Self.bob) == (.delegationTokenNotFound, 0))
     }
 
-    @Test mutating func `owners and renewers are users whose names are not too long`() {
+    @Test mutating func `owners and renewers must be user principals within the name length limit`() {
         let long = Principal(user: String(repeating: "x", count: Principal.maxNameBytes + 1))
         let group = Principal(type: "Group", name: "g")
         #expect(create(owner: group).errorCode == .invalidPrincipalType)
@@ -87,7 +88,7 @@ import Testing
     }
 
     @Test mutating func `expired tokens are removed a thousand at a time`() {
-        for _ in 0..<1001 { _ = create(life: 1000) }
+        for _ in 0..<1001 { _ = create(maxLifetimeMs: 1000) }
         let kept = create()
         #expect(cluster.controller.removeExpiredTokens(at: Self.start).isEmpty)
         let later = Timestamp(milliseconds: Self.start.milliseconds + 2000)

@@ -13,13 +13,13 @@ import Testing
     private static let broker = NodeId(1)
 
     /// A controller with default features, one broker with two log directories, and one partition in each directory.
-    private static func make(eligible: Int16 = 1) throws -> (controller: Controller, topic: Uuid) {
+    private static func make(elrVersion: Int16 = 1) throws -> (controller: Controller, topic: Uuid) {
         var controller = Controller(
             image: ClusterImage(clusterId: "c"), node: try NodeConfiguration([]), seed: 1)
         commit(SupportedFeatures.bootstrapRecords, to: &controller)
         let level = FeatureLevelRecord {
             $0.name = "eligible.leader.replicas.version"
-            $0.featureLevel = eligible
+            $0.featureLevel = elrVersion
         }
         commit([VersionedRecord(.featureLevel(level), version: 0)], to: &controller)
         register([first, second], in: &controller)
@@ -79,8 +79,8 @@ import Testing
     }
 
     @Test(arguments: [Int16(0), 1])
-    func `a lost replica cannot lead until it is assigned a directory`(eligible: Int16) throws {
-        var (controller, topic) = try Self.make(eligible: eligible)
+    func `a lost replica cannot lead until it is assigned a directory`(elrVersion: Int16) throws {
+        var (controller, topic) = try Self.make(elrVersion: elrVersion)
         func assign(_ directory: Uuid) -> ErrorCode? {
             let decision = Self.assign(0, of: topic, to: directory, controller)
             Self.commit(decision.records, to: &controller)
@@ -94,8 +94,8 @@ import Testing
     }
 
     @Test(arguments: [Int16(0), 1])
-    func `a directory failure affects only the leaders in that directory`(eligible: Int16) throws {
-        var (controller, topic) = try Self.make(eligible: eligible)
+    func `a directory failure affects only the leaders in that directory`(elrVersion: Int16) throws {
+        var (controller, topic) = try Self.make(elrVersion: elrVersion)
         let records = controller.handleDirectoriesOffline([Self.second], of: Self.broker)
         #expect(records.count == 2)
         guard case .brokerRegistrationChange(let change)? = records.last?.record else {
@@ -108,8 +108,8 @@ import Testing
         #expect(partitions[0]?.leader == Self.broker)
         let lost = try #require(partitions[1])
         #expect(lost.leader == .none)
-        #expect(lost.inSync == (eligible == 1 ? [] : [Self.broker]))
-        #expect(lost.eligibleLeaders == (eligible == 1 ? [Self.broker] : []))
+        #expect(lost.inSync == (elrVersion == 1 ? [] : [Self.broker]))
+        #expect(lost.eligibleLeaders == (elrVersion == 1 ? [Self.broker] : []))
         #expect(controller.image.offlineReplicas(of: lost) == [Self.broker])
         #expect(controller.handleDirectoriesOffline([Self.second], of: Self.broker).isEmpty)
     }
@@ -121,7 +121,8 @@ import Testing
         #expect(controller.image.topics[topic]?.partitions[1]?.leader == NodeId.none)
         #expect(controller.image.topics[topic]?.partitions[0]?.leader == Self.broker)
         Self.register([Self.first, Self.second], in: &controller)
-        let back = try #require(controller.image.topics[topic]?.partitions[1])
-        #expect(back.leader == Self.broker && back.inSync == [Self.broker] && back.eligibleLeaders.isEmpty)
+        let recovered = try #require(controller.image.topics[topic]?.partitions[1])
+        #expect(
+            recovered.leader == Self.broker && recovered.inSync == [Self.broker] && recovered.eligibleLeaders.isEmpty)
     }
 }

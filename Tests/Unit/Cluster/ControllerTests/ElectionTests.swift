@@ -7,7 +7,7 @@ import KafkaProtocol
 import Testing
 
 @Suite struct ElectionTests {
-    @Test func `the first in-sync replica leads when the leader is fenced, in a new epoch`() throws {
+    @Test func `fencing the leader elects the first in-sync replica in a new epoch`() throws {
         var cluster = try ReplicatedCluster()
         try cluster.create([[1, 2, 3]], ["min.insync.replicas": "2"])
         cluster.fence(1)
@@ -16,7 +16,7 @@ import Testing
         #expect(partition.inSync == ids(2, 3) && partition.eligibleLeaders.isEmpty)
     }
 
-    @Test func `a follower that is fenced leaves the in-sync set, and the leader's epoch stays`() throws {
+    @Test func `a fenced follower leaves the ISR without a leader epoch bump`() throws {
         var cluster = try ReplicatedCluster()
         try cluster.create([[1, 2, 3]])
         cluster.fence(3)
@@ -32,15 +32,15 @@ import Testing
         cluster.fence(2)
         #expect(try cluster.partition().eligibleLeaders == ids(2))
         cluster.fence(3)
-        let lost = try cluster.partition()
-        #expect(lost.leader == .none && lost.inSync.isEmpty && lost.eligibleLeaders == ids(2, 3))
-        #expect(lost.lastKnownEligible == ids(3))
+        let offline = try cluster.partition()
+        #expect(offline.leader == .none && offline.inSync.isEmpty && offline.eligibleLeaders == ids(2, 3))
+        #expect(offline.lastKnownEligible == ids(3))
         cluster.start(1)
         #expect(try cluster.partition().leader == .none)
         cluster.start(2)
-        let back = try cluster.partition()
-        #expect(back.leader == NodeId(2) && back.inSync == ids(2) && back.eligibleLeaders == ids(3))
-        #expect(!back.isRecovering && back.lastKnownEligible.isEmpty)
+        let recovered = try cluster.partition()
+        #expect(recovered.leader == NodeId(2) && recovered.inSync == ids(2) && recovered.eligibleLeaders == ids(3))
+        #expect(!recovered.isRecovering && recovered.lastKnownEligible.isEmpty)
     }
 
     @Test func `changing min ISR clears the eligible leader replicas`() throws {
@@ -100,8 +100,8 @@ import Testing
         #expect(registrationError(7...33, [101]) == .invalidRegistration)
     }
 
-    @Test func `without eligible leaders the last in-sync replica stays in sync, and nobody else leads`() throws {
-        var cluster = try ReplicatedCluster(eligible: 0)
+    @Test func `without ELR, the last in-sync replica stays in the ISR and is the only candidate`() throws {
+        var cluster = try ReplicatedCluster(elrVersion: 0)
         try cluster.create([[1, 2]])
         cluster.fence(2)
         cluster.fence(1)
@@ -139,7 +139,7 @@ import Testing
         #expect(partition.leader == NodeId(1) && partition.inSync == ids(1) && !partition.isRecovering)
     }
 
-    @Test func `the last known leader leads when nobody is eligible, and has to recover`() throws {
+    @Test func `the last known leader is elected if no replica is eligible, and must recover`() throws {
         var cluster = try ReplicatedCluster()
         try cluster.create([[1, 2]], ["min.insync.replicas": "2"])
         cluster.fence(2)
@@ -153,7 +153,7 @@ import Testing
 
     @Test(arguments: ["false", "true"])
     func `an out-of-sync replica leads only with unclean election, and must recover`(isAllowed: String) throws {
-        var cluster = try ReplicatedCluster(eligible: 0)
+        var cluster = try ReplicatedCluster(elrVersion: 0)
         try cluster.create([[1, 2]], ["unclean.leader.election.enable": isAllowed])
         cluster.fence(2)
         cluster.start(2)
@@ -164,7 +164,7 @@ import Testing
         #expect(partition.isRecovering == (isAllowed == "true"))
     }
 
-    @Test func `a broker that shuts down hands over what others can lead`() throws {
+    @Test func `controlled shutdown moves leadership to another in-sync replica`() throws {
         var cluster = try ReplicatedCluster()
         try cluster.create([[1, 2, 3]])
         cluster.shutDown(1)
@@ -172,7 +172,7 @@ import Testing
         #expect(partition.leader == NodeId(2) && partition.inSync == ids(2, 3))
     }
 
-    @Test func `a broker that is unregistered is neither in sync nor eligible`() throws {
+    @Test func `an unregistered broker is neither in sync nor eligible`() throws {
         var cluster = try ReplicatedCluster()
         try cluster.create([[1, 2, 3]], ["min.insync.replicas": "3"])
         cluster.fence(3)
@@ -183,7 +183,7 @@ import Testing
 
     // MARK: Requested elections
 
-    @Test func `the preferred leader is elected if it is in sync, and only then`() throws {
+    @Test func `the preferred leader is elected only if it is in sync`() throws {
         var cluster = try ReplicatedCluster()
         try cluster.create([[1, 2, 3]])
         #expect(cluster.elect(0) == .electionNotNeeded)
@@ -191,7 +191,7 @@ import Testing
         #expect(cluster.elect(0) == .preferredLeaderNotAvailable)
         cluster.start(1)
         #expect(cluster.elect(0) == .preferredLeaderNotAvailable)
-        #expect(try cluster.alter([2, 3, 1]).errorCode == .none)
+        #expect(try cluster.alterIsr([2, 3, 1]).errorCode == .none)
         #expect(cluster.elect(0) == .none)
         #expect(try cluster.partition().leader == NodeId(1))
     }
@@ -202,7 +202,7 @@ import Testing
         cluster.fence(1)
         cluster.start(1)
         #expect(cluster.controller.electPreferredLeaders().isEmpty)
-        _ = try cluster.alter([2, 3, 1])
+        _ = try cluster.alterIsr([2, 3, 1])
         let records = cluster.controller.electPreferredLeaders()
         #expect(records.count == 1)
         cluster.commit(records)
@@ -211,7 +211,7 @@ import Testing
     }
 
     @Test func `a requested unclean election applies only to leaderless partitions`() throws {
-        var cluster = try ReplicatedCluster(eligible: 0)
+        var cluster = try ReplicatedCluster(elrVersion: 0)
         try cluster.create([[1, 2]])
         #expect(cluster.elect(1) == .electionNotNeeded)
         cluster.fence(2)

@@ -5,8 +5,9 @@ import Controller
 import KafkaProtocol
 import Testing
 
+/// Tests UpdateFeatures validation and behavior that depends on feature levels.
 @Suite struct FeatureTests {
-    private let failed = "The update failed for all features since the following feature had an error: "
+    private let errorPrefix = "The update failed for all features since the following feature had an error: "
 
     /// A controller with a broker that registered with this release's features.
     private func controller() throws -> Controller {
@@ -22,16 +23,16 @@ import Testing
         return controller
     }
 
-    private func update(_ name: String, _ level: Int16, _ kind: Int8 = 1, validates: Bool = false)
+    private func update(_ name: String, _ level: Int16, _ upgradeType: Int8 = 1, validateOnly: Bool = false)
         -> UpdateFeaturesRequest
     {
         UpdateFeaturesRequest {
-            $0.validateOnly = validates
+            $0.validateOnly = validateOnly
             $0.featureUpdates = [
                 UpdateFeaturesRequest.FeatureUpdateKey {
                     $0.feature = name
                     $0.maxVersionLevel = level
-                    $0.upgradeType = kind
+                    $0.upgradeType = upgradeType
                 }
             ]
         }
@@ -39,15 +40,15 @@ import Testing
 
     @Test func `a feature can be downgraded where allowed and upgraded again`() throws {
         var controller = try controller()
-        for (level, kind) in [(Int16(0), Int8(2)), (1, 1)] {
-            let decision = controller.updateFeatures(update("group.version", level, kind))
+        for (level, upgradeType) in [(Int16(0), Int8(2)), (1, 1)] {
+            let decision = controller.updateFeatures(update("group.version", level, upgradeType))
             #expect(decision.response.errorCode == .none && decision.response.results.map(\.errorMessage) == ["NONE"])
             #expect(decision.records.count == 1)
             for record in decision.records { controller.replay(record.record, at: Offset(100)) }
             #expect(controller.image.level(of: "group.version") == level)
         }
         #expect(controller.updateFeatures(update("group.version", 1)).records.isEmpty)
-        #expect(controller.updateFeatures(update("group.version", 0, 2, validates: true)).records.isEmpty)
+        #expect(controller.updateFeatures(update("group.version", 0, 2, validateOnly: true)).records.isEmpty)
     }
 
     @Test func `kraft.version can only be upgraded and is not a metadata record`() throws {
@@ -84,12 +85,12 @@ import Testing
         ]
         for (request, text) in cases {
             let reply = controller.updateFeatures(request).response
-            #expect(reply.errorCode == .invalidUpdateVersion && reply.errorMessage == failed + text)
+            #expect(reply.errorCode == .invalidUpdateVersion && reply.errorMessage == errorPrefix + text)
             #expect(reply.results.isEmpty)
         }
     }
 
-    @Test func `with eligible leaders the whole cluster has one minimum of in-sync replicas`() throws {
+    @Test func `enabling ELR replaces per-broker min ISR settings with a cluster-wide value`() throws {
         var controller = try controller()
         func replay(_ records: [VersionedRecord]) {
             for record in records { controller.replay(record.record, at: controller.image.endOffset) }
@@ -139,7 +140,7 @@ import Testing
         #expect(!controller.updateFeatures(both).response.errorCode.isError)
     }
 
-    @Test func `a voter that has not registered holds back every change`() throws {
+    @Test func `an unregistered voter blocks all feature updates`() throws {
         let reply = try controller().updateFeatures(update("group.version", 0, 2), voters: [NodeId(1), NodeId(3)])
             .response
         #expect(
@@ -159,9 +160,9 @@ import Testing
         request.featureUpdates.insert(update("share.version", 1, 2).featureUpdates[0], at: 0)
         let decision = controller.updateFeatures(request)
         #expect(decision.response.errorCode == .invalidUpdateVersion && decision.records.isEmpty)
-        let gone = controller.unregisterController(NodeId(7))
-        #expect(gone.response.errorCode == .none)
-        for record in gone.records { controller.replay(record.record, at: Offset(102)) }
+        let unregistered = controller.unregisterController(NodeId(7))
+        #expect(unregistered.response.errorCode == .none)
+        for record in unregistered.records { controller.replay(record.record, at: Offset(102)) }
         #expect(controller.updateFeatures(request).records.count == 2)
         let unknown = controller.unregisterController(NodeId(7)).response
         #expect(unknown.errorCode == .controllerIdNotRegistered)
@@ -176,7 +177,7 @@ import Testing
             $0.featureLevel = level
         }
         controller.replay(.featureLevel(record), at: controller.image.endOffset)
-        let rule = CreateAclsRequest.AclCreation {
+        let acl = CreateAclsRequest.AclCreation {
             $0.resourceType = 2
             $0.resourceName = "t"
             $0.resourcePatternType = 3
@@ -186,7 +187,7 @@ import Testing
             $0.permissionType = 3
         }
         #expect(
-            controller.createAcls(CreateAclsRequest { $0.creations = [rule] }).response.results.map(\.errorCode)
+            controller.createAcls(CreateAclsRequest { $0.creations = [acl] }).response.results.map(\.errorCode)
                 == [code])
     }
 }

@@ -46,7 +46,7 @@ import Testing
     @Test func `a broker with nothing to hand over shuts down immediately`() throws {
         var cluster = try ReplicatedCluster()
         try cluster.create([[2, 3]])
-        let only = cluster.controller.processHeartbeat(Self.shutdownHeartbeat(cluster, 1), mayShutDown: false)
-        #expect(only.response.shouldShutDown && !only.records.isEmpty)
+        let result = cluster.controller.processHeartbeat(Self.shutdownHeartbeat(cluster, 1), mayShutDown: false)
+        #expect(result.response.shouldShutDown && !result.records.isEmpty)
     }
 }

@@ -38,7 +38,7 @@ import Testing
         #expect(leaders.count == 5)
     }
 
-    @Test func `the replicas of a partition stand in different racks`() throws {
+    @Test func `a partition's replicas are placed in different racks`() throws {
         var cluster = try ReplicatedCluster(brokers: 6, racks: ["a", "a", "b", "b", "c", "c"])
         let rack = ["": 0, "1": 1, "2": 1, "3": 2, "4": 2, "5": 3, "6": 3]
         for replicas in Self.place(&cluster, partitions: 30, factor: 3).replicas {
@@ -66,7 +66,7 @@ import Testing
         }
     }
 
-    @Test func `fenced brokers get replicas when there is no other, and never lead`() throws {
+    @Test func `fenced brokers get replicas only as a last resort, and never lead`() throws {
         var cluster = try ReplicatedCluster(brokers: 3)
         cluster.fence(2)
         let placed = Self.place(&cluster, partitions: 6, factor: 3)
@@ -77,7 +77,7 @@ import Testing
         #expect(Self.place(&cluster, "q", partitions: 4, factor: 2).replicas.allSatisfy { !$0.contains(2) })
     }
 
-    @Test func `more replicas than brokers are refused, and so are topics that nobody could lead`() throws {
+    @Test func `placement fails with too few brokers or when all brokers are fenced`() throws {
         var cluster = try ReplicatedCluster(brokers: 2)
         #expect(Self.place(&cluster, partitions: 1, factor: 3).code == .invalidReplicationFactor)
         cluster.fence(1)

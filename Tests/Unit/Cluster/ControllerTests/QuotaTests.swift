@@ -38,15 +38,16 @@ import Testing
         }
     }
 
-    /// Carries out the request, and returns the errors and the number of records.
+    /// Applies the request and returns the error codes and the number of records.
     private mutating func alter(_ request: AlterClientQuotasRequest) -> (errors: [ErrorCode], count: Int) {
         let decision = cluster.controller.alterQuotas(request)
         cluster.commit(decision.records)
         return (decision.response.entries.map(\.errorCode), decision.records.count)
     }
 
-    /// The numbers of partitions that a request asks the quota for, which allows those up to `max`.
-    private static func asked(_ max: Int, _ body: (PartitionQuota) -> [ErrorCode]) -> (
+    /// Runs `body` with a quota that allows up to `max` partitions per call. Returns the requested partition counts and
+    /// the error codes.
+    private static func withQuota(_ max: Int, _ body: (PartitionQuota) -> [ErrorCode]) -> (
         counts: [Int], errors: [ErrorCode]
     ) {
         var counts: [Int] = []
@@ -66,7 +67,7 @@ import Testing
             }
         }
         let creation = CreateTopicsRequest { $0.topics = [topic("a", 3), topic("b", 5), topic("/", 1), topic("c", 1)] }
-        var result = Self.asked(3) { quota in
+        var result = Self.withQuota(3) { quota in
             let decision = cluster.controller.createTopics(creation, quota: quota)
             cluster.commit(decision.records)
             return decision.response.topics.map(\.errorCode)
@@ -83,13 +84,13 @@ import Testing
                 }
             }
         }
-        result = Self.asked(3) {
+        result = Self.withQuota(3) {
             cluster.controller.createPartitions(growth, quota: $0).response.results.map(\.errorCode)
         }
         #expect(result == ([2, 4], [.none, .unknownTopicOrPartition, .throttlingQuotaExceeded]))
 
         let deletion = DeleteTopicsRequest { $0.topicNames = ["a", "b", "c"] }
-        result = Self.asked(1) { quota in
+        result = Self.withQuota(1) { quota in
             let decision = cluster.controller.deleteTopics(deletion, quota: quota)
             #expect(decision.records.count == 1)
             return decision.response.responses.map(\.errorCode)
@@ -97,7 +98,7 @@ import Testing
         #expect(result == ([3, 1], [.throttlingQuotaExceeded, .unknownTopicOrPartition, .none]))
     }
 
-    @Test mutating func `only changes become records`() {
+    @Test mutating func `only changed quotas produce records`() {
         let limits: [(String, Double?)] = [("producer_byte_rate", 100), ("request_percentage", 12.5)]
         #expect(alter(request([([("user", "a")], limits)], validateOnly: true)) == ([.none], 0))
         #expect(alter(request([([("user", "a")], limits), ([("user", nil)], limits)])) == ([.none, .none], 4))
@@ -114,21 +115,22 @@ import Testing
     }
 
     @Test mutating func `an invalid quota fails only its own entity`() {
-        let good: [(String, Double?)] = [("consumer_byte_rate", 1)]
-        let wrong: [(Names, [(String, Double?)])] = [
-            ([], good), ([("user", "")], good), ([("group", "a")], good), ([("ip", "10.0.0.1"), ("user", "a")], good),
-            ([("ip", "10.0.0.1")], good), ([("ip", "nowhere")], [("connection_creation_rate", 1)]),
+        let valid: [(String, Double?)] = [("consumer_byte_rate", 1)]
+        let invalid: [(Names, [(String, Double?)])] = [
+            ([], valid), ([("user", "")], valid), ([("group", "a")], valid),
+            ([("ip", "10.0.0.1"), ("user", "a")], valid),
+            ([("ip", "10.0.0.1")], valid), ([("ip", "nowhere")], [("connection_creation_rate", 1)]),
             ([("user", "a")], [("connection_creation_rate", 1)]), ([("user", "b")], [("consumer_byte_rate", 0)]),
             ([("user", "c")], [("consumer_byte_rate", .nan)]), ([("user", "d")], [("consumer_byte_rate", 1.5)]),
-            ([("user", "e")], [("consumer_byte_rate", 1e30)]), ([("user", "f")], good + good),
+            ([("user", "e")], [("consumer_byte_rate", 1e30)]), ([("user", "f")], valid + valid),
             ([("ip", nil)], [("connection_creation_rate", 3e9)]),
         ]
-        for entry in wrong {
+        for entry in invalid {
             let result = alter(
                 request([entry, ([("client-id", "good")], [("consumer_byte_rate", 7)])], validateOnly: true))
             #expect(result.errors == [.invalidRequest, .none], "\(entry)")
         }
-        #expect(alter(request([([("user", "a")], good), ([("user", "a")], good)])) == ([.invalidRequest], 0))
+        #expect(alter(request([([("user", "a")], valid), ([("user", "a")], valid)])) == ([.invalidRequest], 0))
         #expect(alter(request([([("ip", "::1")], [("connection_creation_rate", 5)])])) == ([.none], 1))
     }
 }

@@ -21,7 +21,7 @@ import Testing
         #expect(moving.leader == NodeId(1) && moving.leaderEpoch == LeaderEpoch(0))
         #expect(moving.directories.count == 3)
         // The leader is being removed, so the response must not imply that it still leads.
-        #expect(try cluster.alter([1, 2, 3]).errorCode == .newLeaderElected)
+        #expect(try cluster.alterIsr([1, 2, 3]).errorCode == .newLeaderElected)
         let moved = try cluster.partition()
         #expect(moved.replicas == ids(2, 3) && moved.adding.isEmpty && moved.removing.isEmpty)
         #expect(moved.leader == NodeId(2) && moved.inSync == ids(2, 3) && moved.leaderEpoch == LeaderEpoch(1))
@@ -35,10 +35,10 @@ import Testing
         #expect(cluster.reassign(target) == .none)
         let new = target.filter { $0 > 3 }
         if new.count > 1 {
-            _ = try cluster.alter([1, 2, 4])
+            _ = try cluster.alterIsr([1, 2, 4])
             #expect(try cluster.partition().adding == ids(4, 5))
         }
-        _ = try cluster.alter([1, 2] + new)
+        _ = try cluster.alterIsr([1, 2] + new)
         let moved = try cluster.partition()
         #expect(moved.adding.isEmpty && moved.removing.isEmpty && moved.replicas == target.map(NodeId.init))
         #expect(Set(moved.inSync) == Set(target.filter { $0 != 3 }.map(NodeId.init)))
@@ -49,17 +49,17 @@ import Testing
         try cluster.create([[1, 2, 3]])
         cluster.fence(3)
         #expect(cluster.reassign([3, 4]) == .none)
-        _ = try cluster.alter([1, 2, 4])
+        _ = try cluster.alterIsr([1, 2, 4])
         #expect(try cluster.partition().removing == ids(1, 2))
         cluster.start(3)
-        _ = try cluster.alter([1, 2, 3, 4])
+        _ = try cluster.alterIsr([1, 2, 3, 4])
         #expect(try cluster.partition().replicas == ids(3, 4))
     }
 
-    @Test func `a replica that is removed is fenced by a new epoch of the same leader`() throws {
+    @Test func `removing a replica bumps the leader epoch to fence it`() throws {
         var cluster = try Self.make()
         #expect(cluster.reassign([1, 3]) == .none)
-        #expect(try cluster.alter([1, 2, 3]).errorCode == .none)
+        #expect(try cluster.alterIsr([1, 2, 3]).errorCode == .none)
         let moved = try cluster.partition()
         #expect(moved.replicas == ids(1, 3) && moved.leader == NodeId(1) && moved.leaderEpoch == LeaderEpoch(1))
     }
@@ -84,7 +84,7 @@ import Testing
     @Test func `a reassignment cannot be canceled when only new replicas are in sync`() throws {
         var cluster = try Self.make()
         _ = cluster.reassign([3, 4])
-        #expect(try cluster.alter([1, 3]).errorCode == .none)
+        #expect(try cluster.alterIsr([1, 3]).errorCode == .none)
         cluster.fence(1)
         #expect(try cluster.partition().leader == NodeId(3))
         #expect(cluster.reassign(nil) == .invalidReplicaAssignment)
@@ -115,7 +115,7 @@ import Testing
         let listed = cluster.controller.listReassignments(all)
         let move = try #require(listed.topics.first?.partitions.first)
         #expect(move.addingReplicas == [3] && move.removingReplicas == [1] && move.replicas == [2, 3, 1])
-        _ = try cluster.alter([1, 2, 3])
+        _ = try cluster.alterIsr([1, 2, 3])
         #expect(cluster.controller.listReassignments(all).topics.isEmpty)
     }
 }

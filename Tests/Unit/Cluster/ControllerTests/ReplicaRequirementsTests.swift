@@ -12,7 +12,8 @@ import Testing
         ("__delayed-2030-01-01", [:], true), ("jobs", ["martlet.queue": "true"], true),
     ]
 
-    /// Martlet's broker 1 has the topic. Broker 2 registers without Martlet's features, as Apache Kafka does.
+    /// Creates a cluster with the topic on broker 1, which runs Martlet. Broker 2 registers without Martlet's features,
+    /// as Apache Kafka does.
     private func mixedCluster(topic: String, settings: [String: String]) throws -> ReplicatedCluster {
         var cluster = try ReplicatedCluster(brokers: 1)
         try cluster.create([[1]], settings, named: topic)

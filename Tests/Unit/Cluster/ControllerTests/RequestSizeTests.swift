@@ -1,4 +1,4 @@
-// A request that would write more records than one batch may have is rejected as a whole.
+// Tests that a request is rejected entirely if it would write more records than fit in one batch.
 
 import Basics
 import Bytes
@@ -13,10 +13,10 @@ import Testing
 
     init() throws { cluster = try ReplicatedCluster(brokers: 1) }
 
-    /// Checks the error codes and records for one change too many, and for as many as are allowed.
-    private func check(_ decide: (Int) -> (errors: [ErrorCode], records: Int)) {
-        let rejected = decide(Self.maxCount + 1)
-        let accepted = decide(Self.maxCount)
+    /// Checks that a request at the limit succeeds and that a request with one more change is rejected.
+    private func check(_ send: (Int) -> (errors: [ErrorCode], records: Int)) {
+        let rejected = send(Self.maxCount + 1)
+        let accepted = send(Self.maxCount)
         #expect(Set(rejected.errors) == [.policyViolation] && rejected.records == 0)
         #expect(Set(accepted.errors) == [.none] && accepted.records == Self.maxCount)
     }
@@ -42,9 +42,9 @@ import Testing
         }
     }
 
-    @Test mutating func `topics`() {
+    @Test mutating func `too many topic records are rejected`() {
         var controller = cluster.controller
-        /// Decides about topics with `settings` settings each.
+        /// Requests `count` topics, each with the given number of settings.
         func create(_ count: Int, settings: Int) -> ControllerResult<CreateTopicsResponse> {
             let keys = ["cleanup.policy": "delete", "retention.ms": "1", "segment.bytes": "1048576"].sorted {
                 $0.key < $1.key
@@ -74,7 +74,7 @@ import Testing
         #expect(rejected.response.topics.count == Self.maxCount)
     }
 
-    @Test func `users`() {
+    @Test func `too many SCRAM credentials are rejected`() {
         check { count in
             let decision = cluster.controller.alterScramCredentials(
                 AlterUserScramCredentialsRequest {
@@ -90,7 +90,7 @@ import Testing
         }
     }
 
-    @Test func `configurations`() {
+    @Test func `too many configuration changes are rejected`() {
         check { count in
             let resources = (0..<count).map { index in
                 let change = ConfigurationChange(key: "consumer.session.timeout.ms", operation: .set, value: "50000")

@@ -1,4 +1,5 @@
-// Moves of partitions as text: `Transcripts` beside this file has the records and responses of each scenario.
+// Golden-file tests of reassignments and leader changes. The `Transcripts` directory holds the expected records and
+// responses for each scenario.
 
 import TestKit
 import Testing
@@ -8,10 +9,10 @@ import Testing
         var controller = try ControllerTranscript(
             "A partition gets a third replica, whose broker restarts meanwhile.", brokers: 3, replicas: [1, 2])
         try controller.reassign(to: [1, 2, 3])
-        try controller.endSession(of: 3)
+        try controller.expireSession(of: 3)
         try controller.register(3)
         try controller.heartbeat(3)
-        try controller.alter([1, 2, 3])
+        try controller.alterIsr([1, 2, 3])
         try controller.text.compare(with: "reassignment-from-two-to-three-brokers")
     }
 
@@ -20,19 +21,19 @@ import Testing
             "A partition moves to other brokers. The old replicas are removed when all new ones are in sync.",
             brokers: 4, replicas: [1, 2])
         try controller.reassign(to: [3, 4])
-        try controller.alter([1, 2, 3])
-        try controller.alter([1, 2, 3, 4])
+        try controller.alterIsr([1, 2, 3])
+        try controller.alterIsr([1, 2, 3, 4])
         try controller.text.compare(with: "reassignment-away-from-the-leader")
     }
 
-    @Test func `broker fenced and back`() throws {
+    @Test func `fenced broker rejoins`() throws {
         var controller = try ControllerTranscript(
             "A leader is silent for its session timeout, and comes back. It leads again after a preferred election.",
             brokers: 3, replicas: [1, 2, 3])
-        try controller.endSession(of: 1)
+        try controller.expireSession(of: 1)
         try controller.register(1)
         try controller.heartbeat(1)
-        try controller.alter([2, 3, 1])
+        try controller.alterIsr([2, 3, 1])
         try controller.electPreferred()
         try controller.text.compare(with: "broker-fenced-and-back")
     }
@@ -43,7 +44,7 @@ import Testing
             brokers: 3, replicas: [1, 2, 3])
         try controller.heartbeat(1, wantsShutdown: true)
         try controller.heartbeat(1, wantsShutdown: true)
-        try controller.heartbeat(1, wantsShutdown: true, othersHaveSeen: true)
+        try controller.heartbeat(1, wantsShutdown: true, othersCaughtUp: true)
         try controller.text.compare(with: "controlled-shutdown")
     }
 
@@ -51,7 +52,7 @@ import Testing
         var controller = try ControllerTranscript(
             "All replicas are lost one by one. Replicas that left below min.insync.replicas are eligible leaders (KIP-966).",
             brokers: 3, replicas: [1, 2, 3], ["min.insync.replicas": "2"])
-        for broker in Int32(1)...3 { try controller.endSession(of: broker) }
+        for broker in Int32(1)...3 { try controller.expireSession(of: broker) }
         for broker in Int32(1)...2 {
             try controller.register(broker)
             try controller.heartbeat(broker)

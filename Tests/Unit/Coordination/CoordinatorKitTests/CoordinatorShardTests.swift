@@ -17,7 +17,7 @@ private struct Counter: CoordinatorCore {
     var sum = 0
     var pending: [Int64: Int] = [:]
     var parked: [RequestNumber] = []
-    var forgotten: [RequestNumber] = []
+    var canceled: [RequestNumber] = []
     var nextDeadline: Instant?
 
     mutating func replay(_ record: Addition, moment: Moment) { sum += Int(record.number) }
@@ -25,28 +25,28 @@ private struct Counter: CoordinatorCore {
         pending[producerId, default: 0] += Int(record.number)
     }
     mutating func endTransaction(of producerId: Int64, isCommitted: Bool, moment: Moment) {
-        let held = pending.removeValue(forKey: producerId) ?? 0
-        if isCommitted { sum += held }
+        let pendingSum = pending.removeValue(forKey: producerId) ?? 0
+        if isCommitted { sum += pendingSum }
     }
     mutating func loaded(_ moment: Moment) -> CoordinatorResult<Addition> { CoordinatorResult() }
-    mutating func cancelReply(_ token: RequestNumber) { forgotten.append(token) }
+    mutating func cancelReply(_ token: RequestNumber) { canceled.append(token) }
 
     mutating func tick(_ moment: Moment) -> CoordinatorResult<Addition> {
         nextDeadline = nil
-        var step = CoordinatorResult<Addition>()
-        for token in parked { step.respond(ReplyToken(token), reply: sum) }
+        var result = CoordinatorResult<Addition>()
+        for token in parked { result.respond(ReplyToken(token), reply: sum) }
         parked = []
-        return step
+        return result
     }
 
     mutating func add(_ numbers: [UInt8], _ token: RequestNumber?, _ moment: Moment) -> CoordinatorResult<Addition> {
-        var step = CoordinatorResult<Addition>()
+        var result = CoordinatorResult<Addition>()
         for number in numbers {
             replay(Addition(number), moment: moment)
-            step.records.append(Addition(number))
+            result.records.append(Addition(number))
         }
-        if let token { step.respond(ReplyToken(token), reply: sum) }
-        return step
+        if let token { result.respond(ReplyToken(token), reply: sum) }
+        return result
     }
 
     mutating func park(_ token: RequestNumber, until instant: Instant) -> CoordinatorResult<Addition> {
@@ -56,6 +56,7 @@ private struct Counter: CoordinatorCore {
     }
 }
 
+/// Tests how `PartitionCoordinator` batches records and holds responses until the records are committed.
 @Suite struct CoordinatorShardTests {
     private typealias Shard = PartitionCoordinator<Counter>
 
@@ -122,25 +123,25 @@ private struct Counter: CoordinatorCore {
     @Test func `a response based on committed state is sent immediately`() {
         var shard = Self.active()
         _ = add(&shard, 1, 1)
-        let answers = shard.request(RequestNumber(2), moment: Self.moment()) { core in
-            var step = core.add([], RequestNumber(2), Self.moment())
-            step.isImmediate = true
-            return step
+        let replies = shard.request(RequestNumber(2), moment: Self.moment()) { core in
+            var result = core.add([], RequestNumber(2), Self.moment())
+            result.isImmediate = true
+            return result
         }
-        #expect(answers.map(\.request) == [RequestNumber(2)])
+        #expect(replies.map(\.request) == [RequestNumber(2)])
     }
 
     @Test func `non-atomic writes are split by size, and the response waits for the last batch`() {
         var shard = Self.active(maxBatchBytes: 200)
         let token = RequestNumber(1)
         _ = shard.request(token, moment: Self.moment()) { core in
-            var whole = CoordinatorResult<Counter.Addition>()
+            var combined = CoordinatorResult<Counter.Addition>()
             for number in UInt8(1)...5 {
-                whole.records += core.add([number], nil, Self.moment()).records
-                whole.endPart()
+                combined.records += core.add([number], nil, Self.moment()).records
+                combined.endPart()
             }
-            whole.respond(ReplyToken(token), reply: core.sum)
-            return whole
+            combined.respond(ReplyToken(token), reply: core.sum)
+            return combined
         }
         let batches = shard.takeBatches()
         #expect(batches.map(\.records.count) == [2, 2, 1])
@@ -178,7 +179,7 @@ private struct Counter: CoordinatorCore {
         }
         shard.cancelReply(RequestNumber(1))
         shard.cancelReply(RequestNumber(2))
-        #expect(shard.core.forgotten == [RequestNumber(1), RequestNumber(2)])
+        #expect(shard.core.canceled == [RequestNumber(1), RequestNumber(2)])
         #expect(shard.tick(Self.moment(5)).isEmpty)
         #expect(shard.committed(upTo: shard.takeBatches()[0].number).isEmpty)
     }
@@ -188,7 +189,7 @@ private struct Counter: CoordinatorCore {
         _ = add(&shard, 1, 1, at: 10)
         _ = add(&shard, 2, 1, at: 20)
         let batch = shard.takeBatches()[0]
-        #expect(shard.pendingWork().waitsSince == Instant(nanoseconds: 10))
+        #expect(shard.pendingWork().oldestPendingSince == Instant(nanoseconds: 10))
         #expect(shard.removeOverdue(waitingSince: Instant(nanoseconds: 15)) == [RequestNumber(1)])
         #expect(shard.committed(upTo: batch.number).map(\.request) == [RequestNumber(2)])
     }

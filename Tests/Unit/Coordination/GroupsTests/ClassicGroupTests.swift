@@ -3,20 +3,22 @@ import Groups
 import KafkaProtocol
 import Testing
 
+/// Tests the classic group protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 @Suite struct ClassicGroupTests {
     // MARK: Joining
 
-    @Test func `a new member is given its id first, and joins with it`() throws {
+    @Test func `a new member receives a member id and then rejoins with it`() throws {
         let coordinator = TestCoordinator()
         let first = coordinator.join()
-        let refused = try #require(coordinator.joinResponse(first))
-        #expect(refused.errorCode == .memberIdRequired && refused.memberId == "c-00000000-0000-0000-0000-000000000001")
-        let joined = try #require(coordinator.joinResponse(coordinator.join("g", refused.memberId)))
-        #expect(joined.errorCode == .none && joined.generationId == 1 && joined.leader == refused.memberId)
-        #expect(joined.members.map(\.memberId) == [refused.memberId] && joined.protocolName == "range")
+        let rejected = try #require(coordinator.joinResponse(first))
+        #expect(
+            rejected.errorCode == .memberIdRequired && rejected.memberId == "c-00000000-0000-0000-0000-000000000001")
+        let joined = try #require(coordinator.joinResponse(coordinator.join("g", rejected.memberId)))
+        #expect(joined.errorCode == .none && joined.generationId == 1 && joined.leader == rejected.memberId)
+        #expect(joined.members.map(\.memberId) == [rejected.memberId] && joined.protocolName == "range")
     }
 
-    @Test func `old clients and static members join at once`() throws {
+    @Test func `old clients and static members join without MEMBER_ID_REQUIRED`() throws {
         let coordinator = TestCoordinator()
         #expect(coordinator.joinResponse(coordinator.join(version: 3))?.errorCode == ErrorCode.none)
         let other = TestCoordinator()
@@ -53,7 +55,7 @@ import Testing
     @Test func `rejects invalid or incompatible joins`() throws {
         let coordinator = TestCoordinator { $0.maxSize = 1 }
         func code(_ number: UInt64) -> ErrorCode? { coordinator.joinResponse(number)?.errorCode }
-        _ = coordinator.stable()
+        _ = coordinator.makeStableGroup()
         #expect(code(coordinator.join("")) == .invalidGroupId)
         #expect(code(coordinator.join(session: 5000)) == .invalidSessionTimeout)
         #expect(code(coordinator.join(session: 1_800_001)) == .invalidSessionTimeout)
@@ -84,7 +86,7 @@ import Testing
 
     @Test func `a member that misses the rebalance timeout is removed`() throws {
         let coordinator = TestCoordinator()
-        let one = coordinator.stable()
+        let one = coordinator.makeStableGroup()
         let two = coordinator.joinWithId()
         #expect(coordinator.heartbeat(one, 1) == .rebalanceInProgress)
         #expect(coordinator.joinResponse(two.number) == nil)
@@ -100,25 +102,25 @@ import Testing
 
     @Test func `SyncGroup responses wait for the leader's assignment`() throws {
         let coordinator = TestCoordinator()
-        let one = coordinator.stable()
+        let one = coordinator.makeStableGroup()
         let two = coordinator.joinWithId()
-        let again = coordinator.join("g", one)
+        let rejoin = coordinator.join("g", one)
         #expect(
-            coordinator.joinResponse(again)?.members.count == 2
+            coordinator.joinResponse(rejoin)?.members.count == 2
                 && coordinator.joinResponse(two.number)?.members.isEmpty == true)
-        let waiting = coordinator.sync(two.id, 2)
-        #expect(coordinator.syncResponse(waiting) == nil)
-        let leading = coordinator.sync(one, 2, [one: "left", two.id: "right", "nobody": "x"])
+        let followerSync = coordinator.sync(two.id, 2)
+        #expect(coordinator.syncResponse(followerSync) == nil)
+        let leaderSync = coordinator.sync(one, 2, [one: "left", two.id: "right", "nobody": "x"])
         #expect(
-            coordinator.syncResponse(leading)?.assignment == bytes("left")
-                && coordinator.syncResponse(waiting)?.assignment == bytes("right"))
+            coordinator.syncResponse(leaderSync)?.assignment == bytes("left")
+                && coordinator.syncResponse(followerSync)?.assignment == bytes("right"))
         #expect(coordinator.syncResponse(coordinator.sync(two.id, 2))?.assignment == bytes("right"))
         #expect(coordinator.state == "Stable")
     }
 
     @Test func `a member that never sends SyncGroup is removed`() throws {
         let coordinator = TestCoordinator()
-        let one = coordinator.stable()
+        let one = coordinator.makeStableGroup()
         let two = coordinator.joinWithId()
         _ = coordinator.join("g", one)
         #expect(coordinator.joinResponse(two.number)?.generationId == 2)
@@ -134,7 +136,7 @@ import Testing
 
     @Test func `a session expires unless the member is waiting for a JoinGroup response`() throws {
         let coordinator = TestCoordinator()
-        let one = coordinator.stable()
+        let one = coordinator.makeStableGroup()
         let two = coordinator.joinWithId()
         coordinator.advance(.seconds(11))
         #expect(coordinator.joinResponse(two.number)?.members.map(\.memberId) == [two.id])
@@ -145,7 +147,7 @@ import Testing
 
     @Test func `a commit keeps its member alive`() throws {
         let coordinator = TestCoordinator()
-        let one = coordinator.stable()
+        let one = coordinator.makeStableGroup()
         for _ in 0..<5 {
             coordinator.advance(.seconds(8))
             #expect(coordinator.commit(1, member: one, generation: 1) == .none)
@@ -155,7 +157,7 @@ import Testing
 
     @Test func `a rejoin triggers a rebalance from the leader but not from a follower`() throws {
         let coordinator = TestCoordinator()
-        let one = coordinator.stable()
+        let one = coordinator.makeStableGroup()
         let two = coordinator.joinWithId()
         _ = coordinator.join("g", one)
         _ = coordinator.sync(one, 2, [:])
@@ -170,7 +172,7 @@ import Testing
 
     @Test func `rejects unknown members and wrong generations`() throws {
         let coordinator = TestCoordinator()
-        let one = coordinator.stable()
+        let one = coordinator.makeStableGroup()
         #expect(coordinator.heartbeat("nobody", 1) == .unknownMemberId)
         #expect(coordinator.heartbeat(one, 0) == .illegalGeneration)
         #expect(coordinator.syncResponse(coordinator.sync(one, 9))?.errorCode == .illegalGeneration)
@@ -178,9 +180,9 @@ import Testing
         #expect(coordinator.syncResponse(coordinator.sync(one, 1, group: "none"))?.errorCode == .unknownMemberId)
     }
 
-    @Test func `several members leave at once, static ones by their instance`() throws {
+    @Test func `LeaveGroup accepts several members and identifies static ones by instance id`() throws {
         let coordinator = TestCoordinator()
-        let one = coordinator.stable(instance: "i")
+        let one = coordinator.makeStableGroup(instance: "i")
         #expect(
             coordinator.leave(("nobody", nil), ("", "i"), ("", "j")) == [.unknownMemberId, .none, .unknownMemberId])
         #expect(coordinator.state == "Empty" && coordinator.heartbeat(one, 1) == .unknownMemberId)
@@ -189,8 +191,8 @@ import Testing
     @Test func `an oversized assignment is rejected and the group recovers`() throws {
         let coordinator = TestCoordinator { $0.maxRecordBytes = 2000 }
         let one = try #require(coordinator.joinResponse(coordinator.join(version: 3))?.memberId)
-        let refused = coordinator.sync(one, 1, [one: String(repeating: "x", count: 3000)])
-        #expect(coordinator.syncResponse(refused)?.errorCode == .unknownServerError)
+        let rejected = coordinator.sync(one, 1, [one: String(repeating: "x", count: 3000)])
+        #expect(coordinator.syncResponse(rejected)?.errorCode == .unknownServerError)
         #expect(coordinator.joinResponse(coordinator.join("g", one))?.generationId == 2)
         #expect(coordinator.syncResponse(coordinator.sync(one, 2, [one: "small"]))?.assignment == bytes("small"))
     }
@@ -199,22 +201,22 @@ import Testing
 
     @Test func `a rejoining static member keeps its assignment`() throws {
         let coordinator = TestCoordinator()
-        let old = coordinator.stable(instance: "i")
+        let old = coordinator.makeStableGroup(instance: "i")
         let records = coordinator.log.count
-        let back = try #require(coordinator.joinResponse(coordinator.join(instance: "i")))
-        #expect(back.errorCode == .none && back.generationId == 1 && back.memberId != old)
-        #expect(back.leader == back.memberId && back.skipAssignment && back.members.count == 1)
+        let rejoined = try #require(coordinator.joinResponse(coordinator.join(instance: "i")))
+        #expect(rejoined.errorCode == .none && rejoined.generationId == 1 && rejoined.memberId != old)
+        #expect(rejoined.leader == rejoined.memberId && rejoined.skipAssignment && rejoined.members.count == 1)
         #expect(coordinator.log.count == records + 1)
-        #expect(coordinator.syncResponse(coordinator.sync(back.memberId, 1))?.assignment == bytes("all"))
+        #expect(coordinator.syncResponse(coordinator.sync(rejoined.memberId, 1))?.assignment == bytes("all"))
         #expect(coordinator.heartbeat(old, 1, instance: "i") == .fencedInstanceId)
         #expect(coordinator.commit(3, member: old, generation: 1) == .unknownMemberId)
     }
 
-    @Test func `an old client that comes back as the static leader is not told to lead`() throws {
+    @Test func `an old client rejoining as the static leader is not asked to assign partitions`() throws {
         let coordinator = TestCoordinator()
-        let old = coordinator.stable(instance: "i")
-        let back = try #require(coordinator.joinResponse(coordinator.join(instance: "i", version: 8)))
-        #expect(back.leader == old && back.members.isEmpty && !back.skipAssignment)
+        let old = coordinator.makeStableGroup(instance: "i")
+        let rejoined = try #require(coordinator.joinResponse(coordinator.join(instance: "i", version: 8)))
+        #expect(rejoined.leader == old && rejoined.members.isEmpty && !rejoined.skipAssignment)
     }
 
     @Test func `a pending join is fenced by a new join with the same instance id`() throws {
@@ -227,7 +229,7 @@ import Testing
             coordinator.joinResponse(second)?.generationId == 1 && coordinator.joinResponse(second)?.members.count == 1)
     }
 
-    @Test func `a static member is waited for until its session ends`() throws {
+    @Test func `a static member that misses a rebalance stays until its session expires`() throws {
         let coordinator = TestCoordinator()
         let one = coordinator.join(instance: "i", session: 60_000)
         let id = try #require(coordinator.joinResponse(one)?.memberId)
@@ -243,7 +245,7 @@ import Testing
 
     @Test func `a reloaded group keeps its members and restarts their session timers`() throws {
         let coordinator = TestCoordinator()
-        let one = coordinator.stable()
+        let one = coordinator.makeStableGroup()
         #expect(coordinator.commit(5, member: one, generation: 1) == .none)
         let other = coordinator.reloaded()
         #expect(other.describe() == coordinator.describe())
@@ -254,7 +256,7 @@ import Testing
 
     @Test func `a group above the maximum size rebalances when loaded`() throws {
         let coordinator = TestCoordinator()
-        let one = coordinator.stable()
+        let one = coordinator.makeStableGroup()
         let two = coordinator.joinWithId()
         _ = coordinator.join("g", one)
         _ = coordinator.sync(one, 2, [:])

@@ -14,7 +14,7 @@ extension TestCoordinator {
     /// Commits all written records.
     fileprivate func commitAll() { core.committed(upTo: batch) }
 
-    fileprivate func listed() -> [String] {
+    fileprivate func listGroups() -> [String] {
         let token = token()
         apply(core.listGroups(ListGroupsRequest(), token: ReplyToken(token), moment: moment))
         guard let response = replies[token.number] as? ListGroupsResponse else { return [] }
@@ -47,7 +47,7 @@ extension TestCoordinator {
     @Test func `a plain offset fetch returns committed state, a stable fetch waits for replication`() {
         let coordinator = TestCoordinator()
         #expect(coordinator.commit(5) == .none)
-        coordinator.commits = false
+        coordinator.commitsImmediately = false
         for offset in Int64(6)...8 { #expect(coordinator.commit(offset) == .none && !coordinator.respondedImmediately) }
         #expect(coordinator.fetch() == "5" && coordinator.respondedImmediately)
         #expect(coordinator.fetch(stable: true) == "8" && !coordinator.respondedImmediately)
@@ -61,7 +61,7 @@ extension TestCoordinator {
     @Test func `a stable fetch waits only for the requested offsets`() {
         let coordinator = TestCoordinator()
         #expect(coordinator.commit(5) == .none)
-        coordinator.commits = false
+        coordinator.commitsImmediately = false
         #expect(coordinator.commit(6, topic: "u") == .none)
         #expect(coordinator.commit(7, group: "other") == .none)
         #expect(coordinator.fetch(stable: true) == "5" && coordinator.respondedImmediately)
@@ -69,10 +69,10 @@ extension TestCoordinator {
         #expect(coordinator.fetch("u") == "-1" && coordinator.respondedImmediately)
     }
 
-    @Test func `an offset is there until its deletion is committed`() {
+    @Test func `an offset stays visible until its deletion is committed`() {
         let coordinator = TestCoordinator()
         #expect(coordinator.commit(5) == .none)
-        coordinator.commits = false
+        coordinator.commitsImmediately = false
         #expect(coordinator.deleteOffset("t")?.part == ErrorCode.none)
         #expect(coordinator.fetch() == "5")
         coordinator.commitAll()
@@ -82,7 +82,7 @@ extension TestCoordinator {
     @Test func `the last replicated offset stays visible behind many unreplicated commits`() {
         let coordinator = TestCoordinator()
         #expect(coordinator.commit(5) == .none)
-        coordinator.commits = false
+        coordinator.commitsImmediately = false
         for offset in Int64(6)...5000 { #expect(coordinator.commit(offset) == .none) }
         #expect(coordinator.fetch() == "5")
         coordinator.commitAll()
@@ -91,13 +91,13 @@ extension TestCoordinator {
 
     @Test func `list and describe return only committed group state`() throws {
         let coordinator = TestCoordinator()
-        coordinator.commits = false
+        coordinator.commitsImmediately = false
         let one = try #require(coordinator.joinResponse(coordinator.join(version: 3))?.memberId)
         #expect(
-            coordinator.listed() == [] && coordinator.describe()?.errorCode == .groupIdNotFound
+            coordinator.listGroups() == [] && coordinator.describe()?.errorCode == .groupIdNotFound
                 && coordinator.respondedImmediately)
         coordinator.commitAll()
-        #expect(coordinator.listed() == ["g CompletingRebalance"])
+        #expect(coordinator.listGroups() == ["g CompletingRebalance"])
         _ = coordinator.sync(one, 1, [one: "all"])
         #expect(coordinator.state == "CompletingRebalance" && coordinator.respondedImmediately)
         coordinator.commitAll()
@@ -106,15 +106,15 @@ extension TestCoordinator {
         coordinator.commitAll()
         coordinator.apply(
             coordinator.core.deleteGroup("g", token: ReplyToken(coordinator.token()), moment: coordinator.moment))
-        #expect(coordinator.listed() == ["g Empty"])
+        #expect(coordinator.listGroups() == ["g Empty"])
         coordinator.commitAll()
-        #expect(coordinator.listed() == [])
+        #expect(coordinator.listGroups() == [])
     }
 
-    @Test func `a consumer group shows its members when they are committed, one after the other`() {
+    @Test func `consumer group members become visible in commit order`() {
         let coordinator = TestCoordinator()
         #expect(coordinator.join("a") != nil)
-        coordinator.commits = false
+        coordinator.commitsImmediately = false
         #expect(coordinator.join("b") != nil && coordinator.join("d") != nil)
         #expect(coordinator.members() == ["a"] && coordinator.respondedImmediately)
         coordinator.core.committed(upTo: coordinator.batch - 1)
@@ -126,7 +126,7 @@ extension TestCoordinator {
     @Test func `records become visible one batch at a time`() {
         let coordinator = TestCoordinator()
         #expect(coordinator.join("a") != nil && coordinator.commit(5) == .none)
-        coordinator.commits = false
+        coordinator.commitsImmediately = false
         #expect(coordinator.join("b") != nil && coordinator.commit(6) == .none)
         let first = coordinator.batch
         #expect(coordinator.join("d") != nil && coordinator.commit(7) == .none)
@@ -168,7 +168,7 @@ extension TestCoordinator {
         #expect(coordinator.commit(1, metadata: "some text that needs room") == .none)
     }
 
-    // MARK: The clock
+    // MARK: Wall clock
 
     @Test func `an untrusted wall clock expires no offsets`() {
         let coordinator = TestCoordinator { $0.offsetsRetention = .seconds(3600) }
@@ -208,7 +208,7 @@ extension TestCoordinator {
         coordinator.core.replay(
             .classicGroup(group, GroupMetadataValue { $0.generation = .max }), moment: coordinator.moment)
         _ = coordinator.join("a")
-        _ = coordinator.stable()
+        _ = coordinator.makeStableGroup()
         coordinator.advance(.seconds(1200))
         #expect(coordinator.commit(1, group: "other") == .none && coordinator.fetch(group: "other") == "1")
     }

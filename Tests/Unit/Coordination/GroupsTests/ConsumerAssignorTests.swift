@@ -2,6 +2,7 @@ import Basics
 import Groups
 import Testing
 
+/// Tests the uniform and range server-side assignors.
 @Suite struct ConsumerAssignorTests {
     /// Builds a problem whose members subscribe to the topics at the given indexes.
     private static func problem(
@@ -26,9 +27,9 @@ import Testing
         var owners: [Uuid: [Int32: Int]] = [:]
         var violations: [String] = []
         for (position, assignment) in result.enumerated() {
-            let read = Set(problem.members[position].topics.map { problem.topics[$0].id })
+            let subscribed = Set(problem.members[position].topics.map { problem.topics[$0].id })
             for (id, partitions) in assignment {
-                if !read.contains(id) { violations.append("\(position) does not read \(id)") }
+                if !subscribed.contains(id) { violations.append("\(position) does not read \(id)") }
                 if partitions.isEmpty || partitions != partitions.sorted() {
                     violations.append("\(partitions) in order")
                 }
@@ -75,7 +76,7 @@ import Testing
         }
     }
 
-    @Test func `uniform leaves no pair of members between which a move would help`() {
+    @Test func `uniform leaves no partition move that would improve the balance`() {
         var random = SeededRandom(seed: 3)
         for _ in 0..<400 {
             let problem = Self.random(&random)
@@ -96,14 +97,14 @@ import Testing
         for _ in 0..<400 {
             let problem = Self.random(&random)
             let first = ServerAssignor.uniform.assign(problem)
-            let again = AssignmentProblem(
+            let nextProblem = AssignmentProblem(
                 topics: problem.topics,
                 members: problem.members.indices.map {
                     var member = problem.members[$0]
                     member.current = first[$0]
                     return member
                 })
-            #expect(ServerAssignor.uniform.assign(again) == first)
+            #expect(ServerAssignor.uniform.assign(nextProblem) == first)
         }
     }
 
@@ -114,9 +115,9 @@ import Testing
             let partitions = (0..<3).map { _ in Int.random(in: 1...20, using: &random) }
             let all = [[Int]](repeating: [0, 1, 2], count: members)
             let before = ServerAssignor.uniform.assign(Self.problem(partitions, all))
-            let left = Int.random(in: 0..<members, using: &random)
+            let leavingIndex = Int.random(in: 0..<members, using: &random)
             var current = before
-            current.remove(at: left)
+            current.remove(at: leavingIndex)
             let after = ServerAssignor.uniform.assign(Self.problem(partitions, Array(all.dropLast()), current))
             for (member, assignment) in current.enumerated() {
                 for (topic, kept) in assignment {
@@ -126,7 +127,7 @@ import Testing
         }
     }
 
-    @Test func `uniform moves no more than a joining member gets`() {
+    @Test func `uniform moves partitions only to a joining member`() {
         let all = [[Int]](repeating: [0], count: 4)
         let before = ServerAssignor.uniform.assign(Self.problem([12], Array(all.dropLast())))
         let after = ServerAssignor.uniform.assign(Self.problem([12], all, before))
@@ -163,11 +164,11 @@ import Testing
     func `assigns ten topics to a thousand members quickly`(assignor: ServerAssignor) {
         let partitions = [Int](repeating: 100, count: 10)
         let all = Array(0..<10)
-        let same = Self.problem(partitions, [[Int]](repeating: all, count: 1000))
-        // One member that reads less makes the subscriptions differ.
-        let differing = Self.problem(partitions, [[Int]](repeating: all, count: 999) + [[0]])
+        let homogeneous = Self.problem(partitions, [[Int]](repeating: all, count: 1000))
+        // One member with a smaller subscription makes the group heterogeneous.
+        let heterogeneous = Self.problem(partitions, [[Int]](repeating: all, count: 999) + [[0]])
         let clock = ContinuousClock()
-        for problem in [same, differing] {
+        for problem in [homogeneous, heterogeneous] {
             var result: [TopicAssignment] = []
             let time = clock.measure { result = assignor.assign(problem) }
             #expect(Self.violations(problem, result) == [])

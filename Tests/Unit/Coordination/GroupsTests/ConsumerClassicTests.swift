@@ -65,13 +65,13 @@ import Testing
             $0.subscribedTopicNames = ["a"]
             $0.topicPartitions = []
         }
-        var step = GroupResult()
+        var result = GroupResult()
         let group = ConsumerGroup.upgrading(
             "g", classic: classic, request: request, client: harness.client(1), token: ReplyToken(harness.token()),
-            context: harness.context, result: &step)
-        harness.records += step.records
+            context: harness.context, result: &result)
+        harness.records += result.records
         if let group { harness.group = group }
-        guard let response = step.replies.last?.content as? ConsumerGroupHeartbeatResponse else {
+        guard let response = result.replies.last?.content as? ConsumerGroupHeartbeatResponse else {
             return (group, .init())
         }
         return (group, response)
@@ -95,14 +95,14 @@ import Testing
                 }
             ]
         }
-        var step = GroupResult()
+        var result = GroupResult()
         let client = harness.client(version, "old")
         harness.classic =
             harness.group.joinGroup(
-                request, client: client, token: ReplyToken(harness.token()), context: harness.context, result: &step)
+                request, client: client, token: ReplyToken(harness.token()), context: harness.context, result: &result)
             ?? harness.classic
-        harness.records += step.records
-        guard let response = step.replies.first?.content as? JoinGroupResponse else { return .init() }
+        harness.records += result.records
+        guard let response = result.replies.first?.content as? JoinGroupResponse else { return .init() }
         return response
     }
 
@@ -114,23 +114,23 @@ import Testing
             $0.protocolType = "consumer"
             $0.protocolName = "range"
         }
-        var step = GroupResult()
-        harness.group.syncGroup(request, token: ReplyToken(harness.token()), context: harness.context, result: &step)
-        guard let response = step.replies.first?.content as? SyncGroupResponse else { return .init() }
+        var result = GroupResult()
+        harness.group.syncGroup(request, token: ReplyToken(harness.token()), context: harness.context, result: &result)
+        guard let response = result.replies.first?.content as? SyncGroupResponse else { return .init() }
         return response
     }
 
     private func heartbeat(_ harness: ConsumerHarness, _ memberId: String, _ generation: Int32) -> ErrorCode {
-        var step = GroupResult()
-        defer { harness.records += step.records }
+        var result = GroupResult()
+        defer { harness.records += result.records }
         return harness.group.heartbeat(
             HeartbeatRequest {
                 $0.memberId = memberId
                 $0.generationId = generation
-            }, context: harness.context, result: &step)
+            }, context: harness.context, result: &result)
     }
 
-    private func given(_ response: SyncGroupResponse) throws -> [String: [Int32]] {
+    private func assignedPartitions(_ response: SyncGroupResponse) throws -> [String: [Int32]] {
         let data = try ConsumerProtocolAssignment(
             decoding: ByteSlice(response.assignment.array.dropFirst(2)), version: 3)
         return Dictionary(data.assignedPartitions.map { ($0.topic, $0.partitions) }) { first, _ in first }
@@ -144,7 +144,7 @@ import Testing
         #expect(group != nil && response.errorCode == .none && response.memberEpoch == 6)
         #expect(response.partitions == [:])
         #expect(
-            harness.records.map(\.brief) == [
+            harness.records.map(\.summary) == [
                 "-classic", "member c1", "member c2", "epoch 5", "target c1", "target c2", "target epoch 5",
                 "current c1 5",
                 "current c2 5", "member new", "epoch 6", "target c1", "target new", "target epoch 6", "current new 6",
@@ -177,16 +177,16 @@ import Testing
         let harness = ConsumerHarness(topics: [("a", 3)])
         _ = upgraded(harness, classicGroup([("c1", [0, 1]), ("c2", [2])]))
         #expect(heartbeat(harness, "c1", 5) == .rebalanceInProgress)
-        let asked = join(harness, "c1", owned: [("a", [0, 1])])
-        #expect(asked.errorCode == .none && asked.generationId == 5 && asked.protocolName == "range")
-        #expect(asked.members.isEmpty && asked.leader == "")
+        let firstJoin = join(harness, "c1", owned: [("a", [0, 1])])
+        #expect(firstJoin.errorCode == .none && firstJoin.generationId == 5 && firstJoin.protocolName == "range")
+        #expect(firstJoin.members.isEmpty && firstJoin.leader == "")
         // SyncGroup returns the partitions to keep. The member revokes the rest and rejoins.
-        #expect(try given(sync(harness, "c1", 5)) == ["a": [0]])
+        #expect(try assignedPartitions(sync(harness, "c1", 5)) == ["a": [0]])
         #expect(heartbeat(harness, "c1", 5) == .rebalanceInProgress)
         #expect(harness.heartbeat("new", 6).partitions == nil)
-        let gave = join(harness, "c1", owned: [("a", [0])])
-        #expect(gave.generationId == 6)
-        #expect(try given(sync(harness, "c1", 6)) == ["a": [0]])
+        let afterRevocation = join(harness, "c1", owned: [("a", [0])])
+        #expect(afterRevocation.generationId == 6)
+        #expect(try assignedPartitions(sync(harness, "c1", 6)) == ["a": [0]])
         #expect(heartbeat(harness, "c1", 6) == .none)
         #expect(harness.heartbeat("new", 6).partitions == [a: [1]])
         // The other member already has its target assignment and only needs the new epoch.
@@ -198,38 +198,38 @@ import Testing
     @Test func `a classic member waits for other members to revoke its partitions`() throws {
         let harness = ConsumerHarness(topics: [("a", 2)])
         _ = harness.join("n1", ["a"])
-        let asked = join(harness, "", version: 9)
-        #expect(asked.errorCode == .memberIdRequired && !asked.memberId.isEmpty)
-        let joined = join(harness, asked.memberId)
+        let firstJoin = join(harness, "", version: 9)
+        #expect(firstJoin.errorCode == .memberIdRequired && !firstJoin.memberId.isEmpty)
+        let joined = join(harness, firstJoin.memberId)
         #expect(joined.generationId == 3)
-        #expect(try given(sync(harness, asked.memberId, 3)) == [:])
-        #expect(heartbeat(harness, asked.memberId, 3) == .none)
+        #expect(try assignedPartitions(sync(harness, firstJoin.memberId, 3)) == [:])
+        #expect(heartbeat(harness, firstJoin.memberId, 3) == .none)
         _ = harness.heartbeat("n1", 2, owned: [a: [0, 1]])
         _ = harness.heartbeat("n1", 2, owned: [a: [0]])
-        #expect(heartbeat(harness, asked.memberId, 3) == .rebalanceInProgress)
-        #expect(join(harness, asked.memberId).generationId == 3)
-        #expect(try given(sync(harness, asked.memberId, 3)) == ["a": [1]])
+        #expect(heartbeat(harness, firstJoin.memberId, 3) == .rebalanceInProgress)
+        #expect(join(harness, firstJoin.memberId).generationId == 3)
+        #expect(try assignedPartitions(sync(harness, firstJoin.memberId, 3)) == ["a": [1]])
     }
 
     @Test func `a classic member can only join with an issued, unexpired member id`() {
         let harness = ConsumerHarness(topics: [("a", 2)])
         _ = harness.join("n1", ["a"])
         #expect(join(harness, "of a former life").errorCode == .unknownMemberId)
-        let asked = join(harness, "")
-        #expect(asked.errorCode == .memberIdRequired)
-        #expect(join(harness, asked.memberId).errorCode == .none)
+        let firstJoin = join(harness, "")
+        #expect(firstJoin.errorCode == .memberIdRequired)
+        #expect(join(harness, firstJoin.memberId).errorCode == .none)
         // The session expires, and the member rejoins with stale owned partitions.
         harness.wait(.seconds(11))
-        #expect(!harness.group.members.keys.contains(asked.memberId))
-        #expect(join(harness, asked.memberId, owned: [("a", [0])]).errorCode == .unknownMemberId)
+        #expect(!harness.group.members.keys.contains(firstJoin.memberId))
+        #expect(join(harness, firstJoin.memberId, owned: [("a", [0])]).errorCode == .unknownMemberId)
     }
 
     @Test func `a pending member id expires`() {
         let harness = ConsumerHarness(topics: [("a", 2)])
         _ = harness.join("n1", ["a"])
-        let asked = join(harness, "")
+        let firstJoin = join(harness, "")
         harness.wait(.seconds(11))
-        #expect(join(harness, asked.memberId).errorCode == .unknownMemberId)
+        #expect(join(harness, firstJoin.memberId).errorCode == .unknownMemberId)
     }
 
     @Test func `a commit from a replaced static member is fenced`() {
@@ -237,13 +237,13 @@ import Testing
         _ = harness.join("n1", ["a"])
         let first = join(harness, "", instance: "i")
         let second = join(harness, "", instance: "i")
-        func code(_ response: JoinGroupResponse, _ instance: String?) -> CommitPermission {
+        func commitPermission(_ response: JoinGroupResponse, _ instance: String?) -> CommitPermission {
             harness.group.validateCommit(
                 response.memberId, instance: instance, epoch: response.generationId, isTransactional: false, version: 8)
         }
-        #expect(code(second, "i") == .granted)
-        #expect(code(first, "i") == .rejected(.fencedInstanceId))
-        #expect(code(first, nil) == .rejected(.unknownMemberId))
+        #expect(commitPermission(second, "i") == .granted)
+        #expect(commitPermission(first, "i") == .rejected(.fencedInstanceId))
+        #expect(commitPermission(first, nil) == .rejected(.unknownMemberId))
     }
 
     @Test func `a group is not converted when the policy or its members forbid it`() {
@@ -274,14 +274,14 @@ import Testing
         #expect(rejectionMessage(classicGroup([("c1", [0])], userData: [1]))?.contains("custom assignor") == true)
     }
 
-    @Test func `a heartbeat that does not join converts nothing`() {
+    @Test func `only a joining heartbeat upgrades a classic group`() {
         let harness = ConsumerHarness()
         let (group, response) = upgraded(harness, classicGroup([("c1", [0])]), 3)
         #expect(group == nil && harness.records.isEmpty)
         #expect(response.errorCode == .groupIdNotFound && response.errorMessage == "Group g is not a consumer group.")
     }
 
-    @Test func `a member that is refused leaves the classic group as it is`() {
+    @Test func `a rejected member leaves the classic group unchanged`() {
         let harness = ConsumerHarness()
         harness.settings.consumer.maxSize = 1
         let (group, response) = upgraded(harness, classicGroup([("c1", [0])]))
@@ -311,64 +311,64 @@ import Testing
             harness.group.validateCommit("c1", instance: nil, epoch: 5, isTransactional: false, version: 2) == .granted)
     }
 
-    @Test func `a classic member is removed when it is silent, does not join, or does not sync`() {
-        func left(_ act: (ConsumerHarness) -> Void) -> [String] {
+    @Test func `a classic member is removed when it fails to heartbeat, rejoin or sync`() {
+        func remainingMembers(_ action: (ConsumerHarness) -> Void) -> [String] {
             let harness = ConsumerHarness(topics: [("a", 3)])
             _ = upgraded(harness, classicGroup([("c1", [0])]))
-            act(harness)
+            action(harness)
             return harness.group.members.keys.sorted()
         }
-        #expect(left { $0.wait(.seconds(9)) } == ["c1", "new"])
-        #expect(left { $0.wait(.seconds(10)) } == ["new"])
+        #expect(remainingMembers { $0.wait(.seconds(9)) } == ["c1", "new"])
+        #expect(remainingMembers { $0.wait(.seconds(10)) } == ["new"])
         func keepAlive(_ harness: ConsumerHarness, _ generation: Int32, _ seconds: Int) {
             for _ in 0..<seconds {
                 _ = self.heartbeat(harness, "c1", generation)
                 harness.wait(.seconds(1))
             }
         }
-        #expect(left { keepAlive($0, 5, 19) } == ["c1", "new"])
-        #expect(left { keepAlive($0, 5, 21) } == ["new"])
+        #expect(remainingMembers { keepAlive($0, 5, 19) } == ["c1", "new"])
+        #expect(remainingMembers { keepAlive($0, 5, 21) } == ["new"])
         #expect(
-            left {
+            remainingMembers {
                 _ = join($0, "c1", owned: [])
                 keepAlive($0, 6, 21)
             } == ["new"])
         #expect(
-            left {
+            remainingMembers {
                 let generation = join($0, "c1", owned: []).generationId
                 _ = sync($0, "c1", generation)
                 keepAlive($0, generation, 21)
             } == ["c1", "new"])
     }
 
-    @Test func `members of both protocols leave by LeaveGroup`() {
+    @Test func `LeaveGroup removes members of both protocols`() {
         let harness = ConsumerHarness(topics: [("a", 3)])
         harness.settings.migrationPolicy = .upgrade
         _ = upgraded(harness, classicGroup([("c1", [0]), ("c2", [1])]))
         _ = harness.join("s", ["a"], instance: "i")
-        var step = GroupResult()
+        var result = GroupResult()
         let identities = [("c1", nil), ("new", nil), ("", "i"), ("x", nil), ("y", "i")].map { entry in
             LeaveGroupRequest.MemberIdentity {
                 $0.memberId = entry.0
                 $0.groupInstanceId = entry.1
             }
         }
-        let (answers, classic) = harness.group.leaveGroup(identities, context: harness.context, result: &step)
-        #expect(answers.map(\.errorCode) == [.none, .none, .none, .unknownMemberId, .fencedInstanceId])
+        let (responses, classic) = harness.group.leaveGroup(identities, context: harness.context, result: &result)
+        #expect(responses.map(\.errorCode) == [.none, .none, .none, .unknownMemberId, .fencedInstanceId])
         #expect(classic == nil && harness.group.members.keys.sorted() == ["c2"])
-        #expect(step.records.last?.brief == "epoch 8")
+        #expect(result.records.last?.summary == "epoch 8")
     }
 
     // MARK: Downgrade
 
-    @Test func `the group becomes classic when the last member of the consumer protocol leaves`() throws {
+    @Test func `the group is downgraded when its last consumer-protocol member leaves`() throws {
         let harness = ConsumerHarness(topics: [("a", 3)])
         _ = upgraded(harness, classicGroup([("c1", [0, 1]), ("c2", [2])]))
         harness.records = []
         #expect(harness.heartbeat("new", -1).errorCode == .none)
         let classic = try #require(harness.classic)
         #expect(
-            harness.records.map(\.brief) == [
+            harness.records.map(\.summary) == [
                 "-current c1", "-current c2", "-current new", "-target c1", "-target c2", "-target new",
                 "-target epoch", "-member c1", "-member c2", "-member new", "-epoch",
             ])
@@ -385,7 +385,7 @@ import Testing
         #expect(value.members.map(\.memberId) == ["c1", "c2"])
     }
 
-    @Test func `the group becomes classic when its last member of the consumer protocol is silent`() {
+    @Test func `the group is downgraded when its last consumer-protocol member times out`() {
         let harness = ConsumerHarness(topics: [("a", 3)])
         _ = upgraded(harness, classicGroup([("c1", [0, 1])]))
         for _ in 0..<45 {
@@ -415,7 +415,7 @@ import Testing
         harness.change { ConsumerHarness.addPartition(a, 2, to: &$0) }
         #expect(heartbeat(harness, "c1", 5) == .rebalanceInProgress)
         let generation = join(harness, "c1", owned: [("a", [0, 1])]).generationId
-        #expect(try given(sync(harness, "c1", generation)) == ["a": [0, 1, 2]])
+        #expect(try assignedPartitions(sync(harness, "c1", generation)) == ["a": [0, 1, 2]])
     }
 
     @Test func `replacing the last static member with a classic member downgrades the group`() throws {

@@ -25,11 +25,11 @@ import Testing
         #expect(first.assignment.topicPartitions.map(\.partitions) == [[0, 1]])
         #expect(first.assignment.topicPartitions.map(\.topicName) == ["a"])
         #expect(first.targetAssignment.topicPartitions.map(\.partitions) == [[0]])
-        #expect(harness.group.listed.groupType == "consumer" && harness.group.listed.protocolType == "consumer")
-        #expect(harness.group.listed.groupState == "Reconciling")
+        #expect(harness.group.listing.groupType == "consumer" && harness.group.listing.protocolType == "consumer")
+        #expect(harness.group.listing.groupState == "Reconciling")
     }
 
-    @Test func `partitions of a topic that is gone are not described`() {
+    @Test func `describe omits partitions of deleted topics`() {
         let harness = ConsumerHarness(topics: [("a", 2)])
         _ = harness.join("m1", ["a"])
         harness.change { $0.replay(.removeTopic(.init { $0.topicId = a }), at: $0.endOffset) }
@@ -41,10 +41,10 @@ import Testing
         _ = harness.join("m1", ["a"], pattern: "b")
         harness.tick()
         harness.records = []
-        var step = GroupResult()
-        harness.group.delete(&step)
+        var result = GroupResult()
+        harness.group.delete(&result)
         #expect(
-            step.records.map(\.brief) == [
+            result.records.map(\.summary) == [
                 "-current m1", "-target m1", "-target epoch", "-member m1", "-pattern b", "-epoch",
             ])
         #expect(harness.group.isDeleted && harness.group.stateName == "Dead" && harness.group.nextDeadline == nil)
@@ -54,7 +54,7 @@ import Testing
         let harness = ConsumerHarness()
         harness.group.replay(.partitionMetadata(.init { $0.groupId = "g" }, .init()))
         _ = harness.join("m1")
-        #expect(harness.records.map(\.brief).prefix(3) == ["member m1", "epoch 2", "-topics"])
+        #expect(harness.records.map(\.summary).prefix(3) == ["member m1", "epoch 2", "-topics"])
     }
 
     // MARK: Offsets
@@ -72,12 +72,12 @@ import Testing
         #expect(commit(harness, "", -1) == .granted)
         _ = harness.join("m1")
         #expect(commit(harness, "", -1) == .rejected(.unknownMemberId))
-        // A transaction need not name its member.
+        // A transactional commit may omit the member ID.
         #expect(commit(harness, "", -1, isTransactional: true) == .granted)
         #expect(harness.group.validateFetch(nil, epoch: -1) == nil)
     }
 
-    @Test func `a member may store and read offsets in its epoch`() {
+    @Test func `a member may commit and fetch offsets with its current epoch`() {
         let harness = ConsumerHarness()
         _ = harness.join("m1")
         #expect(commit(harness, "m1", 2) == .granted)
@@ -138,20 +138,20 @@ import Testing
         #expect(harness.settings.forGroup("g", in: harness.image).consumer.assignmentInterval == .seconds(2))
     }
 
-    @Test func `an assignor may be named by its class in Kafka`() throws {
+    @Test func `an assignor can be configured by its Kafka class name`() throws {
         let name = "org.apache.kafka.coordinator.group.assignor.RangeAssignor"
         let node = try NodeConfiguration([ConfiguredValue(key: "group.consumer.assignors", value: name, origin: .flag)])
         #expect(GroupSettings(node).consumerAssignors == ["range"])
     }
 
-    @Test func `the node's configuration gives the settings`() throws {
-        let given = [
+    @Test func `group settings are read from the node configuration`() throws {
+        let values = [
             ("group.consumer.session.timeout.ms", "46000"), ("group.consumer.heartbeat.interval.ms", "6000"),
             ("group.consumer.max.size", "7"), ("group.consumer.assignors", "range"),
             ("group.consumer.migration.policy", "upgrade"), ("group.consumer.assignment.interval.ms", "0"),
             ("group.consumer.max.assignment.interval.ms", "7000"),
         ]
-        let node = try NodeConfiguration(given.map { ConfiguredValue(key: $0.0, value: $0.1, origin: .flag) })
+        let node = try NodeConfiguration(values.map { ConfiguredValue(key: $0.0, value: $0.1, origin: .flag) })
         #expect(node.warnings.isEmpty)
         let settings = GroupSettings(node)
         #expect(settings.consumer.sessionTimeout == .seconds(46) && settings.consumer.heartbeatInterval == .seconds(6))

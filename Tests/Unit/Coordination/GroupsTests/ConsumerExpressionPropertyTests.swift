@@ -9,7 +9,7 @@ import Testing
     private indirect enum Expression {
         case text(Character), any, set(ClosedRange<Character>, isNegated: Bool)
         case sequence(Expression, Expression), choice(Expression, Expression)
-        case many(Expression, least: Int, most: Int?)
+        case repetition(Expression, least: Int, most: Int?)
 
         static func random(_ depth: Int, _ random: inout SeededRandom) -> Expression {
             let kind = depth == 0 ? Int.random(in: 0..<3, using: &random) : Int.random(in: 0..<8, using: &random)
@@ -22,7 +22,7 @@ import Testing
             default:
                 let least = Int.random(in: 0...2, using: &random)
                 let most = Bool.random(using: &random) ? nil : least + Int.random(in: 0...2, using: &random)
-                return .many(.random(depth - 1, &random), least: least, most: most)
+                return .repetition(.random(depth - 1, &random), least: least, most: most)
             }
         }
 
@@ -33,30 +33,31 @@ import Testing
             case .set(let range, let isNegated): "[\(isNegated ? "^" : "")\(range.lowerBound)-\(range.upperBound)]"
             case .sequence(let left, let right): left.pattern + right.pattern
             case .choice(let left, let right): "(?:\(left.pattern)|\(right.pattern))"
-            case .many(let inner, 0, nil): "(\(inner.pattern))*"
-            case .many(let inner, 1, nil): "(\(inner.pattern))+?"
-            case .many(let inner, let least, let most): "(\(inner.pattern)){\(least),\(most.map(String.init) ?? "")}"
+            case .repetition(let inner, 0, nil): "(\(inner.pattern))*"
+            case .repetition(let inner, 1, nil): "(\(inner.pattern))+?"
+            case .repetition(let inner, let least, let most):
+                "(\(inner.pattern)){\(least),\(most.map(String.init) ?? "")}"
             }
         }
 
         func ends(_ name: [Character], _ start: Int) -> Set<Int> {
-            func one(_ matches: (Character) -> Bool) -> Set<Int> {
+            func matchCharacter(_ matches: (Character) -> Bool) -> Set<Int> {
                 start < name.count && matches(name[start]) ? [start + 1] : []
             }
             switch self {
-            case .text(let character): return one { $0 == character }
-            case .any: return one { _ in true }
-            case .set(let range, let isNegated): return one { range.contains($0) != isNegated }
+            case .text(let character): return matchCharacter { $0 == character }
+            case .any: return matchCharacter { _ in true }
+            case .set(let range, let isNegated): return matchCharacter { range.contains($0) != isNegated }
             case .sequence(let left, let right):
                 return left.ends(name, start).reduce(into: []) { $0.formUnion(right.ends(name, $1)) }
             case .choice(let left, let right): return left.ends(name, start).union(right.ends(name, start))
-            case .many(let inner, let least, let most):
+            case .repetition(let inner, let least, let most):
                 var reached: Set<Int> = least == 0 ? [start] : []
-                var front: Set<Int> = [start]
-                // After as many rounds as there are characters nothing new is reached.
+                var frontier: Set<Int> = [start]
+                // More repetitions than the name has characters reach no new positions.
                 for round in 1...(name.count + 3) where round <= most ?? Int.max {
-                    front = front.reduce(into: []) { $0.formUnion(inner.ends(name, $1)) }
-                    if round >= least { reached.formUnion(front) }
+                    frontier = frontier.reduce(into: []) { $0.formUnion(inner.ends(name, $1)) }
+                    if round >= least { reached.formUnion(frontier) }
                 }
                 return reached
             }
@@ -81,23 +82,24 @@ import Testing
 
     @Test func `malformed regexes never crash`() {
         var random = SeededRandom(seed: 11)
-        let pieces = [
+        let fragments = [
             "a", "b", ".", "*", "+", "?", "(", ")", "[", "]", "{", "}", "1", ",", "|", "^", "$", "\\", "-", ":", "?:",
             "(?", "P<",
             "\\Q", "\\E", "\\x", "\\p", "[:alpha:]", "{2,3}", "é", "\u{1F600}", "\n", "\0", "i", "\\b", "&&", "~~",
             "--", "#", " ",
         ]
-        var taken = 0
+        var validCount = 0
         for _ in 0..<20_000 {
-            let text = (0..<Int.random(in: 1...9, using: &random)).map { _ in pieces.randomElement(using: &random) ?? ""
+            let text = (0..<Int.random(in: 1...9, using: &random)).map { _ in
+                fragments.randomElement(using: &random) ?? ""
             }
             .joined()
             guard let pattern = try? NamePattern(text) else { continue }
-            taken += 1
+            validCount += 1
             _ = pattern.matches("abab1")
             _ = pattern.matches("")
         }
-        #expect(taken > 1000)
+        #expect(validCount > 1000)
     }
 
     @Test func `a thousand members join and stabilize quickly`() {

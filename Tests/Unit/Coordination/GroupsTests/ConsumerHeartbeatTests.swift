@@ -6,13 +6,14 @@ import KafkaProtocol
 import Records
 import Testing
 
+/// Tests ConsumerGroupHeartbeat handling (KIP-848).
 @Suite struct ConsumerHeartbeatTests {
     private let a = ConsumerHarness.id(0)
     private let b = ConsumerHarness.id(1)
 
     // MARK: Joining
 
-    @Test func `the first member gets everything in epoch 2`() {
+    @Test func `the first member is assigned all partitions in epoch 2`() {
         let harness = ConsumerHarness()
         let response = harness.join("m1")
         #expect(response.errorCode == .none)
@@ -21,13 +22,13 @@ import Testing
         #expect(response.heartbeatIntervalMs == 5000)
         #expect(response.partitions == [a: [0, 1, 2], b: [0, 1, 2]])
         #expect(
-            harness.records.map(\.brief) == [
+            harness.records.map(\.summary) == [
                 "member m1", "epoch 2", "target m1", "target epoch 2", "current m1 2",
             ])
         #expect(harness.group.stateName == "Stable")
     }
 
-    @Test func `a member without an id is given one in version 0`() {
+    @Test func `the coordinator generates a missing member id in version 0`() {
         let harness = ConsumerHarness()
         let response = harness.send(version: 0) {
             $0.rebalanceTimeoutMs = 1000
@@ -38,8 +39,8 @@ import Testing
         #expect(harness.group.members.keys.sorted() == [response.memberId])
     }
 
-    @Test func `the records of a first member are those that Kafka wrote`() throws {
-        // Recorded from Kafka 4.4: group g-848 of data-clean.
+    @Test func `the records written for the first join match Kafka's`() throws {
+        // Recorded from Kafka 4.4: group g-848 in the data-clean fixture.
         let three = try #require(Uuid("dcVHbLulTwWJTHgXlTWc8Q"))
         let codec = try #require(Uuid("L7eQWCtsTlCb3ar3xBA6bg"))
         let harness = ConsumerHarness(topics: [])
@@ -52,18 +53,20 @@ import Testing
             $0.subscribedTopicRegex = ""
             $0.topicPartitions = []
         }
-        guard case .member(_, let told?) = harness.records[0], case .consumerGroup(_, let group?) = harness.records[1],
+        guard case .member(_, let memberMetadata?) = harness.records[0],
+            case .consumerGroup(_, let group?) = harness.records[1],
             case .memberTarget(_, let target?) = harness.records[2], case .target(_, let epoch?) = harness.records[3],
             case .memberCurrent(_, let current?) = harness.records[4]
         else {
-            Issue.record("other records: \(harness.records.map(\.brief))")
+            Issue.record("other records: \(harness.records.map(\.summary))")
             return
         }
-        #expect(told.subscribedTopicNames == ["codec-none", "three"])
-        #expect(told.subscribedTopicRegex == "")
-        #expect(told.rebalanceTimeoutMs == 300_000)
-        #expect(told.instanceId == nil && told.rackId == nil && told.serverAssignor == nil)
-        #expect(told.clientId == "load" && told.clientHost == "/127.0.0.1")
+        #expect(memberMetadata.subscribedTopicNames == ["codec-none", "three"])
+        #expect(memberMetadata.subscribedTopicRegex == "")
+        #expect(memberMetadata.rebalanceTimeoutMs == 300_000)
+        #expect(
+            memberMetadata.instanceId == nil && memberMetadata.rackId == nil && memberMetadata.serverAssignor == nil)
+        #expect(memberMetadata.clientId == "load" && memberMetadata.clientHost == "/127.0.0.1")
         #expect(group.epoch == 2 && group.metadataHash == -5_929_540_871_432_348_075)
         #expect(Set(target.topicPartitions.map(\.topicId)) == [three, codec])
         #expect(epoch.assignmentEpoch == 2 && epoch.assignmentTimestamp == harness.wallClock)
@@ -75,14 +78,14 @@ import Testing
         #expect(harness.records.map { $0.plain.value?.count } == [48, 17, 56, 17, 88])
     }
 
-    @Test func `the records of the last member that leaves are those that Kafka wrote`() {
+    @Test func `the records written when the last member leaves match Kafka's`() {
         let harness = ConsumerHarness()
         _ = harness.join("m1")
         harness.records = []
         let response = harness.heartbeat("m1", -1)
         #expect(response.errorCode == .none && response.memberEpoch == -1 && response.memberId == "m1")
         #expect(
-            harness.records.map(\.brief) == ["-current m1", "-target m1", "-member m1", "epoch 3", "target epoch 3"])
+            harness.records.map(\.summary) == ["-current m1", "-target m1", "-member m1", "epoch 3", "target epoch 3"])
         #expect(harness.records.map { $0.plain.value?.count } == [nil, nil, nil, 7, 7])
         #expect(harness.group.stateName == "Empty")
     }
@@ -120,7 +123,7 @@ import Testing
         #expect(response.memberId == nil)
     }
 
-    @Test func `an assignor that is not offered is refused`() {
+    @Test func `an unsupported assignor is rejected`() {
         let harness = ConsumerHarness()
         let response = harness.join("m", assignor: "nosuch")
         #expect(response.errorCode == .unsupportedAssignor)
@@ -133,7 +136,7 @@ import Testing
         let first = harness.join("m1", instance: "i")
         #expect(harness.join("m2").errorCode == .groupMaxSizeReached)
         #expect(harness.heartbeat("m1", first.memberEpoch, instance: "i").errorCode == .none)
-        // A static member comes back under another id.
+        // A static member rejoins with a new member ID.
         _ = harness.heartbeat("m1", -2, instance: "i")
         #expect(harness.join("m3", instance: "i").errorCode == .none)
     }
@@ -170,15 +173,15 @@ import Testing
     @Test func `the previous epoch is accepted after a lost response`() {
         let harness = ConsumerHarness()
         _ = harness.join("m1", ["a"])
-        // The subscription changes: epoch 3, but the answer is lost.
+        // The subscription change bumps the epoch to 3, but the response is lost.
         _ = harness.send {
             $0.memberId = "m1"
             $0.memberEpoch = 2
             $0.subscribedTopicNames = ["a", "b"]
         }
         #expect(harness.group.members["m1"]?.epoch == 3)
-        let again = harness.heartbeat("m1", 2, owned: [a: [0, 1, 2]])
-        #expect(again.errorCode == .none && again.memberEpoch == 3)
+        let retry = harness.heartbeat("m1", 2, owned: [a: [0, 1, 2]])
+        #expect(retry.errorCode == .none && retry.memberEpoch == 3)
         #expect(harness.heartbeat("m1", 2).errorCode == .fencedMemberEpoch)
         #expect(harness.heartbeat("m1", 2, owned: [a: [0, 9]]).errorCode == .fencedMemberEpoch)
         #expect(harness.heartbeat("m1", 2, owned: [Uuid(high: 1, low: 1): []]).errorCode == .fencedMemberEpoch)
@@ -195,7 +198,7 @@ import Testing
             $0.memberEpoch = 2
             $0.rebalanceTimeoutMs = 30_000
             $0.subscribedTopicNames = ["a"]
-            $0.topicPartitions = ConsumerHarness.listed([a: [0, 1, 2]])
+            $0.topicPartitions = ConsumerHarness.topicPartitions([a: [0, 1, 2]])
         }
         #expect(full.partitions == [a: [0, 1, 2]])
         harness.change { ConsumerHarness.addPartition(a, 3, to: &$0) }
@@ -221,16 +224,16 @@ import Testing
         #expect(second.memberEpoch == 3 && second.partitions == [:])
         #expect(harness.group.members["m2"]?.state == .unreleased)
         #expect(harness.group.stateName == "Reconciling")
-        let asked = harness.heartbeat("m1", 2, owned: [a: [0, 1]])
+        let revoking = harness.heartbeat("m1", 2, owned: [a: [0, 1]])
         // The owner stays in its epoch until it has revoked the partition.
-        #expect(asked.memberEpoch == 2 && asked.partitions == [a: [0]])
+        #expect(revoking.memberEpoch == 2 && revoking.partitions == [a: [0]])
         #expect(harness.group.members["m1"]?.state == .unrevoked)
         #expect(harness.heartbeat("m2", 3).partitions == nil)
         // A heartbeat without owned partitions does not confirm the revocation.
         #expect(harness.heartbeat("m1", 2).memberEpoch == 2)
         #expect(harness.heartbeat("m2", 3).partitions == nil)
-        let gave = harness.heartbeat("m1", 2, owned: [a: [0]])
-        #expect(gave.memberEpoch == 3 && gave.partitions == nil)
+        let afterRevocation = harness.heartbeat("m1", 2, owned: [a: [0]])
+        #expect(afterRevocation.memberEpoch == 3 && afterRevocation.partitions == nil)
         #expect(harness.heartbeat("m2", 3).partitions == [a: [1]])
         #expect(harness.group.stateName == "Stable")
     }
@@ -333,11 +336,11 @@ import Testing
         let left = harness.heartbeat("m1", -2, instance: "i")
         #expect(left.errorCode == .none && left.memberEpoch == -2)
         harness.records = []
-        let back = harness.join("m2", instance: "i")
-        #expect(back.partitions == first.partitions)
+        let rejoined = harness.join("m2", instance: "i")
+        #expect(rejoined.partitions == first.partitions)
         #expect(harness.group.epoch == 2, "nothing is assigned anew")
         #expect(
-            harness.records.map(\.brief) == [
+            harness.records.map(\.summary) == [
                 "-current m1", "-target m1", "-member m1", "member m2", "target m2", "current m2 0", "current m2 2",
             ])
         let old = harness.heartbeat("m1", 2, instance: "i")
@@ -374,7 +377,7 @@ import Testing
         #expect(harness.group.isEmpty)
     }
 
-    @Test func `a static member that leaves for good leaves like others`() {
+    @Test func `a static member that leaves with epoch -1 is removed immediately`() {
         let harness = ConsumerHarness()
         _ = harness.join("m1", instance: "i")
         #expect(harness.heartbeat("m1", -1, instance: "i").memberEpoch == -1)

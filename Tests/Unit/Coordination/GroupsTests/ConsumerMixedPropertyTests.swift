@@ -25,9 +25,9 @@ private struct MixedClient {
     var isClassic: Bool
     var epoch: Int32 = 0
     var owned: TopicAssignment = [:]
-    /// Whether a classic client has to join, or to sync, before it sends heartbeats again.
-    var joins = true
-    var syncs = false
+    /// Whether a classic client must send JoinGroup before it resumes heartbeats.
+    var needsJoin = true
+    var needsSync = false
 }
 
 private final class MixedGroupScenario {
@@ -52,7 +52,10 @@ private final class MixedGroupScenario {
             clients.append(MixedClient(id: isClassic ? "" : "m\(nextClient)", isClassic: isClassic))
         case 8..<11 where !clients.isEmpty: leave(Int.random(in: clients.indices, using: &random))
         case 11..<13 where !clients.isEmpty: clients.remove(at: Int.random(in: clients.indices, using: &random))
-        default: if let index = clients.indices.randomElement(using: &random) { act(index, dropsResponses: true) }
+        default:
+            if let index = clients.indices.randomElement(using: &random) {
+                sendNextRequest(index, dropsResponses: true)
+            }
         }
     }
 
@@ -65,10 +68,10 @@ private final class MixedGroupScenario {
         harness.records += step.records
     }
 
-    func act(_ index: Int, dropsResponses: Bool) {
-        if !clients[index].isClassic { return beat(index, dropsResponses) }
-        if clients[index].joins { return join(index, dropsResponses) }
-        if clients[index].syncs { return sync(index, dropsResponses) }
+    func sendNextRequest(_ index: Int, dropsResponses: Bool) {
+        if !clients[index].isClassic { return consumerHeartbeat(index, dropsResponses) }
+        if clients[index].needsJoin { return join(index, dropsResponses) }
+        if clients[index].needsSync { return sync(index, dropsResponses) }
         var step = GroupResult()
         let request = HeartbeatRequest {
             $0.memberId = clients[index].id
@@ -77,18 +80,18 @@ private final class MixedGroupScenario {
         let code = harness.group.heartbeat(request, context: harness.context, result: &step)
         harness.records += step.records
         guard code != .none else { return }
-        clients[index].joins = true
+        clients[index].needsJoin = true
         if code != .rebalanceInProgress { clients[index].owned = [:] }
     }
 
-    private func beat(_ index: Int, _ dropsResponses: Bool) {
+    private func consumerHeartbeat(_ index: Int, _ dropsResponses: Bool) {
         let client = clients[index]
         let response = harness.send {
             $0.memberId = client.id
             $0.memberEpoch = client.epoch
             $0.rebalanceTimeoutMs = 15_000
             $0.subscribedTopicNames = ["a", "b"]
-            $0.topicPartitions = ConsumerHarness.listed(client.owned)
+            $0.topicPartitions = ConsumerHarness.topicPartitions(client.owned)
         }
         if dropsResponses, chance(15) { return }
         guard response.errorCode == .none else {
@@ -135,8 +138,8 @@ private final class MixedGroupScenario {
         switch response.errorCode {
         case .none:
             clients[index].epoch = response.generationId
-            clients[index].joins = false
-            clients[index].syncs = true
+            clients[index].needsJoin = false
+            clients[index].needsSync = true
         case .memberIdRequired: clients[index].id = response.memberId
         // The client's session has expired.
         case .unknownMemberId:
@@ -155,23 +158,23 @@ private final class MixedGroupScenario {
         harness.group.syncGroup(request, token: ReplyToken(harness.token()), context: harness.context, result: &step)
         if dropsResponses, chance(15) { return }
         guard let response = step.replies.first?.content as? SyncGroupResponse else { return }
-        clients[index].syncs = false
+        clients[index].needsSync = false
         guard response.errorCode == .none,
-            let given = try? ConsumerProtocolAssignment(
+            let assignment = try? ConsumerProtocolAssignment(
                 decoding: ByteSlice(response.assignment.array.dropFirst(2)), version: 1)
         else {
-            clients[index].joins = true
+            clients[index].needsJoin = true
             if response.errorCode != .rebalanceInProgress { clients[index].owned = [:] }
             return
         }
-        let owned = given.assignedPartitions.map { topic in
+        let owned = assignment.assignedPartitions.map { topic in
             (topic.topic == "a" ? ConsumerHarness.id(0) : ConsumerHarness.id(1), topic.partitions.sorted())
         }
         let before = clients[index].owned
         clients[index].owned = Dictionary(owned) { first, _ in first }
         // A cooperative member rejoins after revoking partitions.
         let keepsAll = before.allSatisfy { Set($0.value).isSubset(of: clients[index].owned[$0.key] ?? []) }
-        if !keepsAll { clients[index].joins = true }
+        if !keepsAll { clients[index].needsJoin = true }
     }
 
     func check() {
@@ -196,13 +199,13 @@ private final class MixedGroupScenario {
     func settle() {
         for _ in 0..<70 {
             harness.wait(.seconds(1))
-            for index in clients.indices { act(index, dropsResponses: false) }
+            for index in clients.indices { sendNextRequest(index, dropsResponses: false) }
             check()
         }
         let group = harness.group
         #expect(group.stateName == (clients.isEmpty ? "Empty" : "Stable"))
         #expect(group.members.keys.sorted() == clients.map(\.id).sorted())
-        let held = clients.reduce(0) { $0 + $1.owned.values.reduce(0) { $0 + $1.count } }
-        #expect(held == (clients.isEmpty ? 0 : 9))
+        let ownedCount = clients.reduce(0) { $0 + $1.owned.values.reduce(0) { $0 + $1.count } }
+        #expect(ownedCount == (clients.isEmpty ? 0 : 9))
     }
 }

@@ -15,14 +15,14 @@ import Testing
 
     @Test func `a regex is resolved asynchronously and assigned on the next heartbeat`() {
         let harness = ConsumerHarness()
-        let answer = harness.join("m1", [], pattern: "a|c")
-        // As Kafka: the first epoch is one without partitions.
-        #expect(answer.memberEpoch == 1 && answer.partitions == [:])
-        #expect(harness.records.map(\.brief) == ["member m1", "current m1 1"])
+        let response = harness.join("m1", [], pattern: "a|c")
+        // As in Kafka, the member has no partitions in its first epoch.
+        #expect(response.memberEpoch == 1 && response.partitions == [:])
+        #expect(harness.records.map(\.summary) == ["member m1", "current m1 1"])
         #expect(harness.group.nextDeadline.map { $0 <= harness.now } == true)
         harness.records = []
         harness.tick()
-        #expect(harness.records.map(\.brief) == ["pattern a|c", "epoch 2"])
+        #expect(harness.records.map(\.summary) == ["pattern a|c", "epoch 2"])
         #expect(patterns(harness) == ["a|c": ["a"]])
         #expect(harness.group.isSubscribed(to: "a") && !harness.group.isSubscribed(to: "b"))
         let next = harness.heartbeat("m1", 1)
@@ -37,10 +37,10 @@ import Testing
 
     @Test func `a join with an invalid regex is rejected`() {
         let harness = ConsumerHarness()
-        let answer = harness.join("m1", [], pattern: "a(?=b)")
-        #expect(answer.errorCode == .invalidRegularExpression)
+        let response = harness.join("m1", [], pattern: "a(?=b)")
+        #expect(response.errorCode == .invalidRegularExpression)
         #expect(
-            answer.errorMessage
+            response.errorMessage
                 == "SubscribedTopicRegex `a(?=b)` is not a valid regular expression: invalid or unsupported Perl "
                 + "syntax."
         )
@@ -54,7 +54,7 @@ import Testing
         #expect(harness.heartbeat("m1", 2).partitions == [a: [0, 1, 2], b: [0, 1, 2]])
     }
 
-    @Test func `a new topic is matched, but not within ten seconds of the last time`() {
+    @Test func `a new topic is matched no sooner than ten seconds after the last resolution`() {
         let harness = ConsumerHarness(topics: [("a", 1)])
         _ = harness.join("m1", [], pattern: ".*")
         harness.wait(.seconds(1))
@@ -81,7 +81,7 @@ import Testing
             harness.wait(.seconds(1))
             _ = harness.heartbeat("m1", 2)
         }
-        #expect(harness.records.map(\.brief) == ["pattern a"])
+        #expect(harness.records.map(\.summary) == ["pattern a"])
         #expect(harness.group.epoch == 2)
     }
 
@@ -93,7 +93,7 @@ import Testing
         harness.records = []
         let second = harness.join("m2", [], pattern: "a")
         #expect(second.memberEpoch == 3)
-        #expect(harness.records.map(\.brief).contains("epoch 3"))
+        #expect(harness.records.map(\.summary).contains("epoch 3"))
     }
 
     @Test func `a regex is removed with its last subscriber`() {
@@ -105,7 +105,7 @@ import Testing
         #expect(patterns(harness) == ["a": ["a"]])
         harness.records = []
         _ = harness.heartbeat("m2", -1)
-        #expect(harness.records.map(\.brief).prefix(4) == ["-current m2", "-target m2", "-member m2", "-pattern a"])
+        #expect(harness.records.map(\.summary).prefix(4) == ["-current m2", "-target m2", "-member m2", "-pattern a"])
         #expect(!harness.group.isSubscribed(to: "a"))
     }
 
@@ -115,33 +115,33 @@ import Testing
         harness.wait(.seconds(20))
         _ = harness.heartbeat("m1", 1)
         harness.records = []
-        let answer = harness.send {
+        let response = harness.send {
             $0.memberId = "m1"
             $0.memberEpoch = 2
             $0.subscribedTopicRegex = "b"
         }
         // The old partitions are revoked immediately, before the new regex is resolved.
-        #expect(answer.memberEpoch == 2 && answer.partitions == [:])
-        #expect(harness.records.map(\.brief) == ["member m1", "-pattern a", "current m1 2"])
+        #expect(response.memberEpoch == 2 && response.partitions == [:])
+        #expect(harness.records.map(\.summary) == ["member m1", "-pattern a", "current m1 2"])
         harness.tick()
         #expect(harness.heartbeat("m1", 2, owned: [:]).partitions == [b: [0, 1, 2]])
     }
 
-    @Test func `internal topics are matched like others`() {
+    @Test func `regexes also match internal topics`() {
         let harness = ConsumerHarness(topics: [("__consumer_offsets", 1), ("a", 1)])
         _ = harness.join("m1", [], pattern: ".*")
         harness.tick()
         #expect(patterns(harness) == [".*": ["__consumer_offsets", "a"]])
     }
 
-    @Test func `many topics and expressions take several ticks, and are written together`() {
+    @Test func `a large regex resolution spans several ticks and is written in one batch`() {
         let harness = ConsumerHarness(topics: [])
         for index in 0..<9000 { ConsumerHarness.add(ConsumerHarness.id(index), "t\(index)", 0, to: &harness.image) }
         for member in 0..<5 { _ = harness.join("m\(member)", [], pattern: "t[0-9]{0,9}\(member)") }
         harness.records = []
-        // The first expression was asked for alone; the others come with the next heartbeat after ten seconds.
+        // The first resolution covers only the first regex. The next heartbeat after ten seconds resolves the rest.
         harness.wait(.seconds(11))
-        #expect(harness.records.count { $0.brief.hasPrefix("pattern") } == 1)
+        #expect(harness.records.count { $0.summary.hasPrefix("pattern") } == 1)
         _ = harness.heartbeat("m0", 1)
         harness.records = []
         var ticks = 0
@@ -150,12 +150,12 @@ import Testing
             ticks += 1
         }
         #expect(ticks > 1)
-        #expect(harness.records.count { $0.brief.hasPrefix("pattern") } == 5)
-        #expect(harness.records.last?.brief == "epoch 3")
+        #expect(harness.records.count { $0.summary.hasPrefix("pattern") } == 5)
+        #expect(harness.records.last?.summary == "epoch 3")
         #expect(patterns(harness)["t[0-9]{0,9}3"]?.count == 900)
     }
 
-    @Test func `expressions that take long to compile take a tick each, also without topics`() {
+    @Test func `regexes that are slow to compile take one tick each, even without topics`() {
         let harness = ConsumerHarness(topics: [])
         for member in 0..<5 {
             _ = harness.join("m\(member)", [], pattern: String(repeating: "a?", count: 1990) + "\(member)")
@@ -168,6 +168,6 @@ import Testing
             harness.tick()
             ticks += 1
         }
-        #expect(ticks >= 4 && harness.records.count { $0.brief.hasPrefix("pattern") } == 5)
+        #expect(ticks >= 4 && harness.records.count { $0.summary.hasPrefix("pattern") } == 5)
     }
 }

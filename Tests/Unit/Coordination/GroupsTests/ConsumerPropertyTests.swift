@@ -34,7 +34,7 @@ private struct Client {
     /// Revoked partitions that the client is still consuming.
     var stalled: TopicAssignment = [:]
     /// Whether a full heartbeat is needed: on join, after a subscription change or after a lost response.
-    var tellsAll = true
+    var needsFullHeartbeat = true
     var isDead = false
 }
 
@@ -54,7 +54,7 @@ private final class ConsumerGroupScenario {
             topics: [("t0", 4), ("t1", 1), ("t2", 7)],
             assignmentInterval: .milliseconds(Int64([0, 0, 1000, 3000][Int(seed % 4)])))
         hasRacks = seed % 3 == 0
-        if hasRacks { harness.change { ConsumerHarness.place(["a", "b"], in: &$0) } }
+        if hasRacks { harness.change { ConsumerHarness.setBrokerRacks(["a", "b"], in: &$0) } }
     }
 
     func chance(_ percent: Int) -> Bool { Int.random(in: 0..<100, using: &random) < percent }
@@ -69,11 +69,11 @@ private final class ConsumerGroupScenario {
         case 16..<20:
             if let index = randomLiveClient() {
                 clients[index].topics = subscription()
-                clients[index].tellsAll = true
+                clients[index].needsFullHeartbeat = true
             }
         case 20..<22: leaveTemporarily()
         case 22..<24: harness.wait(.seconds(20))
-        case 24 where hasRacks: harness.change { ConsumerHarness.place([rack(), rack()], in: &$0) }
+        case 24 where hasRacks: harness.change { ConsumerHarness.setBrokerRacks([rack(), rack()], in: &$0) }
         default: if let index = randomLiveClient() { heartbeat(index, isFaulty: true) }
         }
     }
@@ -103,11 +103,11 @@ private final class ConsumerGroupScenario {
 
     func heartbeat(_ index: Int, isFaulty: Bool) {
         let client = clients[index]
-        let isDoubled = isFaulty && chance(5)
+        let isDuplicated = isFaulty && chance(5)
         var response = send(client)
-        if isDoubled { response = send(client) }
+        if isDuplicated { response = send(client) }
         if isFaulty, chance(15) {
-            clients[index].tellsAll = true
+            clients[index].needsFullHeartbeat = true
             return
         }
         handle(response, index, isFaulty: isFaulty)
@@ -118,15 +118,15 @@ private final class ConsumerGroupScenario {
             $0.memberId = client.id
             $0.instanceId = client.instance
             $0.memberEpoch = client.epoch
-            if client.tellsAll {
+            if client.needsFullHeartbeat {
                 $0.rackId = client.rack
                 $0.rebalanceTimeoutMs = 15_000
                 $0.subscribedTopicNames = client.topics
                 $0.subscribedTopicRegex = client.pattern
             }
             let held = client.owned.merging(client.stalled) { ($0 + $1).sorted() }
-            if client.tellsAll || !client.stalled.isEmpty || self.chance(50) {
-                $0.topicPartitions = ConsumerHarness.listed(client.epoch == 0 ? [:] : held)
+            if client.needsFullHeartbeat || !client.stalled.isEmpty || self.chance(50) {
+                $0.topicPartitions = ConsumerHarness.topicPartitions(client.epoch == 0 ? [:] : held)
             }
         }
     }
@@ -137,25 +137,25 @@ private final class ConsumerGroupScenario {
             clients[index].epoch = 0
             clients[index].owned = [:]
             clients[index].stalled = [:]
-            clients[index].tellsAll = true
+            clients[index].needsFullHeartbeat = true
             if response.errorCode == .unreleasedInstanceId || response.errorCode == .fencedInstanceId {
                 clients[index].isDead = true
             }
             return
         }
         clients[index].epoch = response.memberEpoch
-        clients[index].tellsAll = false
-        guard let given = response.partitions else {
+        clients[index].needsFullHeartbeat = false
+        guard let assignment = response.partitions else {
             if !isFaulty || chance(50) { clients[index].stalled = [:] }
             return
         }
         let held = clients[index].owned.merging(clients[index].stalled) { ($0 + $1).sorted() }
-        clients[index].owned = given
+        clients[index].owned = assignment
         clients[index].stalled = [:]
         guard isFaulty, chance(30) else { return }
         // Simulate a slow revocation.
         for (topic, partitions) in held {
-            let rest = partitions.filter { !(given[topic] ?? []).contains($0) }
+            let rest = partitions.filter { !(assignment[topic] ?? []).contains($0) }
             if !rest.isEmpty { clients[index].stalled[topic] = rest }
         }
     }
@@ -249,11 +249,11 @@ private final class ConsumerGroupScenario {
             #expect(validate(member.epoch + 1) == .rejected(.staleMemberEpoch))
             #expect(validate(member.epoch - 1) == .perPartition(.staleMemberEpoch))
             for (topic, partitions) in member.assigned {
-                for (partition, given) in partitions {
-                    #expect(!group.mayCommit(topic, partition: partition, by: member.id, epoch: given - 1))
-                    #expect(group.mayCommit(topic, partition: partition, by: member.id, epoch: given))
+                for (partition, assignmentEpoch) in partitions {
+                    #expect(!group.mayCommit(topic, partition: partition, by: member.id, epoch: assignmentEpoch - 1))
+                    #expect(group.mayCommit(topic, partition: partition, by: member.id, epoch: assignmentEpoch))
                     for other in group.members.keys where other != member.id {
-                        #expect(!group.mayCommit(topic, partition: partition, by: other, epoch: given))
+                        #expect(!group.mayCommit(topic, partition: partition, by: other, epoch: assignmentEpoch))
                     }
                 }
             }
@@ -277,26 +277,26 @@ private final class ConsumerGroupScenario {
         for client in clients {
             for (topic, partitions) in client.owned { held += partitions.map { "\(topic)-\($0)" } }
         }
-        var read: [String] = []
+        var subscribed: [String] = []
         for topic in harness.image.topics.values where group.isSubscribed(to: topic.name) {
-            read += topic.partitions.keys.map { "\(topic.id)-\($0)" }
+            subscribed += topic.partitions.keys.map { "\(topic.id)-\($0)" }
         }
-        #expect(held.sorted() == read.sorted())
+        #expect(held.sorted() == subscribed.sorted())
     }
 
     func checkReplay() {
         #expect(harness.replayed.hasSameRecords(as: harness.group))
-        var read = ConsumerGroup(id: "g")
+        var replayedGroup = ConsumerGroup(id: "g")
         for record in harness.records {
             let plain = record.plain
             guard let key = plain.key,
                 let record = try? GroupRecord(key: ByteSlice(key), value: plain.value.map { ByteSlice($0) })
             else {
-                Issue.record("a record does not read back: \(record.brief)")
+                Issue.record("a record does not read back: \(record.summary)")
                 continue
             }
-            read.replay(record)
+            replayedGroup.replay(record)
         }
-        #expect(read.hasSameRecords(as: harness.group))
+        #expect(replayedGroup.hasSameRecords(as: harness.group))
     }
 }

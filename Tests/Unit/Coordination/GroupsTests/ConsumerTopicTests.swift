@@ -9,7 +9,7 @@ import Testing
 @Suite struct ConsumerTopicTests {
     private func matches(_ pattern: String, _ topic: String) throws -> Bool { try NamePattern(pattern).matches(topic) }
 
-    @Test func `an expression matches a name as a whole`() throws {
+    @Test func `a regex must match the entire topic name`() throws {
         #expect(try matches("foo", "foo"))
         #expect(try !matches("foo", "foo-bar"))
         #expect(try matches("foo.*", "foo-bar"))
@@ -44,7 +44,7 @@ import Testing
         "(?P<a", "a**", "\\x", "\\xg0", "\\x{110000}", "\\p{", "\\p{Nope}", "[\\b]", "[a-\\d]", "(?(1)a)",
     ])
     func `rejects regexes that RE2 rejects`(pattern: String) {
-        #expect(throws: NamePatternProblem.self) { _ = try NamePattern(pattern) }
+        #expect(throws: PatternError.self) { _ = try NamePattern(pattern) }
     }
 
     @Test func `a pathological regex finishes quickly`() throws {
@@ -66,29 +66,29 @@ import Testing
     @Test(arguments: [
         ("\\PL", 40), ("a?", 2000), ("x{0,1000}", 1), ("[(]{36}", 500), ("(|a){100}", 18), ("(a?[(])(?i){100}", 18),
     ])
-    func `an expression that would take long to compile is refused`(part: String, maxCount: Int) {
+    func `a regex that would be slow to compile is rejected`(part: String, maxCount: Int) {
         func reason(_ count: Int) -> String? {
-            do throws(NamePatternProblem) {
+            do throws(PatternError) {
                 _ = try NamePattern(String(repeating: part, count: count))
                 return nil
             } catch {
                 return error.reason
             }
         }
-        let heavy = "expression has too many repetitions, alternatives or Unicode classes"
-        #expect(reason(1) == nil && reason(maxCount) != heavy && reason(maxCount + 1) == heavy)
+        let tooComplex = "expression has too many repetitions, alternatives or Unicode classes"
+        #expect(reason(1) == nil && reason(maxCount) != tooComplex && reason(maxCount + 1) == tooComplex)
     }
 
-    @Test func `an expression that is too large is refused`() {
-        #expect(throws: NamePatternProblem.self) {
+    @Test func `an oversized regex is rejected`() {
+        #expect(throws: PatternError.self) {
             _ = try NamePattern(String(repeating: "a", count: NamePattern.lengthLimit + 1))
         }
-        #expect(throws: NamePatternProblem.self) { _ = try NamePattern("((a{1000}){1000}){1000}") }
-        #expect(throws: NamePatternProblem.self) { _ = try NamePattern(String(repeating: "(", count: 20_000)) }
+        #expect(throws: PatternError.self) { _ = try NamePattern("((a{1000}){1000}){1000}") }
+        #expect(throws: PatternError.self) { _ = try NamePattern(String(repeating: "(", count: 20_000)) }
     }
 
     @Test func `xxHash matches the reference test vectors`() {
-        // The generator and the sums are those of the reference's own test.
+        // The input generator and expected hashes come from the reference implementation's tests.
         var byte: UInt64 = 2_654_435_761
         var buffer: [UInt8] = []
         for _ in 0..<2367 {
@@ -104,8 +104,9 @@ import Testing
         for (count, sum) in expected { #expect(Xxh3.hash(Array(buffer.prefix(count))) == sum, "\(count) bytes") }
     }
 
-    @Test func `the hash of topics is the one that Kafka wrote`() throws {
-        // From a record of `__consumer_offsets` of Kafka 4.4: a group of the topics codec-none and three.
+    @Test func `the topic metadata hash matches Kafka's`() throws {
+        // From a `__consumer_offsets` record that Kafka 4.4 wrote for a group subscribed to the topics codec-none and
+        // three.
         var image = ClusterImage(clusterId: "c")
         ConsumerHarness.add(try #require(Uuid("L7eQWCtsTlCb3ar3xBA6bg")), "codec-none", 1, to: &image)
         ConsumerHarness.add(try #require(Uuid("dcVHbLulTwWJTHgXlTWc8Q")), "three", 3, to: &image)
@@ -113,7 +114,7 @@ import Testing
         #expect(SubscriptionHash.of(["no-such"], in: image) == 0)
     }
 
-    @Test func `the hash tells racks and partitions apart`() {
+    @Test func `the topic metadata hash depends on racks and partition counts`() {
         func image(_ partitions: Int32, _ racks: [String?]) -> ClusterImage {
             var image = ClusterImage(clusterId: "c")
             for (index, rack) in racks.enumerated() {
@@ -134,7 +135,7 @@ import Testing
     @Test func `a rack change of a broker or member triggers a new target assignment`() {
         let harness = ConsumerHarness(topics: [("a", 2)])
         let topic = ConsumerHarness.id(0)
-        func beat(_ member: String, _ epoch: Int32, rack: String?) {
+        func heartbeat(_ member: String, _ epoch: Int32, rack: String?) {
             _ = harness.send {
                 $0.memberId = member
                 $0.memberEpoch = epoch
@@ -144,17 +145,17 @@ import Testing
                 $0.topicPartitions = epoch == 0 ? [] : nil
             }
         }
-        harness.change { ConsumerHarness.place(["x", "y"], in: &$0) }
-        beat("m1", 0, rack: "y")
-        beat("m2", 0, rack: "x")
+        harness.change { ConsumerHarness.setBrokerRacks(["x", "y"], in: &$0) }
+        heartbeat("m1", 0, rack: "y")
+        heartbeat("m2", 0, rack: "x")
         #expect(harness.group.targets == ["m1": [topic: [1]], "m2": [topic: [0]]])
         let epoch = harness.group.epoch
-        harness.change { ConsumerHarness.place(["y", "x"], in: &$0) }
-        beat("m1", harness.group.members["m1"]?.epoch ?? 0, rack: nil)
+        harness.change { ConsumerHarness.setBrokerRacks(["y", "x"], in: &$0) }
+        heartbeat("m1", harness.group.members["m1"]?.epoch ?? 0, rack: nil)
         #expect(harness.group.epoch == epoch + 1)
         #expect(harness.group.targets == ["m1": [topic: [0]], "m2": [topic: [1]]])
-        // Now both are in one rack: m2 keeps what is near it, and nothing that is near m1 is left for m1.
-        beat("m1", harness.group.members["m1"]?.epoch ?? 0, rack: "x")
+        // Both members are now in the same rack. m2 keeps the only rack-local partition, so none is left for m1.
+        heartbeat("m1", harness.group.members["m1"]?.epoch ?? 0, rack: "x")
         #expect(harness.group.epoch == epoch + 2)
         #expect(harness.group.targets == ["m1": [topic: [0]], "m2": [topic: [1]]])
     }

@@ -5,8 +5,8 @@ import Groups
 import Testing
 
 @Suite struct FewestMovesTests {
-    /// The optimal cost: the sum of squared loads, and the number of partitions moved away from a member that still
-    /// subscribes.
+    /// The cost of an assignment: the sum of squared loads, then the number of partitions moved away from a member that
+    /// still subscribes.
     private struct Cost: Comparable {
         var imbalance: Int
         var moves: Int
@@ -19,8 +19,8 @@ import Testing
     private static func cost(_ problem: AssignmentProblem, _ result: [TopicAssignment]) -> Cost {
         var moves = 0
         for (position, member) in problem.members.enumerated() {
-            let read = Set(member.topics.map { problem.topics[$0].id })
-            for (topic, partitions) in member.current where read.contains(topic) {
+            let subscribed = Set(member.topics.map { problem.topics[$0].id })
+            for (topic, partitions) in member.current where subscribed.contains(topic) {
                 moves += Set(partitions).subtracting(result[position][topic] ?? []).count
             }
         }
@@ -29,15 +29,17 @@ import Testing
 
     private static func load(_ assignment: TopicAssignment) -> Int { ConsumerAssignorTests.load(assignment) }
 
-    /// Searches all assignments.
+    /// Returns the lowest cost, found by exhaustive search.
     private static func best(_ problem: AssignmentProblem) -> Cost {
         var partitions: [(readers: [Int], home: Int?)] = []
         for (topic, entry) in problem.topics.enumerated() {
-            let readers = problem.members.indices.filter { problem.members[$0].topics.contains(topic) }
-            guard !readers.isEmpty else { continue }
+            let subscribers = problem.members.indices.filter { problem.members[$0].topics.contains(topic) }
+            guard !subscribers.isEmpty else { continue }
             for partition in 0..<Int32(entry.partitionCount) {
-                let home = readers.first { problem.members[$0].current[entry.id]?.contains(partition) ?? false }
-                partitions.append((readers, home))
+                let currentOwner = subscribers.first {
+                    problem.members[$0].current[entry.id]?.contains(partition) ?? false
+                }
+                partitions.append((subscribers, currentOwner))
             }
         }
         var loads = [Int](repeating: 0, count: problem.members.count)
@@ -47,11 +49,11 @@ import Testing
                 best = min(best, Cost(imbalance: loads.reduce(0) { $0 + $1 * $1 }, moves: moves))
                 return
             }
-            let (readers, home) = partitions[index]
-            for reader in readers {
-                loads[reader] += 1
-                search(index + 1, moves + (home == nil || home == reader ? 0 : 1))
-                loads[reader] -= 1
+            let (subscribers, currentOwner) = partitions[index]
+            for subscriber in subscribers {
+                loads[subscriber] += 1
+                search(index + 1, moves + (currentOwner == nil || currentOwner == subscriber ? 0 : 1))
+                loads[subscriber] -= 1
             }
         }
         search(0, 0)
@@ -111,10 +113,10 @@ import Testing
         }
     }
 
-    @Test func `a newcomer takes no more than it must, whatever its id`() {
+    @Test func `a new member takes the minimum number of partitions regardless of its position`() {
         for partitions in 1...7 {
             for members in 1...4 {
-                for place in 0...members {
+                for position in 0...members {
                     let topic = AssignmentProblem.Topic(id: Uuid(high: 7, low: 0), partitionCount: partitions)
                     func member(_ current: TopicAssignment) -> AssignmentProblem.Member {
                         AssignmentProblem.Member(id: "m", instanceId: nil, topics: [0], current: current)
@@ -122,9 +124,11 @@ import Testing
                     let before = ServerAssignor.uniform.assign(
                         AssignmentProblem(topics: [topic], members: (0..<members).map { _ in member([:]) }))
                     var all = before.map { member($0) }
-                    all.insert(member([:]), at: place)
+                    all.insert(member([:]), at: position)
                     let after = ServerAssignor.uniform.assign(AssignmentProblem(topics: [topic], members: all))
-                    #expect(Self.load(after[place]) == partitions / (members + 1), "\(partitions) \(members) \(place)")
+                    #expect(
+                        Self.load(after[position]) == partitions / (members + 1), "\(partitions) \(members) \(position)"
+                    )
                 }
             }
         }

@@ -7,7 +7,7 @@ import KafkaProtocol
 import RecordedData
 import Testing
 
-/// Heartbeats that real clients and a real Kafka 4.4 exchanged.
+/// Tests against heartbeats recorded between real clients and Kafka 4.4.
 @Suite struct GoldenConsumerTests {
     private struct Exchange {
         var version: Int16
@@ -42,24 +42,24 @@ import Testing
         #expect(exchanges.count == 10)
         // An authorization failure hides all other errors.
         for exchange in exchanges where exchange.response.errorCode != .groupAuthorizationFailed {
-            let objection = ConsumerGroup.requestError(
+            let validationError = ConsumerGroup.requestError(
                 for: exchange.request, version: exchange.version, settings: GroupSettings())
-            let isObjection = [.invalidRequest, .unsupportedAssignor].contains(exchange.response.errorCode)
-            #expect(objection?.code == (isObjection ? exchange.response.errorCode : nil))
-            if isObjection { #expect(objection?.message == exchange.response.errorMessage) }
+            let isValidationError = [.invalidRequest, .unsupportedAssignor].contains(exchange.response.errorCode)
+            #expect(validationError?.code == (isValidationError ? exchange.response.errorCode : nil))
+            if isValidationError { #expect(validationError?.message == exchange.response.errorMessage) }
         }
     }
 
-    @Test func `a group that does not know the member answers as Kafka did`() throws {
+    @Test func `the response to an unknown member matches Kafka's`() throws {
         for exchange in try exchanges() where exchange.response.errorCode == .unknownMemberId {
             var group = ConsumerGroup(id: exchange.request.groupId)
-            var step = GroupResult()
+            var result = GroupResult()
             let client = GroupClient(id: "c", host: "/h", version: exchange.version, newMemberId: .zero)
             let harness = ConsumerHarness()
             _ = group.heartbeat(
                 exchange.request, client: client, token: ReplyToken(RequestNumber(1)), context: harness.context,
-                result: &step)
-            guard let response = step.replies.first?.content as? ConsumerGroupHeartbeatResponse else {
+                result: &result)
+            guard let response = result.replies.first?.content as? ConsumerGroupHeartbeatResponse else {
                 Issue.record("no answer")
                 continue
             }

@@ -7,8 +7,10 @@ import KafkaProtocol
 import Testing
 
 extension TestCoordinator {
-    /// A heartbeat of the consumer protocol; epoch 0 joins.
-    fileprivate func beat(_ member: String, _ epoch: Int32, group: String = "g") -> ConsumerGroupHeartbeatResponse? {
+    /// Sends a ConsumerGroupHeartbeat. Epoch 0 joins the group.
+    fileprivate func consumerHeartbeat(_ member: String, _ epoch: Int32, group: String = "g")
+        -> ConsumerGroupHeartbeatResponse?
+    {
         let request = ConsumerGroupHeartbeatRequest {
             $0.groupId = group
             $0.memberId = member
@@ -25,7 +27,7 @@ extension TestCoordinator {
         return response
     }
 
-    fileprivate func listed() -> [String] {
+    fileprivate func listGroups() -> [String] {
         let token = token()
         apply(core.listGroups(ListGroupsRequest(), token: ReplyToken(token), moment: moment))
         guard let response = replies[token.number] as? ListGroupsResponse else { return [] }
@@ -36,7 +38,7 @@ extension TestCoordinator {
         let token = token()
         apply(core.deleteGroup(group, token: ReplyToken(token), moment: moment))
         guard case .finished(let code) = replies[token.number] as? GroupDeletion else {
-            return TestCoordinator.unanswered
+            return TestCoordinator.noResponse
         }
         return code
     }
@@ -45,21 +47,21 @@ extension TestCoordinator {
 @Suite struct GroupKindTests {
     @Test func `a consumer-protocol join creates a group that survives a reload`() throws {
         let coordinator = TestCoordinator()
-        #expect(coordinator.beat("m", 0)?.memberEpoch == 2)
-        #expect(coordinator.listed() == ["g consumer Stable"])
+        #expect(coordinator.consumerHeartbeat("m", 0)?.memberEpoch == 2)
+        #expect(coordinator.listGroups() == ["g consumer Stable"])
         #expect(coordinator.describe()?.errorMessage == "Group g is not a classic group.")
         #expect(coordinator.commit(5, member: "m", generation: 2) == .none)
         let other = coordinator.reloaded()
         #expect(
-            other.listed() == coordinator.listed() && other.fetch() == "5"
-                && other.beat("m", 2)?.errorCode == ErrorCode.none)
+            other.listGroups() == coordinator.listGroups() && other.fetch() == "5"
+                && other.consumerHeartbeat("m", 2)?.errorCode == ErrorCode.none)
         other.advance(.seconds(46))
-        #expect(other.listed() == ["g consumer Empty"])
+        #expect(other.listGroups() == ["g consumer Empty"])
     }
 
     @Test func `a commit with a member id but no epoch is rejected`() throws {
         let coordinator = TestCoordinator()
-        #expect(coordinator.beat("m", 0)?.memberEpoch == 2)
+        #expect(coordinator.consumerHeartbeat("m", 0)?.memberEpoch == 2)
         #expect(coordinator.commit(5, member: "m", generation: 2) == .none)
         for epoch in [Int32(-1), -2, .min, 0] {
             // Covers both assigned and unassigned partitions.
@@ -71,48 +73,49 @@ extension TestCoordinator {
 
     @Test func `a rejected request creates no group`() throws {
         let coordinator = TestCoordinator()
-        #expect(coordinator.beat("m", 3)?.errorCode == .groupIdNotFound)
-        #expect(coordinator.beat("", 0)?.errorCode == .invalidRequest)
-        #expect(coordinator.listed() == [] && coordinator.log.isEmpty)
+        #expect(coordinator.consumerHeartbeat("m", 3)?.errorCode == .groupIdNotFound)
+        #expect(coordinator.consumerHeartbeat("", 0)?.errorCode == .invalidRequest)
+        #expect(coordinator.listGroups() == [] && coordinator.log.isEmpty)
     }
 
     @Test func `consumer group offset requests are validated against membership`() throws {
         let coordinator = TestCoordinator()
-        _ = coordinator.beat("m", 0)
+        _ = coordinator.consumerHeartbeat("m", 0)
         #expect(coordinator.commit(5) == .unknownMemberId)
         #expect(coordinator.commit(5, member: "m", generation: 7) == .staleMemberEpoch)
         #expect(coordinator.commit(5, member: "m", generation: 2, version: 8) == .unsupportedVersion)
         #expect(coordinator.commit(5, member: "m", generation: 2) == .none)
         #expect(
             coordinator.deleteOffset("t")?.part == .groupSubscribedToTopic && coordinator.delete() == .nonEmptyGroup)
-        #expect(coordinator.beat("m", -1)?.errorCode == ErrorCode.none)
+        #expect(coordinator.consumerHeartbeat("m", -1)?.errorCode == ErrorCode.none)
         #expect(coordinator.fetch() == "5" && coordinator.commit(6) == .none)
-        #expect(coordinator.delete() == .none && coordinator.listed() == [] && coordinator.fetch() == "-1")
-        #expect(coordinator.reloaded().listed() == [])
+        #expect(coordinator.delete() == .none && coordinator.listGroups() == [] && coordinator.fetch() == "-1")
+        #expect(coordinator.reloaded().listGroups() == [])
     }
 
     @Test func `an empty group adopts the joining member's type and keeps its offsets`() throws {
         let coordinator = TestCoordinator()
         #expect(coordinator.commit(5) == .none)
-        #expect(coordinator.beat("m", 0)?.errorCode == ErrorCode.none)
-        #expect(coordinator.listed() == ["g consumer Stable"] && coordinator.fetch() == "5")
-        #expect(coordinator.beat("m", -1)?.errorCode == ErrorCode.none)
-        let one = coordinator.stable()
-        #expect(coordinator.listed() == ["g classic Stable"] && coordinator.fetch() == "5")
+        #expect(coordinator.consumerHeartbeat("m", 0)?.errorCode == ErrorCode.none)
+        #expect(coordinator.listGroups() == ["g consumer Stable"] && coordinator.fetch() == "5")
+        #expect(coordinator.consumerHeartbeat("m", -1)?.errorCode == ErrorCode.none)
+        let one = coordinator.makeStableGroup()
+        #expect(coordinator.listGroups() == ["g classic Stable"] && coordinator.fetch() == "5")
         let other = coordinator.reloaded()
-        #expect(other.listed() == ["g classic Stable"] && other.fetch() == "5" && other.heartbeat(one, 1) == .none)
+        #expect(other.listGroups() == ["g classic Stable"] && other.fetch() == "5" && other.heartbeat(one, 1) == .none)
     }
 
-    @Test func `converting a non-empty group tells waiting members to rejoin`() throws {
+    @Test func `a failed upgrade leaves the classic group and its pending joins unchanged`() throws {
         let coordinator = TestCoordinator()
-        let one = coordinator.stable()
+        let one = coordinator.makeStableGroup()
         _ = coordinator.sync(one, 1, [one: "all"])
         let waiting = coordinator.joinWithId()
-        let upgraded = coordinator.beat("m", 0)
-        // The assignment of the classic member is no consumer's.
+        let upgraded = coordinator.consumerHeartbeat("m", 0)
+        // The upgrade fails because the classic member's assignment is not in the consumer protocol format.
         #expect(upgraded?.errorCode == .groupIdNotFound)
         #expect(
-            coordinator.joinResponse(waiting.number) == nil && coordinator.listed() == ["g classic PreparingRebalance"])
+            coordinator.joinResponse(waiting.number) == nil
+                && coordinator.listGroups() == ["g classic PreparingRebalance"])
     }
 
     @Test func `an empty consumer group is deleted when its offsets expire`() throws {
@@ -120,18 +123,18 @@ extension TestCoordinator {
             $0.offsetsRetention = .seconds(3600)
             $0.offsetsRetentionCheckInterval = .seconds(600)
         }
-        _ = coordinator.beat("m", 0)
+        _ = coordinator.consumerHeartbeat("m", 0)
         #expect(coordinator.commit(5, member: "m", generation: 2) == .none)
         coordinator.advance(.seconds(1800))
-        #expect(coordinator.listed() == ["g consumer Empty"])
+        #expect(coordinator.listGroups() == ["g consumer Empty"])
         coordinator.advance(.seconds(3600))
-        #expect(coordinator.listed() == [])
+        #expect(coordinator.listGroups() == [])
     }
 
-    @Test func `the group without a name, which old consumers commit to, can be described and deleted`() {
+    @Test func `the empty group id used by old consumers can be described and deleted`() {
         let coordinator = TestCoordinator()
         #expect(coordinator.commit(5, group: "") == .none)
         #expect(coordinator.describe("")?.groupState == "Empty")
-        #expect(coordinator.delete("") == .none && coordinator.listed() == [])
+        #expect(coordinator.delete("") == .none && coordinator.listGroups() == [])
     }
 }

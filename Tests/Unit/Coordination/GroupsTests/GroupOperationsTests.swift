@@ -16,9 +16,9 @@ extension TestCoordinator {
         return explanation
     }
 
-    fileprivate var kinds: [String] { explained()?.events.map(\.kind.rawValue) ?? [] }
+    fileprivate var eventKinds: [String] { explained()?.events.map(\.kind.rawValue) ?? [] }
 
-    /// Sets, or takes away, the time until which the group is paused.
+    /// Sets or clears the time until which the group is paused.
     fileprivate func setPause(_ until: Int64?, group: String = "g") {
         var image = core.image
         let record = ConfigRecord {
@@ -31,7 +31,7 @@ extension TestCoordinator {
         apply(core.applyImage(image, moment: moment))
     }
 
-    /// A SyncGroup by which the leader gives `member` this assignment.
+    /// Sends the leader's SyncGroup request with the given assignment for `member`.
     fileprivate func sync(_ member: String, _ generation: Int32, giving assignment: ByteSlice) -> UInt64 {
         let request = SyncGroupRequest {
             $0.groupId = "g"
@@ -63,10 +63,12 @@ extension TestCoordinator {
     }
 
     /// The assignment in a SyncGroup response, or nil if the request was rejected.
-    fileprivate func given(_ number: UInt64) -> [String]? {
+    fileprivate func assignedPartitions(_ number: UInt64) -> [String]? {
         guard let response = syncResponse(number), !response.errorCode.isError else { return nil }
-        guard let read = try? ConsumerProtocolAssignment(prefixed: response.assignment) else { return ["unreadable"] }
-        return read.assignedPartitions.flatMap { topic in topic.partitions.map { "\(topic.topic)-\($0)" } }
+        guard let decoded = try? ConsumerProtocolAssignment(prefixed: response.assignment) else {
+            return ["unreadable"]
+        }
+        return decoded.assignedPartitions.flatMap { topic in topic.partitions.map { "\(topic.topic)-\($0)" } }
     }
 }
 
@@ -96,8 +98,8 @@ extension ConsumerProtocolAssignment {
 @Suite struct GroupHistoryTests {
     @Test func `history records joins and leaves with reasons`() throws {
         let coordinator = TestCoordinator()
-        let member = coordinator.stable()
-        #expect(coordinator.kinds == ["member-joined", "rebalance-began", "rebalance-ended"])
+        let member = coordinator.makeStableGroup()
+        #expect(coordinator.eventKinds == ["member-joined", "rebalance-began", "rebalance-ended"])
         #expect(coordinator.leave((member, nil)) == [.none])
         let left = try #require(coordinator.explained()?.events.first { $0.kind == .memberLeft })
         #expect(left.member == member && left.reason == "it left")
@@ -105,7 +107,7 @@ extension ConsumerProtocolAssignment {
 
     @Test func `history records the timeout that a member exceeded`() throws {
         let coordinator = TestCoordinator()
-        let member = coordinator.stable()
+        let member = coordinator.makeStableGroup()
         coordinator.advance(.seconds(4))
         #expect(coordinator.explained()?.members.first?.heartbeatAge == .seconds(4))
         #expect(coordinator.heartbeat(member, 1) == .none)
@@ -125,9 +127,9 @@ extension ConsumerProtocolAssignment {
         #expect(ended.kind == .rebalanceEnded && ended.reason == "generation 1 with 1 members, after 1500 ms")
     }
 
-    @Test func `keeps 64 events, and short reasons in one line`() throws {
+    @Test func `history keeps 64 events and truncates each reason to one short line`() throws {
         let coordinator = TestCoordinator()
-        _ = coordinator.stable()
+        _ = coordinator.makeStableGroup()
         for _ in 0..<100 { _ = coordinator.joinWithId() }
         let events = try #require(coordinator.explained()?.events)
         #expect(events.count == 64)
@@ -142,44 +144,45 @@ extension ConsumerProtocolAssignment {
         let coordinator = TestCoordinator()
         #expect(coordinator.commit(1, group: "alone") == .none)
         #expect(coordinator.explained("alone")?.events == [])
-        let member = coordinator.stable()
+        let member = coordinator.makeStableGroup()
         #expect(coordinator.leave((member, nil)) == [.none])
         #expect(coordinator.commit(5) == .none)
         #expect(coordinator.commit(6) == .none)
-        #expect(coordinator.kinds.filter { $0 == "offsets-set" }.count == 1)
+        #expect(coordinator.eventKinds.filter { $0 == "offsets-set" }.count == 1)
         // Periodic commits must not evict other events.
         for offset in 7..<107 as Range<Int64> {
             coordinator.advance(.seconds(60))
             #expect(coordinator.commit(offset) == .none)
         }
         #expect(
-            coordinator.kinds.filter { $0 == "offsets-set" }.count == 2 && coordinator.kinds.contains("member-left"))
+            coordinator.eventKinds.filter { $0 == "offsets-set" }.count == 2
+                && coordinator.eventKinds.contains("member-left"))
     }
 
-    @Test func `a commit of the same offset is no progress`() throws {
+    @Test func `recommitting the same offset does not count as progress`() throws {
         let coordinator = TestCoordinator()
-        let member = coordinator.stable()
+        let member = coordinator.makeStableGroup()
         #expect(coordinator.commit(5, member: member, generation: 1) == .none)
         coordinator.advance(.seconds(4))
         #expect(coordinator.commit(5, member: member, generation: 1) == .none)
-        let place = TopicPartition("t", 0)
-        #expect(coordinator.explained()?.progress == [place: .seconds(4)])
-        #expect(coordinator.reloaded().explained()?.progress == [place: .seconds(4)])
+        let partition = TopicPartition("t", 0)
+        #expect(coordinator.explained()?.progress == [partition: .seconds(4)])
+        #expect(coordinator.reloaded().explained()?.progress == [partition: .seconds(4)])
         #expect(coordinator.commit(6, member: member, generation: 1) == .none)
-        #expect(coordinator.explained()?.progress == [place: .zero])
+        #expect(coordinator.explained()?.progress == [partition: .zero])
     }
 
     @Test func `metrics track when a group last consumed a topic`() {
         let coordinator = TestCoordinator()
-        let member = coordinator.stable()
-        #expect(coordinator.core.sample.readersUntil("g", topic: "t") == GroupSample.present)
-        #expect(coordinator.core.sample.readersUntil("g", topic: "former") == nil)
+        let member = coordinator.makeStableGroup()
+        #expect(coordinator.core.sample.consumingUntil("g", topic: "t") == GroupSample.present)
+        #expect(coordinator.core.sample.consumingUntil("g", topic: "former") == nil)
         let end = coordinator.wallClock
         #expect(coordinator.leave((member, nil)) == [.none])
         coordinator.advance(.seconds(60))
-        #expect(coordinator.core.sample.readersUntil("g", topic: "t") == end)
+        #expect(coordinator.core.sample.consumingUntil("g", topic: "t") == end)
         coordinator.setPause(-1)
-        #expect(coordinator.core.sample.readersUntil("g", topic: "t") == nil)
+        #expect(coordinator.core.sample.consumingUntil("g", topic: "t") == nil)
     }
 
     @Test func `an unknown group has no history`() {
@@ -188,50 +191,50 @@ extension ConsumerProtocolAssignment {
 }
 
 @Suite struct GroupPauseTests {
-    private let all = ConsumerProtocolAssignment.bytes("t", [0, 1])
+    private let fullAssignment = ConsumerProtocolAssignment.bytes("t", [0, 1])
 
-    /// A group of one member that has partitions, and the number of its generation.
-    private func classic() -> (coordinator: TestCoordinator, member: String) {
+    /// Creates a classic group with one member that owns partitions.
+    private func makeClassicGroup() -> (coordinator: TestCoordinator, member: String) {
         let coordinator = TestCoordinator()
         let (member, _) = coordinator.joinWithId()
-        _ = coordinator.sync(member, 1, giving: all)
+        _ = coordinator.sync(member, 1, giving: fullAssignment)
         return (coordinator, member)
     }
 
-    /// The member joins and syncs again, as its client does after REBALANCE_IN_PROGRESS.
-    private func again(_ coordinator: TestCoordinator, _ member: String) throws -> [String]? {
+    /// Rejoins and syncs, as a client does after REBALANCE_IN_PROGRESS. Returns the assigned partitions.
+    private func rejoin(_ coordinator: TestCoordinator, _ member: String) throws -> [String]? {
         let joined = try #require(coordinator.joinResponse(coordinator.join("g", member)))
-        return coordinator.given(coordinator.sync(member, joined.generationId, giving: all))
+        return coordinator.assignedPartitions(coordinator.sync(member, joined.generationId, giving: fullAssignment))
     }
 
     @Test func `a paused classic group gets empty assignments`() throws {
-        let (coordinator, member) = classic()
+        let (coordinator, member) = makeClassicGroup()
         coordinator.setPause(-1)
         #expect(coordinator.heartbeat(member, 1) == .rebalanceInProgress)
         #expect(coordinator.explained()?.ownsNothing == false)
         #expect(coordinator.explained()?.members.map(\.isAwaited) == [true])
-        #expect(try again(coordinator, member) == [])
+        #expect(try rejoin(coordinator, member) == [])
         #expect(coordinator.explained()?.members.map(\.isAwaited) == [false])
         #expect(coordinator.explained()?.isPaused == true && coordinator.explained()?.ownsNothing == true)
         #expect(coordinator.heartbeat(member, 2) == .none)
         coordinator.setPause(nil)
         #expect(coordinator.heartbeat(member, 2) == .rebalanceInProgress)
-        #expect(try again(coordinator, member) == ["t-0", "t-1"])
-        #expect(coordinator.kinds.filter { ["paused", "resumed"].contains($0) } == ["paused", "resumed"])
+        #expect(try rejoin(coordinator, member) == ["t-0", "t-1"])
+        #expect(coordinator.eventKinds.filter { ["paused", "resumed"].contains($0) } == ["paused", "resumed"])
     }
 
-    @Test func `a pause ends when its time is up`() throws {
-        let (coordinator, member) = classic()
+    @Test func `a timed pause expires at its deadline`() throws {
+        let (coordinator, member) = makeClassicGroup()
         coordinator.setPause(coordinator.wallClock.milliseconds + 5000)
-        #expect(try again(coordinator, member) == [])
+        #expect(try rejoin(coordinator, member) == [])
         coordinator.advance(.milliseconds(4999))
         #expect(coordinator.heartbeat(member, 2) == .none)
         coordinator.advance(.milliseconds(1))
         #expect(coordinator.heartbeat(member, 2) == .rebalanceInProgress)
-        #expect(try again(coordinator, member) == ["t-0", "t-1"])
+        #expect(try rejoin(coordinator, member) == ["t-0", "t-1"])
     }
 
-    @Test func `groups of other protocols are not touched`() {
+    @Test func `pausing does not affect groups with a non-consumer protocol type`() {
         let coordinator = TestCoordinator()
         let joined = coordinator.joinResponse(coordinator.join(type: "connect", version: 3))
         let member = joined?.memberId ?? ""
@@ -241,21 +244,21 @@ extension ConsumerProtocolAssignment {
     }
 
     @Test func `a pause and its expiry survive a coordinator failover`() throws {
-        let (coordinator, member) = classic()
+        let (coordinator, member) = makeClassicGroup()
         coordinator.setPause(coordinator.wallClock.milliseconds + 5000)
         let other = coordinator.reloaded()
         #expect(other.heartbeat(member, 1) == .rebalanceInProgress)
-        #expect(try again(other, member) == [])
+        #expect(try rejoin(other, member) == [])
         other.advance(.seconds(6))
         #expect(other.heartbeat(member, 2) == .rebalanceInProgress)
     }
 
     @Test func `an admin commit requires a paused group with no owned partitions`() throws {
-        let (coordinator, member) = classic()
+        let (coordinator, member) = makeClassicGroup()
         #expect(coordinator.commit(5) == .unknownMemberId)
         coordinator.setPause(-1)
         #expect(coordinator.commit(5) == .unknownMemberId)
-        #expect(try again(coordinator, member) == [])
+        #expect(try rejoin(coordinator, member) == [])
         #expect(coordinator.commit(5) == .none)
         coordinator.setPause(nil)
         #expect(coordinator.commit(6) == .unknownMemberId)
@@ -273,9 +276,9 @@ extension ConsumerProtocolAssignment {
             $0.value = until.map { "\($0)" }
         }
         harness.image.replay(.config(record), at: harness.image.endOffset)
-        var step = GroupResult()
-        harness.group.applyPause(harness.context, result: &step)
-        harness.records += step.records
+        var result = GroupResult()
+        harness.group.applyPause(harness.context, result: &result)
+        harness.records += result.records
     }
 
     @Test func `pausing revokes all partitions and resuming restores them`() {
@@ -308,10 +311,10 @@ extension ConsumerProtocolAssignment {
         #expect(harness.join("m", ["a"]).partitions == [:])
         harness.group = harness.replayed
         harness.wallClock += 5000
-        var step = GroupResult()
+        var result = GroupResult()
         harness.group.loaded(harness.context)
-        harness.group.applyPause(harness.context, isLoading: true, result: &step)
-        #expect(step.records.map(\.brief) == ["epoch 3", "target m", "target epoch 3"])
+        harness.group.applyPause(harness.context, isLoading: true, result: &result)
+        #expect(result.records.map(\.summary) == ["epoch 3", "target m", "target epoch 3"])
         #expect(harness.heartbeat("m", 2).partitions == [a: [0, 1]])
     }
 

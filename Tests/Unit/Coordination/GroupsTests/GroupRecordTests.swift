@@ -6,7 +6,7 @@ import Records
 import Testing
 
 @Suite struct GroupRecordTests {
-    @Test func `an offset reads back as it was written`() throws {
+    @Test func `an offset commit record round-trips`() throws {
         let key = OffsetCommitKey {
             $0.group = "g"
             $0.topic = "t"
@@ -23,13 +23,13 @@ import Testing
             let record = GroupRecord.offset(key, value)
             let plain = record.plain
             #expect(plain.value?.prefix(2) == [0, UInt8(version)])
-            let read = try GroupRecord(
+            let decoded = try GroupRecord(
                 key: ByteSlice(try #require(plain.key)), value: ByteSlice(try #require(plain.value)))
-            #expect(read == record)
+            #expect(decoded == record)
         }
     }
 
-    @Test func `a record of an unknown type is kept as it is`() throws {
+    @Test func `a record of an unknown type is preserved`() throws {
         let record = try GroupRecord(key: ByteSlice([0, 99, 0, 1, 103]), value: nil)
         #expect(record == .other(PlainRecord(key: [0, 99, 0, 1, 103], value: nil)))
     }

@@ -8,7 +8,7 @@ import KafkaProtocol
 import Testing
 
 extension TestCoordinator {
-    /// The lease that comes with the answer to a heartbeat of a classic member.
+    /// The lease returned with a classic heartbeat response.
     fileprivate func lease(_ member: String, generation: Int32 = 1) -> HeartbeatLease? {
         let request = HeartbeatRequest {
             $0.groupId = "g"
@@ -47,7 +47,7 @@ extension TestCoordinator {
         return lease
     }
 
-    /// The group as reported by ListGroups.
+    /// The group state reported by ListGroups.
     fileprivate var groupState: String? {
         let token = token()
         apply(core.listGroups(ListGroupsRequest(), token: ReplyToken(token), moment: moment))
@@ -57,10 +57,10 @@ extension TestCoordinator {
 }
 
 @Suite struct HeartbeatLeaseTests {
-    /// A group with one member of either protocol that has a lease.
+    /// Creates a classic or consumer group whose only member holds a lease.
     private func leased(_ isClassic: Bool) throws -> (coordinator: TestCoordinator, id: String, lease: HeartbeatLease) {
         let coordinator = TestCoordinator()
-        let id = isClassic ? coordinator.stable() : "m"
+        let id = isClassic ? coordinator.makeStableGroup() : "m"
         if !isClassic { #expect(coordinator.lease(id, epoch: 0) == nil, "who joins is told what it has") }
         return (coordinator, id, try #require(isClassic ? coordinator.lease(id) : coordinator.lease(id, epoch: 2)))
     }
@@ -103,11 +103,11 @@ extension TestCoordinator {
                 { coordinator, id in _ = isClassic ? coordinator.lease(id) : coordinator.lease(id, epoch: 2) }
             ),
         ]
-        for (what, change) in changes {
+        for (label, change) in changes {
             let (coordinator, id, lease) = try leased(isClassic)
             #expect(lease.renew(at: coordinator.now))
             change(coordinator, id)
-            #expect(!lease.renew(at: coordinator.now), "\(what)")
+            #expect(!lease.renew(at: coordinator.now), "\(label)")
         }
     }
 
@@ -144,7 +144,7 @@ extension TestCoordinator {
         #expect(!lease.renew(at: coordinator.now))
     }
 
-    @Test func `a change of other topics ends no leases`() throws {
+    @Test func `a lease survives an unchanged image but is revoked when a topic is created`() throws {
         let (coordinator, _, lease) = try leased(false)
         var image = coordinator.core.image
         coordinator.apply(coordinator.core.applyImage(image, moment: coordinator.moment))

@@ -4,6 +4,7 @@ import Groups
 import KafkaProtocol
 import Testing
 
+/// Tests committing, fetching, deleting and expiring group offsets.
 @Suite struct OffsetTests {
     private static let hour: Duration = .seconds(3600)
 
@@ -14,19 +15,19 @@ import Testing
         #expect(coordinator.commit(5) == .none)
         #expect(
             coordinator.fetch() == "5" && coordinator.fetch("t", 1) == "-1" && coordinator.fetch(group: "none") == "-1")
-        let one = coordinator.stable()
+        let member = coordinator.makeStableGroup()
         #expect(coordinator.commit(6) == .unknownMemberId)
-        #expect(coordinator.commit(6, member: one, generation: 1) == .none)
-        #expect(coordinator.commit(7, member: one, generation: 0) == .illegalGeneration)
+        #expect(coordinator.commit(6, member: member, generation: 1) == .none)
+        #expect(coordinator.commit(7, member: member, generation: 0) == .illegalGeneration)
         #expect(coordinator.fetch() == "6")
     }
 
-    @Test func `nothing is committed while assignments are under way`() throws {
+    @Test func `commits are rejected while the group waits for the leader's assignment`() throws {
         let coordinator = TestCoordinator()
-        let one = try #require(coordinator.joinResponse(coordinator.join(version: 3))?.memberId)
-        #expect(coordinator.commit(1, member: one, generation: 1) == .rebalanceInProgress)
-        _ = coordinator.sync(one, 1, [one: "all"])
-        #expect(coordinator.commit(1, member: one, generation: 1) == .none)
+        let member = try #require(coordinator.joinResponse(coordinator.join(version: 3))?.memberId)
+        #expect(coordinator.commit(1, member: member, generation: 1) == .rebalanceInProgress)
+        _ = coordinator.sync(member, 1, [member: "all"])
+        #expect(coordinator.commit(1, member: member, generation: 1) == .none)
     }
 
     @Test func `newer clients get a not-found error for an unknown group`() throws {
@@ -39,7 +40,7 @@ import Testing
     @Test func `a topic recreated while the group has no coordinator has no offsets`() {
         let coordinator = TestCoordinator()
         #expect(coordinator.commit(5) == .none)
-        // The name is the same, and the id is another one.
+        // The topic has the same name but a different ID.
         #expect(coordinator.reloaded(TestCoordinator.image(["other", "t"])).fetch() == "-1")
         #expect(coordinator.reloaded().fetch() == "5")
     }
@@ -54,7 +55,7 @@ import Testing
         #expect(coordinator.commit(1, group: String(repeating: "g", count: 200)) == .invalidCommitOffsetSize)
     }
 
-    @Test func `an offset is written with the id of its topic, and with the time of an old client`() throws {
+    @Test func `an offset record includes the topic id and an old client's retention time`() throws {
         let coordinator = TestCoordinator()
         #expect(coordinator.commit(1, retention: 500, version: 4) == .none)
         guard case .offset(let key, let value?) = coordinator.log.last else { throw Unexpected() }
@@ -69,11 +70,11 @@ import Testing
         #expect(value.expireTimestamp == .max)
     }
 
-    @Test func `offsets are deleted unless the group reads the topic`() throws {
+    @Test func `offsets can be deleted unless the group subscribes to the topic`() throws {
         let coordinator = TestCoordinator()
-        let one = coordinator.stable(topics: ["t"])
-        #expect(coordinator.commit(1, member: one, generation: 1) == .none)
-        #expect(coordinator.commit(2, topic: "u", member: one, generation: 1) == .none)
+        let member = coordinator.makeStableGroup(topics: ["t"])
+        #expect(coordinator.commit(1, member: member, generation: 1) == .none)
+        #expect(coordinator.commit(2, topic: "u", member: member, generation: 1) == .none)
         #expect(coordinator.deleteOffset("t")?.part == .groupSubscribedToTopic)
         #expect(coordinator.deleteOffset("u")?.part == ErrorCode.none)
         #expect(coordinator.fetch("t") == "1" && coordinator.fetch("u") == "-1")
@@ -116,7 +117,7 @@ import Testing
         #expect(coordinator.fetch(stable: true) == "3")
     }
 
-    @Test func `a later commit beats an earlier transaction that ends after it`() throws {
+    @Test func `a commit takes precedence over an earlier transaction that completes after it`() throws {
         let coordinator = TestCoordinator()
         coordinator.core.replay(Self.transactional(5), ofTransaction: 7, moment: coordinator.moment)
         #expect(coordinator.commit(9) == .none)
@@ -168,14 +169,14 @@ import Testing
 
     @Test func `offsets expire after the group has been empty for the retention period`() throws {
         let coordinator = Self.expiring()
-        let one = coordinator.stable()
-        #expect(coordinator.commit(1, member: one, generation: 1) == .none)
+        let member = coordinator.makeStableGroup()
+        #expect(coordinator.commit(1, member: member, generation: 1) == .none)
         for _ in 0..<(4 * 3600 / 8) {
             coordinator.advance(.seconds(8))
-            _ = coordinator.heartbeat(one, 1)
+            _ = coordinator.heartbeat(member, 1)
         }
         #expect(coordinator.fetch() == "1")
-        #expect(coordinator.leave((one, nil)) == [.none])
+        #expect(coordinator.leave((member, nil)) == [.none])
         coordinator.advance(Self.hour)
         #expect(coordinator.fetch() == "1")
         coordinator.advance(Self.hour + .seconds(600))
@@ -185,12 +186,12 @@ import Testing
 
     @Test func `an active group's offsets expire for unsubscribed topics`() throws {
         let coordinator = Self.expiring(1)
-        let one = coordinator.stable(topics: ["t"])
-        #expect(coordinator.commit(1, member: one, generation: 1) == .none)
-        #expect(coordinator.commit(2, topic: "u", member: one, generation: 1) == .none)
+        let member = coordinator.makeStableGroup(topics: ["t"])
+        #expect(coordinator.commit(1, member: member, generation: 1) == .none)
+        #expect(coordinator.commit(2, topic: "u", member: member, generation: 1) == .none)
         for _ in 0..<(2 * 3600 / 8) {
             coordinator.advance(.seconds(8))
-            _ = coordinator.heartbeat(one, 1)
+            _ = coordinator.heartbeat(member, 1)
         }
         #expect(coordinator.fetch("t") == "1" && coordinator.fetch("u") == "-1")
     }

@@ -2,7 +2,7 @@ import Basics
 import Groups
 import Testing
 
-/// Tests rack awareness in the server-side assignors. A partition is local (near) if its member can read it without
+/// Tests rack awareness in the server-side assignors. A partition is rack-local if its member can read it without
 /// crossing racks.
 @Suite struct RackAssignmentTests {
     private static let racks = ["a", "b", "c", "d"]
@@ -32,8 +32,8 @@ import Testing
         return AssignmentProblem(topics: topics, members: members)
     }
 
-    /// Whether some partition is in another rack than another.
-    private static func matters(_ problem: AssignmentProblem) -> Bool {
+    /// Whether the partitions differ in their racks. Otherwise rack awareness has no effect.
+    private static func racksDiffer(_ problem: AssignmentProblem) -> Bool {
         Set(problem.topics.flatMap { $0.racks.map(Set.init) }).count > 1
     }
 
@@ -55,7 +55,7 @@ import Testing
     }
 
     /// The number of rack-local partitions.
-    private static func near(_ problem: AssignmentProblem, _ result: [TopicAssignment]) -> Int {
+    private static func rackLocalCount(_ problem: AssignmentProblem, _ result: [TopicAssignment]) -> Int {
         result.enumerated().reduce(0) { sum, item in
             item.element.reduce(sum) { sum, entry in
                 sum + entry.value.count { isRackLocal(problem, item.offset, entry.key, $0) }
@@ -63,18 +63,18 @@ import Testing
         }
     }
 
-    /// The next problem, with the given result as its current assignment.
+    /// The next problem, with the given result as its current assignment and optionally with one member removed.
     private static func next(
-        _ problem: AssignmentProblem, _ result: [TopicAssignment], withoutRacks left: Int? = nil
+        _ problem: AssignmentProblem, _ result: [TopicAssignment], removingMember memberIndex: Int? = nil
     ) -> AssignmentProblem {
         var members = problem.members
         for index in members.indices { members[index].current = result[index] }
-        if let left { members.remove(at: left) }
+        if let memberIndex { members.remove(at: memberIndex) }
         return AssignmentProblem(topics: problem.topics, members: members)
     }
 
-    /// Finds the maximum number of rack-local partitions by exhaustive search. `loads` are the allowed member loads,
-    /// sorted.
+    /// Finds the maximum number of rack-local partitions by exhaustive search, over the assignments whose member loads
+    /// satisfy `isAllowed`.
     private static func best(_ problem: AssignmentProblem, _ isAllowed: ([Int]) -> Bool) -> Int {
         let partitions = problem.topics.flatMap { topic in (0..<Int32(topic.partitionCount)).map { (topic.id, $0) } }
         var loads = [Int](repeating: 0, count: problem.members.count)
@@ -84,8 +84,8 @@ import Testing
             for member in loads.indices {
                 loads[member] += 1
                 if let rest = search(index + 1) {
-                    let near = isRackLocal(problem, member, partitions[index].0, partitions[index].1) ? 1 : 0
-                    best = max(best ?? 0, rest + near)
+                    let rackLocalCount = isRackLocal(problem, member, partitions[index].0, partitions[index].1) ? 1 : 0
+                    best = max(best ?? 0, rest + rackLocalCount)
                 }
                 loads[member] -= 1
             }
@@ -101,16 +101,18 @@ import Testing
             let problem = Self.random(&random, isHomogeneous: round % 2 == 0)
             let result = assignor.assign(problem)
             #expect(ConsumerAssignorTests.violations(problem, result) == [])
-            let plain = assignor.assign(Self.withoutRacks(problem))
+            let rackUnaware = assignor.assign(Self.withoutRacks(problem))
             if assignor == .range {
-                #expect(result.map { $0.mapValues(\.count) } == plain.map { $0.mapValues(\.count) })
+                #expect(result.map { $0.mapValues(\.count) } == rackUnaware.map { $0.mapValues(\.count) })
             } else if round % 2 == 0 {
                 #expect(
-                    result.map(ConsumerAssignorTests.load).sorted() == plain.map(ConsumerAssignorTests.load).sorted())
+                    result.map(ConsumerAssignorTests.load).sorted()
+                        == rackUnaware.map(ConsumerAssignorTests.load).sorted())
             }
             for (from, assignment) in result.enumerated() where assignor == .uniform {
-                let given = problem.topics.indices.filter { assignment[problem.topics[$0].id] != nil }
-                for (to, member) in problem.members.enumerated() where !Set(given).isDisjoint(with: member.topics) {
+                let assignedTopics = problem.topics.indices.filter { assignment[problem.topics[$0].id] != nil }
+                for (to, member) in problem.members.enumerated()
+                where !Set(assignedTopics).isDisjoint(with: member.topics) {
                     #expect(ConsumerAssignorTests.load(result[from]) <= ConsumerAssignorTests.load(result[to]) + 1)
                 }
             }
@@ -121,10 +123,10 @@ import Testing
         var random = SeededRandom(seed: 12)
         for _ in 0..<300 {
             let problem = Self.random(&random, members: 1...4, partitions: 0...3, topics: 1...2)
-            guard Self.matters(problem) else { continue }
+            guard Self.racksDiffer(problem) else { continue }
             let result = ServerAssignor.uniform.assign(problem)
             let best = Self.best(problem) { ($0.max() ?? 0) - ($0.min() ?? 0) <= 1 }
-            #expect(Self.near(problem, result) == best)
+            #expect(Self.rackLocalCount(problem, result) == best)
         }
     }
 
@@ -132,10 +134,10 @@ import Testing
         var random = SeededRandom(seed: 13)
         for _ in 0..<300 {
             let problem = Self.random(&random, members: 1...4, partitions: 0...6, topics: 1...1)
-            guard Self.matters(problem) else { continue }
+            guard Self.racksDiffer(problem) else { continue }
             let result = ServerAssignor.range.assign(problem)
             let loads = ServerAssignor.range.assign(Self.withoutRacks(problem)).map(ConsumerAssignorTests.load)
-            #expect(Self.near(problem, result) == Self.best(problem) { $0 == loads })
+            #expect(Self.rackLocalCount(problem, result) == Self.best(problem) { $0 == loads })
         }
     }
 
@@ -161,12 +163,12 @@ import Testing
         for _ in 0..<300 {
             let problem = Self.random(&random, members: 2...8)
             let before = ServerAssignor.uniform.assign(problem)
-            let left = Int.random(in: problem.members.indices, using: &random)
-            let question = Self.next(problem, before, withoutRacks: left)
-            let after = ServerAssignor.uniform.assign(question)
-            for (member, now) in zip(question.members.indices, after) {
-                for (topic, partitions) in question.members[member].current {
-                    for partition in partitions where Self.isRackLocal(question, member, topic, partition) {
+            let leavingIndex = Int.random(in: problem.members.indices, using: &random)
+            let nextProblem = Self.next(problem, before, removingMember: leavingIndex)
+            let after = ServerAssignor.uniform.assign(nextProblem)
+            for (member, now) in zip(nextProblem.members.indices, after) {
+                for (topic, partitions) in nextProblem.members[member].current {
+                    for partition in partitions where Self.isRackLocal(nextProblem, member, topic, partition) {
                         #expect(now[topic]?.contains(partition) == true)
                     }
                 }
@@ -178,25 +180,25 @@ import Testing
         var random = SeededRandom(seed: 17)
         for _ in 0..<300 {
             var problem = Self.random(&random, members: 2...12, partitions: 0...30)
-            guard Self.matters(problem) else { continue }
+            guard Self.racksDiffer(problem) else { continue }
             let before = ServerAssignor.uniform.assign(Self.withoutRacks(problem))
-            problem = Self.next(problem, before, withoutRacks: 0)
+            problem = Self.next(problem, before, removingMember: 0)
             let total = problem.topics.reduce(0) { $0 + $1.partitionCount }
             var (quota, extras) = total.quotientAndRemainder(dividingBy: problem.members.count)
             var loads = [Int](repeating: 0, count: problem.members.count)
-            func take(_ member: Int) -> Bool {
+            func tryAssign(_ member: Int) -> Bool {
                 guard loads[member] < quota || (loads[member] == quota && extras > 0) else { return false }
                 if loads[member] == quota { extras -= 1 }
                 loads[member] += 1
                 return true
             }
-            var near = 0
+            var rackLocalCount = 0
             var rest: [(Uuid, Int32)] = []
             for topic in problem.topics {
                 for partition in 0..<Int32(topic.partitionCount) {
-                    let holder = problem.members.firstIndex { $0.current[topic.id]?.contains(partition) == true }
-                    if let holder, Self.isRackLocal(problem, holder, topic.id, partition), take(holder) {
-                        near += 1
+                    let owner = problem.members.firstIndex { $0.current[topic.id]?.contains(partition) == true }
+                    if let owner, Self.isRackLocal(problem, owner, topic.id, partition), tryAssign(owner) {
+                        rackLocalCount += 1
                     } else {
                         rest.append((topic.id, partition))
                     }
@@ -204,11 +206,11 @@ import Testing
             }
             for (topic, partition) in rest {
                 let member = problem.members.indices.first {
-                    Self.isRackLocal(problem, $0, topic, partition) && take($0)
+                    Self.isRackLocal(problem, $0, topic, partition) && tryAssign($0)
                 }
-                if member != nil { near += 1 }
+                if member != nil { rackLocalCount += 1 }
             }
-            #expect(Self.near(problem, ServerAssignor.uniform.assign(problem)) >= near)
+            #expect(Self.rackLocalCount(problem, ServerAssignor.uniform.assign(problem)) >= rackLocalCount)
         }
     }
 
@@ -221,11 +223,11 @@ import Testing
                 id: "m\($0.offset)", instanceId: nil, rack: $0.element.0, topics: $0.element.1, current: [:])
         }
         let problem = AssignmentProblem(topics: topics, members: members)
-        #expect(Self.near(problem, ServerAssignor.uniform.assign(problem)) == 8)
+        #expect(Self.rackLocalCount(problem, ServerAssignor.uniform.assign(problem)) == 8)
     }
 
     @Test(arguments: ServerAssignor.allCases)
-    func `racks change nothing where each partition is in all of them`(assignor: ServerAssignor) {
+    func `racks have no effect when every partition is in every rack`(assignor: ServerAssignor) {
         var random = SeededRandom(seed: 18)
         for _ in 0..<100 {
             let some = Self.random(&random)
@@ -246,19 +248,19 @@ import Testing
                 id: Uuid(high: 7, low: UInt64(topic)), partitionCount: 1000,
                 racks: (0..<1000).map { [Self.racks[$0 % 3], Self.racks[($0 + 1) % 3]] })
         }
-        for differing in [false, true] {
+        for isHeterogeneous in [false, true] {
             let members = (0..<1000).map { index in
                 AssignmentProblem.Member(
                     id: String(10_000 + index), instanceId: nil, rack: Self.racks[index / 334],
-                    topics: differing && index == 0 ? [0] : Array(topics.indices), current: [:])
+                    topics: isHeterogeneous && index == 0 ? [0] : Array(topics.indices), current: [:])
             }
             let problem = AssignmentProblem(topics: topics, members: members)
             var result: [TopicAssignment] = []
             let time = ContinuousClock().measure { result = assignor.assign(problem) }
             #expect(ConsumerAssignorTests.violations(problem, result) == [])
-            // Where subscriptions differ, partitions change places in pairs only, which may leave a few.
-            #expect(Self.near(problem, result) >= (differing ? 990 : 1000) * topicCount)
-            print("\(assignor) \(topicCount) \(differing) \(time)")
+            // With heterogeneous subscriptions, partitions are only swapped in pairs, so a few may not be rack-local.
+            #expect(Self.rackLocalCount(problem, result) >= (isHeterogeneous ? 990 : 1000) * topicCount)
+            print("\(assignor) \(topicCount) \(isHeterogeneous) \(time)")
         }
     }
 }

@@ -2,6 +2,7 @@ import Basics
 import Groups
 import Testing
 
+/// Tests the share group assignor.
 @Suite struct SimpleAssignmentTests {
     private let topics = (0..<3).map { Uuid(high: 1, low: UInt64($0)) }
 
@@ -27,14 +28,14 @@ import Testing
         }
     }
 
-    @Test func `a new member takes only what it needs`() {
+    @Test func `partitions move only to a new member`() {
         let partitions = [topics[0]: (0..<Int32(6)).map { $0 }]
         let before = SimpleAssignment.assign(partitions, to: members(2))
         let after = SimpleAssignment.assign(partitions, to: members(3, current: before))
         for (old, new) in zip(before, after) { #expect(Set(new[topics[0]] ?? []).isSubset(of: old[topics[0]] ?? [])) }
     }
 
-    @Test func `members get only topics that they read`() {
+    @Test func `members are assigned only subscribed topics`() {
         let partitions = Dictionary(uniqueKeysWithValues: topics.map { ($0, [Int32(0), 1]) })
         var members = members(3)
         members[0].topics = [topics[0]]

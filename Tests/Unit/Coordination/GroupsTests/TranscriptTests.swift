@@ -1,4 +1,5 @@
-// Rebalances as text: `Transcripts` beside this file has the records and responses of each scenario.
+// Golden-file tests of rebalances. The `Transcripts` directory holds the expected records and responses for each
+// scenario.
 
 import TestKit
 import Testing
@@ -36,13 +37,13 @@ import Testing
         try group.text.compare(with: "classic-leave")
     }
 
-    @Test func `static member back`() throws {
+    @Test func `static member rejoins`() throws {
         let group = GroupTranscript(
             "A static member restarts within its session timeout: it keeps its assignment, and its old member id is fenced."
         )
         group.join("A", instance: "i")
         group.sync("A", 1, ["A": "t-0 t-1 t-2 t-3"])
-        group.join("A again", instance: "i", isBack: true)
+        group.join("A again", instance: "i", isRestart: true)
         group.sync("A again", 1)
         group.heartbeat("A", 1, instance: "i")
         try group.text.compare(with: "static-member-back")
@@ -76,7 +77,7 @@ import Testing
         try group.text.compare(with: "offset-commit-fenced-by-an-epoch")
     }
 
-    @Test func `streams group begins`() throws {
+    @Test func `streams group starts`() throws {
         let group = GroupTranscript(
             "Two instances of a streams application start (KIP-1071). They get tasks after the initial delay, when the internal topics exist."
         )
@@ -101,11 +102,11 @@ import Testing
         group.wait(.seconds(5))
         group.streamsHeartbeat("B", 0)
         group.streamsHeartbeat("A", 2)
-        group.streamsHeartbeat("A", 2, reports: true)
+        group.streamsHeartbeat("A", 2, reportsTasks: true)
         group.wait(.seconds(30))
-        group.streamsHeartbeat("B", 3, reports: true)
+        group.streamsHeartbeat("B", 3, reportsTasks: true)
         group.wait(.seconds(15))
-        group.streamsHeartbeat("B", 3, reports: true)
+        group.streamsHeartbeat("B", 3, reportsTasks: true)
         try group.text.compare(with: "streams-standby-takes-over")
     }
 
@@ -121,7 +122,7 @@ import Testing
         group.wait(.seconds(1))
         group.streamsHeartbeat("B", 2)
         group.streamsHeartbeat("A", 2)
-        group.streamsHeartbeat("A", 2, reports: true)
+        group.streamsHeartbeat("A", 2, reportsTasks: true)
         group.streamsHeartbeat("B", 3)
         try group.text.compare(with: "streams-threads-share-no-task")
     }

@@ -84,7 +84,7 @@ struct Harness {
                 _ = decide { core, token, moment in core.markersWritten(end, token: token, moment: moment) }
             case .abort(let id, let start):
                 _ = decideWithId { core, freshId, token, moment in
-                    core.abortOverdue(id, start: start, freshId: freshId, token: token, moment: moment)
+                    core.abortTimedOut(id, start: start, newProducerId: freshId, token: token, moment: moment)
                 }
             }
         }
@@ -101,8 +101,8 @@ struct Harness {
             $0.producerId = known?.id ?? -1
             $0.producerEpoch = known?.epoch ?? -1
         }
-        return decideWithId { $0.initProducerId(request, freshId: $1, token: $2, moment: $3) }
-            ?? .refused(.requestTimedOut)
+        return decideWithId { $0.initProducerId(request, newProducerId: $1, token: $2, moment: $3) }
+            ?? .rejected(.requestTimedOut)
     }
 
     mutating func add(_ partitions: [Int32], _ producer: ProducerIdentity, to id: String = "t", version: Int16 = 0)
@@ -121,7 +121,9 @@ struct Harness {
             $0.producerEpoch = producer.epoch
             $0.committed = commits
         }
-        return decideWithId { $0.endTransaction(request, isNewProtocol: isNew, freshId: $1, token: $2, moment: $3) }
+        return decideWithId {
+            $0.endTransaction(request, isTransactionV2: isNew, newProducerId: $1, token: $2, moment: $3)
+        }
             ?? EndTxnResponse { $0.errorCode = .requestTimedOut }
     }
 }

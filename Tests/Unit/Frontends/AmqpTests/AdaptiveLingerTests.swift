@@ -28,7 +28,8 @@ private struct Publisher {
             let channel = sent % starts.count { $0 <= time }
             let isPipelined = unconfirmed.contains { $0.channel == channel }
             let waits =
-                lingers[channel].shouldLinger(at: now, isPipelined: isPipelined, lastWait: lastWait) && allowsLinger
+                lingers[channel].shouldLinger(at: now, isPipelined: isPipelined, lastLingerTime: lastWait)
+                && allowsLinger
             if waits {
                 waited += 1
                 lastWait = now

@@ -24,7 +24,7 @@ private func publish(_ body: [UInt8], channel: UInt8 = 1, size: Int? = nil) -> [
 
 /// Returns the number of commands decoded from a stream that arrives in `parts`.
 private func commandCount(_ parts: [[UInt8]]) throws(AmqpError) -> Int {
-    var frames = FrameReader(maxFrame: 8192)
+    var frames = FrameReader(maxFrameSize: 8192)
     var assembler = CommandAssembler()
     var count = 0
     for part in parts {

@@ -16,15 +16,15 @@ private struct InMemoryDelayLog {
     /// The scan in progress, which has read the first `count` batches.
     var search: (wanted: [DelayTarget: DueRecordQuery], count: Int)?
 
-    init() { state.budget = 20 }
+    init() { state.windowBudget = 20 }
 
-    static func delayedBatch(_ dues: [Int64], for target: DelayTarget, producer: Int64 = -1, sequence: Int32 = -1)
+    static func delayedBatch(_ dueTimes: [Int64], for target: DelayTarget, producer: Int64 = -1, sequence: Int32 = -1)
         -> DelayedBatch
     {
         var builder = RecordBatchBuilder()
         builder.producerId = producer
         builder.baseSequence = sequence
-        for due in dues {
+        for due in dueTimes {
             builder.append(timestamp: Timestamp(milliseconds: due), key: nil, value: ByteSlice([1, 2, 3]))
         }
         return DelayedBatch(builder.finishUncompressed(), for: target, metadataOffset: .zero, sentAt: .none)
@@ -33,8 +33,9 @@ private struct InMemoryDelayLog {
     func entries(of target: DelayTarget, in count: Int = .max) -> [DueEntry] {
         var found: [DueEntry] = []
         for batch in batches.prefix(count) {
-            guard let note = DelayLogBatch.controlRecords(in: batch.bytes).first, note.target == target,
-                case .delayHeader = note.content
+            guard let controlRecord = DelayLogBatch.controlRecords(in: batch.bytes).first,
+                controlRecord.target == target,
+                case .delayHeader = controlRecord.content
             else {
                 continue
             }
@@ -43,21 +44,21 @@ private struct InMemoryDelayLog {
         return found
     }
 
-    mutating func write(_ note: DelayControlRecord) { batches.append(state.write([note], at: .none)) }
+    mutating func write(_ controlRecord: DelayControlRecord) { batches.append(state.write([controlRecord], at: .none)) }
 
     /// Starts a scan, or finishes the one in progress.
     mutating func stepSearch() {
-        guard let (begun, count) = search.take() else {
+        guard let (initialQueries, count) = search.take() else {
             search = (state.beginSearch(), batches.count)
             return
         }
-        var wanted = begun
-        for (target, one) in wanted {
-            for entry in entries(of: target, in: count) where entry.key > one.after {
-                wanted[target]?.found.offer(entry)
+        var queries = initialQueries
+        for (target, query) in queries {
+            for entry in entries(of: target, in: count) where entry.key > query.after {
+                queries[target]?.found.offer(entry)
             }
         }
-        state.finishSearch(wanted)
+        state.finishSearch(queries)
     }
 
     /// Simulates a leader change.
@@ -79,10 +80,10 @@ private struct InMemoryDelayLog {
         write(DelayControlRecord(target, content: .release(release)))
         let all = entries(of: target)
         return release.spans.flatMap { span in
-            var room = span.size
+            var remainingBytes = span.size
             return all.drop { $0.key.offset < span.offset }.prefix { entry in
-                room -= entry.size
-                return room >= 0
+                remainingBytes -= entry.size
+                return remainingBytes >= 0
             }
         }
     }
@@ -93,7 +94,7 @@ private struct InMemoryDelayLog {
         seed: UInt64
     ) {
         var random = SeededRandom(seed: seed)
-        var bench = InMemoryDelayLog()
+        var log = InMemoryDelayLog()
         var now = Int64(1000)
         var released = [DelayTarget: [DueEntry]]()
         var cancelled = Set<Int64>()
@@ -101,67 +102,67 @@ private struct InMemoryDelayLog {
             let target = InMemoryDelayLog.targets[Int.random(in: 0..<3, using: &random)]
             now += round < 500 ? 1 : 5
             switch Int.random(in: 0..<(round < 500 ? 40 : 20), using: &random) {
-            case 0..<6: bench.stepSearch()
+            case 0..<6: log.stepSearch()
             case 6..<20:
-                let entries = bench.release(to: target, at: now)
+                let entries = log.release(to: target, at: now)
                 #expect(entries.allSatisfy { $0.key.due <= now })
                 released[target, default: []] += entries
-            case 20: bench.reload()
+            case 20: log.reload()
             case 21:
-                let offsets = bench.state.pendingOffsets(
-                    bench.entries(of: target).filter { _ in Bool.random(using: &random) }.suffix(5), of: target)
+                let offsets = log.state.pendingOffsets(
+                    log.entries(of: target).filter { _ in Bool.random(using: &random) }.suffix(5), of: target)
                 cancelled.formUnion(offsets)
-                bench.write(DelayControlRecord(target, content: .cancel(offsets)))
+                log.write(DelayControlRecord(target, content: .cancel(offsets)))
             case 22 where round % 10 == 0:
-                cancelled.formUnion(bench.state.pendingOffsets(bench.entries(of: target), of: target))
-                bench.write(DelayControlRecord(target, content: .cancelAll))
-            case 23: bench.state.limitWindows()
+                cancelled.formUnion(log.state.pendingOffsets(log.entries(of: target), of: target))
+                log.write(DelayControlRecord(target, content: .cancelAll))
+            case 23: log.state.limitWindows()
             default:
-                let dues = (0..<Int.random(in: 1...12, using: &random)).map { _ in
+                let dueTimes = (0..<Int.random(in: 1...12, using: &random)).map { _ in
                     now + Int64.random(in: -30...200, using: &random)
                 }
-                bench.batches += [
-                    bench.state.add(InMemoryDelayLog.delayedBatch(dues, for: target), isDueSoon: round % 7 > 0)
+                log.batches += [
+                    log.state.add(InMemoryDelayLog.delayedBatch(dueTimes, for: target), isDueSoon: round % 7 > 0)
                 ].compactMap(\.self)
             }
         }
         for target in InMemoryDelayLog.targets {
-            let expected = bench.entries(of: target).filter { !cancelled.contains($0.key.offset) }.sorted {
+            let expected = log.entries(of: target).filter { !cancelled.contains($0.key.offset) }.sorted {
                 $0.key < $1.key
             }
             #expect(released[target] == expected)
         }
-        #expect(bench.state.pendingCount == 0)
+        #expect(log.state.pendingCount == 0)
     }
 
     @Test func `a delayed batch is accepted only once, even across a leader change`() {
-        var bench = InMemoryDelayLog()
-        let parcels = (0..<20).map {
+        var log = InMemoryDelayLog()
+        let delayedBatches = (0..<20).map {
             InMemoryDelayLog.delayedBatch([10], for: InMemoryDelayLog.targets[0], producer: 3, sequence: $0)
         }
-        bench.batches = parcels.compactMap { bench.state.add($0, isDueSoon: true) }
-        bench.reload()
-        #expect(bench.batches.count == 20 && parcels.allSatisfy { bench.state.add($0, isDueSoon: true) == nil })
+        log.batches = delayedBatches.compactMap { log.state.add($0, isDueSoon: true) }
+        log.reload()
+        #expect(log.batches.count == 20 && delayedBatches.allSatisfy { log.state.add($0, isDueSoon: true) == nil })
         #expect(
-            bench.state.add(
+            log.state.add(
                 InMemoryDelayLog.delayedBatch([10], for: InMemoryDelayLog.targets[1], producer: 3, sequence: 0),
                 isDueSoon: true) != nil)
-        let unnumbered = InMemoryDelayLog.delayedBatch([10], for: InMemoryDelayLog.targets[0])
-        #expect((0..<2).allSatisfy { _ in bench.state.add(unnumbered, isDueSoon: true) != nil })
+        let nonIdempotent = InMemoryDelayLog.delayedBatch([10], for: InMemoryDelayLog.targets[0])
+        #expect((0..<2).allSatisfy { _ in log.state.add(nonIdempotent, isDueSoon: true) != nil })
     }
 
     @Test func `memory use is bounded by the budget, not the record count`() {
-        var bench = InMemoryDelayLog()
+        var log = InMemoryDelayLog()
         for due in 0..<Int64(1000) {
-            _ = bench.state.add(
+            _ = log.state.add(
                 InMemoryDelayLog.delayedBatch([5000 - due], for: InMemoryDelayLog.targets[0]), isDueSoon: true)
         }
         #expect(
-            bench.state.pendingCount == 1000
-                && bench.state.targets[InMemoryDelayLog.targets[0]]?.window.count ?? .max <= 30)
+            log.state.pendingCount == 1000
+                && log.state.targets[InMemoryDelayLog.targets[0]]?.window.count ?? .max <= 30)
     }
 
-    @Test func `bookkeeping records round-trip, and truncated ones are rejected or harmless`() throws {
+    @Test func `control records round-trip, and truncated ones never decode to the original`() throws {
         var release = Release(producerId: 9, sequence: 4, firstDue: 77)
         for offset in [3, 4, 9] as [Int64] {
             release.add(
@@ -172,14 +173,16 @@ private struct InMemoryDelayLog {
         let batch = state.add(
             InMemoryDelayLog.delayedBatch([6, 7], for: InMemoryDelayLog.targets[0], producer: 1, sequence: 3),
             isDueSoon: false)
-        let notes = DelayLogBatch.controlRecords(in: batch?.bytes ?? .empty)
-        let label = try #require(notes.first)
-        for content in [label.content, .release(release), .arrived, .cancel([1, 5]), .cancelAll]
+        let controlRecords = DelayLogBatch.controlRecords(in: batch?.bytes ?? .empty)
+        let headerRecord = try #require(controlRecords.first)
+        for content in [headerRecord.content, .release(release), .arrived, .cancel([1, 5]), .cancelAll]
             as [DelayControlRecord.Content]
         {
-            let note = DelayControlRecord(DelayTarget(exchange: Uuid(high: 1, low: 2)), content: content)
-            #expect(DelayControlRecord(note.encoded) == note)
-            for count in 0..<note.encoded.count { #expect(DelayControlRecord(note.encoded.prefix(count)) != note) }
+            let controlRecord = DelayControlRecord(DelayTarget(exchange: Uuid(high: 1, low: 2)), content: content)
+            #expect(DelayControlRecord(controlRecord.encoded) == controlRecord)
+            for count in 0..<controlRecord.encoded.count {
+                #expect(DelayControlRecord(controlRecord.encoded.prefix(count)) != controlRecord)
+            }
         }
     }
 }

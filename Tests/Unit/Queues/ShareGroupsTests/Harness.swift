@@ -5,7 +5,7 @@ import KafkaProtocol
 import Records
 import ShareGroups
 
-/// A share coordinator and its log.
+/// Test harness for a share coordinator with an in-memory log.
 struct Harness {
     static let topic = Uuid(high: 1, low: 2)
     static let key = SharePartitionKey(groupId: "workers", topicId: topic, partition: 0)
@@ -27,15 +27,15 @@ struct Harness {
     var moment: Moment { Moment(now: Instant(nanoseconds: now * 1_000_000), wallClock: Timestamp(milliseconds: now)) }
     var states: [SharePartitionKey: StoredShareState] { runtime.core.states }
 
-    /// Lets the coordinator decide, and writes its records.
+    /// Runs an operation on the coordinator, commits its records and returns the reply.
     @discardableResult
-    mutating func decide(
+    mutating func perform(
         _ body: (inout ShareStateCoordinator, ShareStateToken, Moment) -> ShareStateResult
     ) -> ShareStateReply? {
         lastToken += 1
         let token = RequestNumber(lastToken)
         let moment = moment
-        keep(runtime.request(token, moment: moment) { body(&$0, ReplyToken(token), moment) })
+        storeReplies(runtime.request(token, moment: moment) { body(&$0, ReplyToken(token), moment) })
         commit()
         return replies[token]
     }
@@ -46,7 +46,7 @@ struct Harness {
             log += batch.records.compactMap { record in
                 try? ShareStateRecord(key: .init(record.key ?? []), value: record.value.map { .init($0) })
             }
-            keep(runtime.committed(upTo: batch.number, at: offset))
+            storeReplies(runtime.committed(upTo: batch.number, at: offset))
         }
         for effect in runtime.core.takeEffects() {
             effects.append(effect)
@@ -56,7 +56,7 @@ struct Harness {
         }
     }
 
-    private mutating func keep(_ new: [AddressedReply]) {
+    private mutating func storeReplies(_ new: [AddressedReply]) {
         for reply in new { replies[reply.request] = reply.value(as: ShareStateReply.self) }
     }
 
@@ -64,14 +64,14 @@ struct Harness {
         let end = now + duration.wholeMilliseconds
         while let due = runtime.core.nextDeadline, due.nanoseconds <= end * 1_000_000 {
             now = max(now, due.nanoseconds / 1_000_000)
-            keep(runtime.tick(moment))
+            storeReplies(runtime.tick(moment))
             commit()
         }
         now = end
     }
 
-    /// The coordinator that another broker loads from the log.
-    func successor(_ settings: ShareStateSettings = ShareStateSettings()) -> ShareStateCoordinator {
+    /// Loads a new coordinator from the log, as in a failover.
+    func reloaded(_ settings: ShareStateSettings = ShareStateSettings()) -> ShareStateCoordinator {
         var next = PartitionCoordinator(ShareStateCoordinator(settings), maxBatchBytes: 1 << 20)
         for (index, record) in log.enumerated() {
             next.load(record, ofTransaction: nil, at: Offset(Int64(start + index)), moment: moment)
@@ -80,39 +80,40 @@ struct Harness {
         return next.core
     }
 
-    // MARK: Calls
+    // MARK: Requests
 
     @discardableResult
     mutating func initialize(_ key: SharePartitionKey = key, epoch: Int32 = 1, at start: Int64? = nil)
         -> ShareStateReply?
     {
-        decide { core, token, moment in
+        perform { core, token, moment in
             core.initialize(key, stateEpoch: epoch, startOffset: start, topicExists: true, token: token, moment: moment)
         }
     }
 
     @discardableResult
-    mutating func read(_ key: SharePartitionKey = key, leader: Int32 = 0) -> ShareStateReply? {
-        decide { core, token, moment in
-            core.read(key, leaderEpoch: leader, topicExists: true, token: token, moment: moment)
+    mutating func read(_ key: SharePartitionKey = key, leaderEpoch: Int32 = 0) -> ShareStateReply? {
+        perform { core, token, moment in
+            core.read(key, leaderEpoch: leaderEpoch, topicExists: true, token: token, moment: moment)
         }
     }
 
     @discardableResult
     mutating func write(
-        _ batches: [ShareStateBatch] = [], _ key: SharePartitionKey = key, start: Int64? = 0, complete: Int32? = 0,
-        epoch: Int32 = 1, leader: Int32 = 0
+        _ batches: [ShareStateBatch] = [], _ key: SharePartitionKey = key, start: Int64? = 0, completeCount: Int32? = 0,
+        epoch: Int32 = 1, leaderEpoch: Int32 = 0
     ) -> ShareStateReply? {
         let change = ShareStateChange(
-            stateEpoch: epoch, leaderEpoch: leader, startOffset: start, completeCount: complete, batches: batches)
-        return decide { core, token, moment in
+            stateEpoch: epoch, leaderEpoch: leaderEpoch, startOffset: start, completeCount: completeCount,
+            batches: batches)
+        return perform { core, token, moment in
             core.write(change, key: key, topicExists: true, token: token, moment: moment)
         }
     }
 
     @discardableResult
     mutating func delete(_ key: SharePartitionKey = key) -> ShareStateReply? {
-        decide { core, token, moment in core.delete(key, topicExists: true, token: token, moment: moment) }
+        perform { core, token, moment in core.delete(key, topicExists: true, token: token, moment: moment) }
     }
 }
 

@@ -1,4 +1,4 @@
-// The checkpoint that lets a share partition leader notice that its log has lost records.
+// Tests the checkpoint that lets a share partition leader detect that its log has lost records.
 
 import Basics
 import Bytes
@@ -32,10 +32,10 @@ import Testing
         change.checkpoint = checkpoint.encoded
         change.truncationOffset = end
         #expect(
-            harness.decide { $0.write(change, key: Harness.key, topicExists: true, token: $1, moment: $2) } == .done)
+            harness.perform { $0.write(change, key: Harness.key, topicExists: true, token: $1, moment: $2) } == .done)
     }
 
-    @Test func `a state is valid up to where the histories diverge`() {
+    @Test func `stored state is valid up to the offset where the leader epoch histories diverge`() {
         #expect(validEnd(stored: [:], log: [0: 0]) == 500)
         #expect(validEnd(stored: [0: 0, 1: 100], log: [0: 0, 1: 100]) == 500)
         #expect(validEnd(stored: [0: 0, 1: 100], log: [0: 0, 1: 100, 2: 130]) == 130)
@@ -63,7 +63,7 @@ import Testing
         harness.initialize()
         write(&harness, revision: 1, start: 10, [ShareStateBatch(12...30, .acknowledged)])
         write(&harness, revision: 2, start: 10, truncatingAt: 20)
-        #expect(harness.successor().states[Harness.key]?.state.batches == [ShareStateBatch(12...19, .acknowledged)])
+        #expect(harness.reloaded().states[Harness.key]?.state.batches == [ShareStateBatch(12...19, .acknowledged)])
     }
 
     @Test func `a truncation lowers the start offset, and is not applied twice`() {
@@ -71,18 +71,18 @@ import Testing
         harness.initialize()
         write(&harness, revision: 1, start: 100)
         write(&harness, revision: 2, start: 20, truncatingAt: 20)
-        #expect(harness.successor().states[Harness.key]?.state.startOffset == 20)
+        #expect(harness.reloaded().states[Harness.key]?.state.startOffset == 20)
         write(&harness, revision: 3, start: 25)
         write(&harness, revision: 2, start: 20, truncatingAt: 20)
-        #expect(harness.successor().states[Harness.key]?.state.startOffset == 25)
+        #expect(harness.reloaded().states[Harness.key]?.state.startOffset == 25)
     }
 
-    @Test func `a leader of an older release invalidates the checkpoint`() {
+    @Test func `a leader running an older release invalidates the checkpoint`() {
         var harness = Harness()
         harness.initialize()
         write(&harness, revision: 1, start: 100)
-        #expect(harness.successor().states[Harness.key]?.state.checkpoint.isEmpty == false)
-        harness.read(leader: 1)
-        #expect(harness.successor().states[Harness.key]?.state.checkpoint.isEmpty == true)
+        #expect(harness.reloaded().states[Harness.key]?.state.checkpoint.isEmpty == false)
+        harness.read(leaderEpoch: 1)
+        #expect(harness.reloaded().states[Harness.key]?.state.checkpoint.isEmpty == true)
     }
 }

@@ -5,10 +5,10 @@ import ShareGroups
 import Testing
 
 /// A share partition with a manual clock.
-final class WindowHarness {
+final class SharePartitionHarness {
     var window: SharePartition
     var now = Instant(nanoseconds: 1_000_000_000)
-    /// Record batches of ten, from offset 0 on.
+    /// The log's record batches, with ten records each, starting at offset 0.
     var batches = (0..<100).map { ShareLogBatch(first: $0 * 10, last: $0 * 10 + 9) }
 
     init(_ change: (inout ShareSettings) -> Void = { _ in }) {
@@ -38,9 +38,9 @@ final class WindowHarness {
             let rest = batches.drop { $0.last < first }
             // A log read returns at least one batch, however far ahead it is.
             let found = Array(rest.prefix(max(1, rest.prefix { $0.first <= end }.count)))
-            guard let behind = found.last?.last else { break }
+            guard let lastOffset = found.last?.last else { break }
             window.acquire(found, from: first, for: holder, selection: &selection, moment: moment)
-            next = behind + 1
+            next = lastOffset + 1
         }
         return selection.acquired
     }
@@ -71,9 +71,10 @@ final class WindowHarness {
     func state(_ offset: Int64) -> ShareRecordState? { window.state(of: offset)?.state }
 }
 
+/// Tests how a share partition acquires, acknowledges, redelivers and dead-letters records.
 @Suite struct SharePartitionTests {
-    @Test func `acknowledgements begin their write, unless another one is in flight`() throws {
-        let harness = WindowHarness()
+    @Test func `an acknowledgement starts a state write unless one is already in flight`() throws {
+        let harness = SharePartitionHarness()
         #expect(harness.fetch(1, max: 20) == ["0-19 x1"])
         func ack(_ type: AcknowledgeType, _ first: Int64, _ last: Int64) throws -> NeededWrite {
             let acknowledgements = ShareAcknowledgement(first: first, last: last, type: type)
@@ -86,8 +87,8 @@ final class WindowHarness {
         #expect(harness.window.startOffset == 10 && harness.store()?.startOffset == 20)
     }
 
-    @Test func `accepted records leave the window when that is stored`() throws {
-        let harness = WindowHarness()
+    @Test func `accepted records leave the window once the acknowledgement is persisted`() throws {
+        let harness = SharePartitionHarness()
         #expect(harness.fetch(1, max: 20) == ["0-19 x1"])
         #expect(harness.fetch(2, max: 10) == ["20-29 x1"])
         try harness.ack(.accept, 0...19, 1)
@@ -98,7 +99,7 @@ final class WindowHarness {
     }
 
     @Test func `released records are redelivered with a higher count up to the delivery limit`() throws {
-        let harness = WindowHarness { $0.deliveryCountLimit = 2 }
+        let harness = SharePartitionHarness { $0.deliveryCountLimit = 2 }
         _ = harness.fetch(1, max: 10)
         try harness.ack(.release, 0...9, 1)
         #expect(harness.store()?.batches == [ShareStateBatch(first: 0, last: 9, state: .available, deliveryCount: 1)])
@@ -109,7 +110,7 @@ final class WindowHarness {
     }
 
     @Test func `records in one batch can be acknowledged differently`() throws {
-        let harness = WindowHarness()
+        let harness = SharePartitionHarness()
         _ = harness.fetch(1, max: 10)
         let acknowledgements = [
             ShareAcknowledgement(first: 0, last: 1, type: .accept),
@@ -124,7 +125,7 @@ final class WindowHarness {
     }
 
     @Test func `acknowledgements in one request apply atomically`() throws {
-        let harness = WindowHarness()
+        let harness = SharePartitionHarness()
         _ = harness.fetch(1, max: 10)
         _ = harness.fetch(2, max: 10)
         let acknowledgements = [
@@ -139,7 +140,7 @@ final class WindowHarness {
     }
 
     @Test func `acknowledging completed records is not an error`() throws {
-        let harness = WindowHarness()
+        let harness = SharePartitionHarness()
         _ = harness.fetch(1, max: 20)
         try harness.ack(.accept, 0...9, 1)
         harness.store()
@@ -151,7 +152,7 @@ final class WindowHarness {
     }
 
     @Test func `members keep their records when an acknowledgement cannot be stored`() throws {
-        let harness = WindowHarness()
+        let harness = SharePartitionHarness()
         _ = harness.fetch(1, max: 10)
         try harness.ack(.accept, 0...9, 1)
         harness.store(isStored: false)
@@ -162,19 +163,19 @@ final class WindowHarness {
     }
 
     @Test func `a lock that expires during a failed acknowledgement releases the record`() throws {
-        let harness = WindowHarness()
+        let harness = SharePartitionHarness()
         _ = harness.fetch(1, max: 10)
         try harness.ack(.accept, 0...9, 1)
         _ = harness.window.beginWrite(harness.moment)
         harness.advance(.seconds(31))
         #expect(harness.state(0) == .acquired)
-        let returned = harness.window.finishWrite(isStored: false, moment: harness.moment)
-        #expect(returned.isDeliverable)
+        let result = harness.window.finishWrite(isStored: false, moment: harness.moment)
+        #expect(result.isDeliverable)
         #expect(harness.fetch(2, max: 10) == ["0-9 x2"])
     }
 
     @Test func `locks expire on time and can be renewed`() throws {
-        let harness = WindowHarness()
+        let harness = SharePartitionHarness()
         _ = harness.fetch(1, max: 20)
         #expect(harness.window.nextDeadline == harness.now + .seconds(30))
         harness.advance(.seconds(20))
@@ -184,20 +185,20 @@ final class WindowHarness {
         #expect(harness.state(9) == .acquired && harness.state(10) == .available)
         #expect(throws: ShareAcknowledgeError.notHeld(10)) { try harness.ack(.accept, 10...19, 1) }
         harness.window.settings.allowsRenewal = false
-        #expect(throws: ShareAcknowledgeError.renewalIsOff) { try harness.ack(.renew, 0...9, 1) }
+        #expect(throws: ShareAcknowledgeError.renewalDisabled) { try harness.ack(.renew, 0...9, 1) }
     }
 
     @Test func `a disconnect releases records immediately and keeps their delivery count`() throws {
-        let harness = WindowHarness()
+        let harness = SharePartitionHarness()
         _ = harness.fetch(1, max: 10)
         _ = harness.fetch(2, max: 10)
-        let returned = harness.window.release(1, moment: harness.moment)
-        #expect(returned.revokedCount == 10 && returned.isDeliverable)
+        let result = harness.window.release(1, moment: harness.moment)
+        #expect(result.revokedCount == 10 && result.isDeliverable)
         #expect(harness.fetch(3, max: 10) == ["0-9 x2"] && harness.state(10) == .acquired)
     }
 
-    @Test func `a member gets whole batches, or the exact number`() {
-        let harness = WindowHarness()
+    @Test func `a member acquires whole batches unless it requests an exact record count`() {
+        let harness = SharePartitionHarness()
         #expect(harness.fetch(1, max: 5) == ["0-9 x1"])
         #expect(harness.fetch(2, max: 3, isExact: true) == ["10-12 x1"])
         #expect(harness.fetch(3, max: 10, isExact: true) == ["13-22 x1"])
@@ -205,7 +206,7 @@ final class WindowHarness {
     }
 
     @Test func `a full window delivers only released records`() throws {
-        let harness = WindowHarness { $0.maxInFlight = 20 }
+        let harness = SharePartitionHarness { $0.maxInFlight = 20 }
         #expect(harness.fetch(1, max: 100) == ["0-19 x1"])
         #expect(harness.fetch(2) == [])
         try harness.ack(.release, 5...5, 1)
@@ -218,7 +219,7 @@ final class WindowHarness {
     }
 
     @Test func `offset gaps are skipped`() {
-        let harness = WindowHarness()
+        let harness = SharePartitionHarness()
         harness.batches.removeSubrange(1...2)
         harness.batches[1].isSkipped = true
         #expect(harness.fetch(1, max: 60) == ["0-9 x1", "40-89 x1"])
@@ -226,7 +227,7 @@ final class WindowHarness {
     }
 
     @Test func `retention completes deleted records, except those with pending dead letters`() throws {
-        let harness = WindowHarness { $0.hasDeadLetters = true }
+        let harness = SharePartitionHarness { $0.hasDeadLetters = true }
         _ = harness.fetch(1, max: 20)
         try harness.ack(.reject, 3...3, 1)
         harness.store()
@@ -234,15 +235,15 @@ final class WindowHarness {
         harness.store()
         #expect(harness.window.startOffset == 3 && harness.state(4) == .archived && harness.state(15) == .acquired)
         try harness.ack(.accept, 10...19, 1)
-        let letters = try #require(harness.window.nextDeadLetters(max: 10))
-        #expect(letters.range == 3...3 && letters.cause == .rejected)
-        _ = harness.window.finishDeadLetters(letters.range, moment: harness.moment)
+        let deadLetters = try #require(harness.window.nextDeadLetters(max: 10))
+        #expect(deadLetters.range == 3...3 && deadLetters.cause == .rejected)
+        _ = harness.window.finishDeadLetters(deadLetters.range, moment: harness.moment)
         harness.store()
         #expect(harness.window.startOffset == 20)
     }
 
     @Test func `a record over the delivery limit is dead-lettered`() throws {
-        let harness = WindowHarness {
+        let harness = SharePartitionHarness {
             $0.hasDeadLetters = true
             $0.deliveryCountLimit = 2
         }
@@ -252,25 +253,25 @@ final class WindowHarness {
             #expect(harness.window.nextDeadLetters(max: 10) == nil)
             harness.store()
         }
-        let letters = try #require(harness.window.nextDeadLetters(max: 4))
-        #expect(letters.range == 0...3 && letters.deliveryCount == 2 && letters.cause == .tooManyDeliveries)
+        let deadLetters = try #require(harness.window.nextDeadLetters(max: 4))
+        #expect(deadLetters.range == 0...3 && deadLetters.deliveryCount == 2 && deadLetters.cause == .tooManyDeliveries)
         #expect(harness.fetch(3, max: 10) == ["10-19 x1"])
     }
 
     @Test func `repeatedly failing records are delivered in smaller batches, then singly`() {
-        let harness = WindowHarness()
-        var parts: [String] = []
+        let harness = SharePartitionHarness()
+        var deliveries: [String] = []
         for holder in Int32(1)...5 {
-            parts += harness.fetch(holder, max: 10)
+            deliveries += harness.fetch(holder, max: 10)
             _ = harness.window.release(holder, moment: harness.moment)
             harness.store()
         }
-        #expect(parts == ["0-9 x1", "0-9 x2", "0-9 x3", "0-4 x4", "0-0 x5"])
+        #expect(deliveries == ["0-9 x1", "0-9 x2", "0-9 x3", "0-4 x4", "0-0 x5"])
         #expect(harness.window.startOffset == 1)
     }
 
-    @Test func `records that were delivered together are halved once for each failure`() throws {
-        let harness = WindowHarness()
+    @Test func `a failing batch is halved once per failure, not once per fetch`() throws {
+        let harness = SharePartitionHarness()
         harness.batches = [ShareLogBatch(first: 0, last: 63), ShareLogBatch(first: 64, last: 73)]
         for holder in Int32(1)...3 {
             #expect(harness.fetch(holder, max: 64) == ["0-63 x\(holder)"])
@@ -290,7 +291,7 @@ final class WindowHarness {
     }
 
     @Test func `a record is not archived because its acceptance failed to persist`() throws {
-        let harness = WindowHarness {
+        let harness = SharePartitionHarness {
             $0.deliveryCountLimit = 2
             $0.hasDeadLetters = true
         }
@@ -312,7 +313,7 @@ final class WindowHarness {
     }
 
     @Test func `dead-lettering frees capacity for waiting members`() throws {
-        let harness = WindowHarness {
+        let harness = SharePartitionHarness {
             $0.maxInFlight = 10
             $0.hasDeadLetters = true
         }
@@ -320,13 +321,13 @@ final class WindowHarness {
         try harness.ack(.reject, 0...9, 1)
         harness.store()
         #expect(harness.fetch(1) == [])
-        let returned = harness.window.finishDeadLetters(0...4, moment: harness.moment)
-        #expect(returned.isDeliverable)
+        let result = harness.window.finishDeadLetters(0...4, moment: harness.moment)
+        #expect(result.isDeliverable)
         #expect(harness.fetch(1, max: 5) == ["10-19 x1"])
     }
 
     @Test func `a batch is split if the window lacks capacity`() throws {
-        let harness = WindowHarness { $0.maxUnfinished = 15 }
+        let harness = SharePartitionHarness { $0.maxUnfinished = 15 }
         #expect(harness.fetch(1) == ["0-14 x1"] && harness.fetch(2) == [])
         try harness.ack(.accept, 0...7, 1)
         harness.store()
@@ -334,22 +335,22 @@ final class WindowHarness {
     }
 
     @Test func `trailing transaction markers are skipped`() throws {
-        let harness = WindowHarness()
+        let harness = SharePartitionHarness()
         _ = harness.fetch(1, max: 10)
         try harness.ack(.accept, 0...9, 1)
         harness.store()
         let marker = ShareLogBatch(first: 10, last: 10, isSkipped: true)
         let records = ShareLogBatch(first: 11, last: 20)
-        let hasPassed = [
+        let didSkip = [
             harness.window.skipEmptyBatches([marker, records]), harness.window.skipEmptyBatches([records]),
         ]
         harness.store()
-        #expect(hasPassed == [true, false] && harness.window.startOffset == 11)
+        #expect(didSkip == [true, false] && harness.window.startOffset == 11)
     }
 
-    /// A later leader may decide that the group begins elsewhere.
+    /// Otherwise a later leader could choose a different start offset for the group.
     @Test func `no record is delivered before the start offset is persisted`() {
-        let harness = WindowHarness()
+        let harness = SharePartitionHarness()
         harness.window = SharePartition(startOffset: 5, stateEpoch: 1, settings: ShareSettings())
         #expect(harness.fetch(1) == [] && harness.window.choose(max: 1) == [])
         #expect(harness.store(isStored: false)?.startOffset == 5)
@@ -359,14 +360,14 @@ final class WindowHarness {
     }
 
     @Test func `a share partition does not adopt a recreated group's state`() {
-        let harness = WindowHarness()
+        let harness = SharePartitionHarness()
         #expect(harness.window.matches(ShareState(stateEpoch: 1, startOffset: 0)))
         #expect(!harness.window.matches(ShareState(stateEpoch: 1, startOffset: nil)))
         #expect(!harness.window.matches(ShareState(stateEpoch: 2, startOffset: 0)))
     }
 
     @Test func `a compacted record keeps its delivery count so its new state wins the merge`() throws {
-        let harness = WindowHarness()
+        let harness = SharePartitionHarness()
         _ = harness.fetch(1, max: 20)
         try harness.ack(.release, 10...19, 1)
         harness.store()
@@ -378,40 +379,40 @@ final class WindowHarness {
     @Test(arguments: [false, true]) func `a poison record does not cause other records to be dropped`(
         hasPriorities: Bool
     ) throws {
-        let harness = WindowHarness { $0.hasPriorities = hasPriorities }
+        let harness = SharePartitionHarness { $0.hasPriorities = hasPriorities }
         if hasPriorities {
             harness.window.add((0..<500).map { RecordTraits(offset: $0, priority: UInt8($0 % 7)) }, through: 499)
         }
         harness.batches.removeSubrange(50...)
-        var done: Set<Int64> = []
+        var accepted: Set<Int64> = []
         for holder in Int32(1)...2000 where harness.window.startOffset < 500 {
-            let taken: [ShareAcquiredRange]
+            let acquired: [ShareAcquiredRange]
             if hasPriorities {
                 let chosen = harness.window.choose(max: 500)
-                taken = harness.window.acquire(chosen, missing: [], for: holder, moment: harness.moment)
+                acquired = harness.window.acquire(chosen, missing: [], for: holder, moment: harness.moment)
             } else {
-                taken = harness.acquire(holder)
+                acquired = harness.acquire(holder)
             }
-            if taken.contains(where: { $0.first <= 123 && 123 <= $0.last }) {
+            if acquired.contains(where: { $0.first <= 123 && 123 <= $0.last }) {
                 _ = harness.window.release(holder, moment: harness.moment)
             } else {
                 _ = try harness.acknowledge(
-                    taken.map { ShareAcknowledgement(first: $0.first, last: $0.last, type: .accept) }, holder)
-                for range in taken { done.formUnion(range.first...range.last) }
+                    acquired.map { ShareAcknowledgement(first: $0.first, last: $0.last, type: .accept) }, holder)
+                for range in acquired { accepted.formUnion(range.first...range.last) }
             }
             harness.store()
         }
-        #expect(harness.window.startOffset == 500 && done == Set(0..<500).subtracting([123]))
+        #expect(harness.window.startOffset == 500 && accepted == Set(0..<500).subtracting([123]))
     }
 
-    @Test func `a new leader continues where the stored state ends`() {
+    @Test func `a new leader resumes from the stored state`() {
         let stored = ShareState(
             stateEpoch: 3, startOffset: 5,
             batches: [
                 ShareStateBatch(first: 7, last: 8, state: .acknowledged, deliveryCount: 1),
                 ShareStateBatch(first: 12, last: 12, state: .available, deliveryCount: 2),
             ])
-        let harness = WindowHarness()
+        let harness = SharePartitionHarness()
         harness.window = SharePartition(stored, startOffset: 5, settings: ShareSettings(), moment: harness.moment)
         #expect(harness.window.endOffset == 13 && harness.window.stateEpoch == 3 && harness.store() == nil)
         #expect(harness.fetch(1, max: 10) == ["5-6 x1", "9-11 x1", "12-12 x3", "13-19 x1"])

@@ -4,6 +4,7 @@ import Records
 import ShareGroups
 import Testing
 
+/// Tests retry delays, per-key ordering and priorities in a share partition.
 @Suite struct ShareRetryTests {
     @Test func `retry delays double, have 20 percent jitter and are capped`() {
         let policy = ShareRetryPolicy.exponential(.seconds(2), max: .seconds(60))
@@ -17,7 +18,7 @@ import Testing
     }
 
     @Test func `a released record occupies its slot during the retry delay`() throws {
-        let harness = WindowHarness {
+        let harness = SharePartitionHarness {
             $0.retry = .fixed(.seconds(2))
             $0.maxInFlight = 10
         }
@@ -29,8 +30,8 @@ import Testing
         #expect(harness.fetch(2) == ["0-9 x2"])
     }
 
-    @Test func `listed retry delays are persisted and do not block new records`() throws {
-        let harness = WindowHarness {
+    @Test func `retry delay levels are persisted and do not block new records`() throws {
+        let harness = SharePartitionHarness {
             $0.retry = .levels([.seconds(1), .seconds(60)])
             $0.maxInFlight = 10
         }
@@ -49,33 +50,35 @@ import Testing
         #expect(harness.fetch(4, max: 10) == ["0-9 x2"])
     }
 
-    // MARK: Order
+    // MARK: Ordering
 
-    private func ordered(_ change: (inout ShareSettings) -> Void) -> WindowHarness { WindowHarness(change) }
+    private func ordered(_ change: (inout ShareSettings) -> Void) -> SharePartitionHarness {
+        SharePartitionHarness(change)
+    }
 
-    private func acquire(_ harness: WindowHarness, _ holder: Int32, max count: Int = 10) -> [Int64] {
+    private func acquire(_ harness: SharePartitionHarness, _ holder: Int32, max count: Int = 10) -> [Int64] {
         let chosen = harness.window.choose(max: count)
         return harness.window.acquire(chosen, missing: [], for: holder, moment: harness.moment).flatMap {
             Array($0.first...$0.last)
         }
     }
 
-    @Test func `records with one key are delivered one after the other`() throws {
+    @Test func `records with the same key are delivered one at a time`() throws {
         let harness = ordered { $0.isOrderedByKey = true }
-        #expect(harness.window.nextTraits == 0)
+        #expect(harness.window.nextTraitReadOffset == 0)
         harness.window.add((0..<6).map { RecordTraits(offset: $0, key: [1, 1, 2, 0, 0, 1][Int($0)]) }, through: 5)
         #expect(acquire(harness, 1) == [0, 2, 3, 4])
         #expect(acquire(harness, 2) == [])
         try harness.ack(.release, 0...0, 1)
         harness.store()
-        // The released record comes before the later ones of its key.
+        // The released record is redelivered before later records with the same key.
         #expect(acquire(harness, 2) == [0])
         try harness.ack(.accept, 0...0, 2)
         harness.store()
         #expect(acquire(harness, 3) == [1])
     }
 
-    @Test func `higher priorities come first, and the oldest record now and then`() {
+    @Test func `higher priorities are delivered first without starving the oldest record`() {
         let harness = ordered { $0.hasPriorities = true }
         harness.window.add((0..<20).map { RecordTraits(offset: $0, priority: $0 < 2 ? 1 : 9) }, through: 19)
         #expect(acquire(harness, 1, max: 7) == [2, 3, 4, 5, 6, 7, 8])

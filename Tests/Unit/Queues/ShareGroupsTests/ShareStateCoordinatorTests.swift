@@ -4,6 +4,7 @@ import KafkaProtocol
 import ShareGroups
 import Testing
 
+/// Tests epoch fencing, state writes and log pruning in the share coordinator.
 @Suite struct ShareStateCoordinatorTests {
     private func initialized(at start: Int64? = nil, _ settings: ShareStateSettings = ShareStateSettings()) -> Harness {
         var harness = Harness(settings)
@@ -13,7 +14,7 @@ import Testing
 
     // MARK: Epochs
 
-    @Test func `only an initialized partition is read and written`() {
+    @Test func `reads and writes require an initialized partition`() {
         var harness = Harness()
         #expect(harness.read()?.code == .invalidRequest)
         #expect(harness.write()?.code == .invalidRequest)
@@ -23,22 +24,22 @@ import Testing
 
     @Test func `a new leader fences the previous leader`() {
         var harness = initialized()
-        harness.read(leader: 4)
-        #expect(harness.write(leader: 4) == .done)
-        harness.read(leader: 5)
-        #expect(harness.write(leader: 4)?.code == .fencedLeaderEpoch)
-        #expect(harness.read(leader: 4)?.code == .fencedLeaderEpoch)
-        #expect(harness.successor().states[Harness.key]?.leaderEpoch == 5)
+        harness.read(leaderEpoch: 4)
+        #expect(harness.write(leaderEpoch: 4) == .done)
+        harness.read(leaderEpoch: 5)
+        #expect(harness.write(leaderEpoch: 4)?.code == .fencedLeaderEpoch)
+        #expect(harness.read(leaderEpoch: 4)?.code == .fencedLeaderEpoch)
+        #expect(harness.reloaded().states[Harness.key]?.leaderEpoch == 5)
     }
 
     @Test func `reinitialization fences writes with the previous state epoch`() {
         var harness = initialized()
-        harness.read(leader: 3)
-        harness.write([.init(5...9, .acknowledged)], start: 2, complete: 5, leader: 3)
+        harness.read(leaderEpoch: 3)
+        harness.write([.init(5...9, .acknowledged)], start: 2, completeCount: 5, leaderEpoch: 3)
         #expect(harness.initialize(epoch: 2, at: 0) == .done)
-        #expect(harness.write(leader: 3)?.code == .fencedStateEpoch)
-        #expect(harness.read(leader: 3) == .state(ShareState(stateEpoch: 2, startOffset: 0, completeCount: 0)))
-        #expect(harness.read(leader: 2)?.code == .fencedLeaderEpoch)
+        #expect(harness.write(leaderEpoch: 3)?.code == .fencedStateEpoch)
+        #expect(harness.read(leaderEpoch: 3) == .state(ShareState(stateEpoch: 2, startOffset: 0, completeCount: 0)))
+        #expect(harness.read(leaderEpoch: 2)?.code == .fencedLeaderEpoch)
         #expect(harness.initialize(epoch: 1)?.code == .fencedStateEpoch)
     }
 
@@ -53,25 +54,25 @@ import Testing
         #expect(harness.log.count == count + 1 && harness.states[Harness.key]?.state.startOffset == 20)
     }
 
-    @Test func `negative epochs are refused`() {
+    @Test func `negative epochs are rejected`() {
         var harness = initialized()
         #expect(harness.write(epoch: -1)?.code == .invalidRequest)
-        #expect(harness.write(leader: -1)?.code == .invalidRequest)
-        #expect(harness.read(leader: -1)?.code == .invalidRequest)
+        #expect(harness.write(leaderEpoch: -1)?.code == .invalidRequest)
+        #expect(harness.read(leaderEpoch: -1)?.code == .invalidRequest)
         #expect(harness.initialize(epoch: -1)?.code == .invalidRequest)
     }
 
     // MARK: Writes
 
-    @Test func `a late write lowers neither the start offset nor the delivery count`() {
+    @Test func `a late write changes neither the start offset nor the completed record count`() {
         var harness = initialized()
-        harness.write([.init(12...14, .acknowledged)], start: 10, complete: 3)
-        harness.write(start: 8, complete: 5)
+        harness.write([.init(12...14, .acknowledged)], start: 10, completeCount: 3)
+        harness.write(start: 8, completeCount: 5)
         #expect(harness.states[Harness.key]?.state.startOffset == 10)
         #expect(harness.states[Harness.key]?.state.completeCount == 3)
-        harness.write(start: 10, complete: 1)
+        harness.write(start: 10, completeCount: 1)
         #expect(harness.states[Harness.key]?.state.completeCount == 3)
-        harness.write(start: 11, complete: 2)
+        harness.write(start: 11, completeCount: 2)
         #expect(harness.states[Harness.key]?.state.completeCount == 2)
     }
 
@@ -81,20 +82,20 @@ import Testing
         var harness = initialized(at: 0, settings)
         for offset in Int64(0)..<20 {
             harness.write([.init(offset...offset, offset % 3 == 0 ? .available : .acknowledged)], start: offset / 2)
-            #expect(harness.successor(settings).states == harness.states)
+            #expect(harness.reloaded(settings).states == harness.states)
         }
         let snapshots = harness.log.filter { if case .snapshot = $0 { true } else { false } }
         #expect(snapshots.count == 6)
     }
 
-    @Test func `a write with too many ranges is refused`() {
+    @Test func `a write with too many ranges is rejected`() {
         var settings = ShareStateSettings()
         settings.maxRecordBytes = 1024 + 32 * 3
         var harness = initialized(at: 0, settings)
         #expect(harness.write([.init(0...0, .available), .init(2...2, .available)]) == .done)
         #expect(harness.write([.init(4...4, .available), .init(6...6, .available)])?.code == .recordListTooLarge)
         #expect(harness.write([.init(4...4, .available)]) == .done)
-        // These replace what is there.
+        // These ranges replace existing ones, so the state does not grow.
         #expect(
             harness.write([.init(0...0, .available, 2), .init(2...2, .available, 2), .init(4...4, .available, 2)])
                 == .done)
@@ -105,20 +106,20 @@ import Testing
         #expect(harness.delete() == .done)
         #expect(harness.delete() == .done)
         #expect(harness.read()?.code == .invalidRequest)
-        #expect(harness.successor().states.isEmpty)
+        #expect(harness.reloaded().states.isEmpty)
     }
 
     @Test func `share state of deleted topics is removed`() {
         var harness = initialized()
         let other = SharePartitionKey(groupId: "workers", topicId: Uuid(high: 3, low: 4), partition: 0)
         harness.initialize(other)
-        harness.decide { core, token, moment in
-            var step = core.removeTopics(moment) { $0 == Harness.topic }
-            step.respond(token, reply: .done)
-            return step
+        harness.perform { core, token, moment in
+            var result = core.removeTopics(moment) { $0 == Harness.topic }
+            result.respond(token, reply: .done)
+            return result
         }
         #expect(harness.states.keys.elementsEqual([other]))
-        #expect(harness.successor().states == harness.states)
+        #expect(harness.reloaded().states == harness.states)
     }
 
     // MARK: Pruning
@@ -131,7 +132,7 @@ import Testing
         harness.wait(.seconds(301))
         #expect(harness.start > 0)
         #expect(harness.log.count < 26)
-        #expect(harness.successor(settings).states == harness.states)
+        #expect(harness.reloaded(settings).states == harness.states)
     }
 
     @Test func `an idle share partition does not block pruning`() {
@@ -145,7 +146,7 @@ import Testing
             harness.write()
         }
         #expect(harness.start >= 1201)
-        #expect(harness.successor().states == harness.states)
+        #expect(harness.reloaded().states == harness.states)
     }
 
     @Test func `an idle coordinator writes nothing`() {
@@ -156,7 +157,7 @@ import Testing
         #expect(harness.start + harness.log.count == end)
     }
 
-    /// Many old snapshots can lie in several batches, of which a crash keeps some.
+    /// Rewriting many old snapshots can take several batches, and only some of them may survive a crash.
     @Test func `no batch that may still be needed is pruned`() {
         var harness = Harness(maxBatchBytes: 400)
         for round in Int32(1)...4 {
@@ -165,7 +166,7 @@ import Testing
                     SharePartitionKey(groupId: "g", topicId: Harness.topic, partition: partition), epoch: round, at: 0)
             }
             harness.wait(.seconds(700))
-            #expect(harness.successor().states == harness.states)
+            #expect(harness.reloaded().states == harness.states)
         }
         #expect(harness.start > 0)
     }
@@ -175,7 +176,7 @@ import Testing
         settings.maxRecordBytes = 20_000
         var states = Harness(settings)
         states.initialize(at: 0)
-        let members = WindowHarness {
+        let members = SharePartitionHarness {
             $0.maxUnfinished = settings.maxUnfinished
             $0.retry = .levels([.seconds(3600)])
         }
@@ -184,7 +185,7 @@ import Testing
                 try members.ack([.accept, .release, .reject][Int(offset % 3)], offset...offset, holder)
             }
             guard let write = members.window.beginWrite(members.moment) else { break }
-            #expect(states.write(write.batches, start: write.startOffset, complete: write.completeCount) == .done)
+            #expect(states.write(write.batches, start: write.startOffset, completeCount: write.completeCount) == .done)
             _ = members.window.finishWrite(isStored: true, moment: members.moment)
         }
         #expect(members.window.counts.delayed == settings.maxUnfinished)

@@ -22,7 +22,7 @@ import Testing
         #expect(merge([.init(0...0, .available)], [.init(0...0, .acknowledged)]) == [.init(0...0, .acknowledged)])
     }
 
-    @Test func `a newer write changes the time of a delay`() {
+    @Test func `a newer write replaces a range's retry time`() {
         var delayed = ShareStateBatch(0...4, .available)
         delayed.notBefore = Timestamp(milliseconds: 7)
         #expect(merge([delayed], [.init(0...4, .available)]) == [.init(0...4, .available)])
@@ -34,24 +34,24 @@ import Testing
         #expect(merge([.init(0...4, .acknowledged)], [.init(6...9, .acknowledged)]).count == 2)
     }
 
-    @Test func `nothing below the start is kept`() {
+    @Test func `ranges below the start offset are dropped`() {
         #expect(
             merge([.init(0...4, .acknowledged), .init(5...9, .available)], [], from: 7) == [.init(7...9, .available)])
     }
 
     @Test func `completed ranges are coalesced when there are many ranges`() {
-        let done = (0..<500).map { (offset: Int64) -> ShareStateBatch in
+        let completed = (0..<500).map { (offset: Int64) -> ShareStateBatch in
             let state: ShareRecordState = offset % 2 == 0 ? .acknowledged : .archived
             return ShareStateBatch(offset...offset, state, 1 + Int16(offset % 5))
         }
         #expect(
-            merge(done, [.init(500...500, .available)]) == [
+            merge(completed, [.init(500...500, .available)]) == [
                 .init(0...499, .acknowledged, 5), .init(500...500, .available),
             ])
     }
 
     /// Compares with a reference array that has one state per offset.
-    @Test(arguments: 0..<200) func `ranges are merged as single offsets would be`(seed: Int) {
+    @Test(arguments: 0..<200) func `merging ranges is equivalent to merging individual offsets`(seed: Int) {
         var random = SplitMix(seed: UInt64(seed))
         func batches() -> [ShareStateBatch] {
             (0..<Int.random(in: 0...5, using: &random)).map { _ in
@@ -68,19 +68,21 @@ import Testing
         var expected: [Int64: ShareStateBatch] = [:]
         for batch in old + new {
             for offset in batch.first...batch.last where offset >= start {
-                let known = expected[offset]
+                let existing = expected[offset]
                 guard
-                    known.map({ ($0.deliveryCount, $0.state.rawValue) <= (batch.deliveryCount, batch.state.rawValue) })
+                    existing.map({
+                        ($0.deliveryCount, $0.state.rawValue) <= (batch.deliveryCount, batch.state.rawValue)
+                    })
                         ?? true
                 else { continue }
                 expected[offset] = .init(offset...offset, batch.state, batch.deliveryCount)
             }
         }
         let merged = merge(merge([], old), new, from: start)
-        let singles = merged.flatMap { batch in
+        let perOffset = merged.flatMap { batch in
             (batch.first...batch.last).map { ShareStateBatch($0...$0, batch.state, batch.deliveryCount) }
         }
-        #expect(singles == expected.sorted { $0.key < $1.key }.map(\.value))
+        #expect(perOffset == expected.sorted { $0.key < $1.key }.map(\.value))
         #expect(zip(merged, merged.dropFirst()).allSatisfy { $0.last < $1.first })
     }
 }

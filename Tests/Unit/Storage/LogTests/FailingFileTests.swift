@@ -99,7 +99,7 @@ private final class FailingFile: File {
         try failures.throwIfInjected("truncate", path)
         try real.truncate(to: size)
     }
-    func window(count: Int) throws(FileError) -> any ReadWindow { try real.window(count: count) }
+    func mapping(count: Int) throws(FileError) -> any FileMapping { try real.mapping(count: count) }
     func willNeed(_ range: Range<Int>) {}
 }
 

@@ -61,7 +61,7 @@ private final class CountedFile: File {
     func write(_ slices: [ByteSlice], at position: Int) throws(FileError) { try real.write(slices, at: position) }
     func sync() throws(FileError) { try real.sync() }
     func truncate(to size: Int) throws(FileError) { try real.truncate(to: size) }
-    func window(count: Int) throws(FileError) -> any ReadWindow { try real.window(count: count) }
+    func mapping(count: Int) throws(FileError) -> any FileMapping { try real.mapping(count: count) }
     func willNeed(_ range: Range<Int>) { real.willNeed(range) }
 }
 

@@ -23,8 +23,7 @@ private struct PartitionLeaderFixture {
                 partitionEpoch: 3, replicas: replicas.map { NodeId($0) }, inSync: inSync.map { NodeId($0) },
                 isRecovering: isRecovering),
             minimumInSync: minimum, epochStart: Offset(end), acknowledgeableEnd: Offset(end),
-            highWatermark: Offset(committed),
-            at: now)
+            highWatermark: Offset(committed), at: now)
     }
 
     mutating func append(to end: Int64) {

@@ -10,15 +10,15 @@ import Testing
         for size in [0, 1, 7, 4096, 32_768, 65_537, 300_000] {
             let bytes = compressible(size, seed: UInt64(size))
             for level in levels where size < 100_000 || level == nil {
-                let small = try type.compress(bytes, level: level)
-                #expect(try type.decompress(small, limit: size) == bytes)
-                if type != .none, size > 10_000, level ?? 1 > 0 { #expect(small.count < bytes.count) }
+                let compressed = try type.compress(bytes, level: level)
+                #expect(try type.decompress(compressed, limit: size) == bytes)
+                if type != .none, size > 10_000, level ?? 1 > 0 { #expect(compressed.count < bytes.count) }
             }
         }
     }
 
     @Test(arguments: ForeignStream.all)
-    func `reads streams of other libraries in unusual forms`(stream: ForeignStream) throws {
+    func `decompresses unusual stream variants from other libraries`(stream: ForeignStream) throws {
         let bytes = decodeBase64(stream.base64)
         #expect(try stream.compression.decompress(bytes, limit: 1 << 20) == text(ForeignStream.content))
     }
@@ -31,21 +31,21 @@ import Testing
     }
 
     @Test(arguments: CompressionType.allCases)
-    func `gives the same bytes however small the blocks are`(type: CompressionType) throws {
+    func `streaming decompression gives the same output for any block size`(type: CompressionType) throws {
         let bytes = compressible(200_000, seed: 5)
-        let small = try type.compress(bytes)
+        let compressed = try type.compress(bytes)
         for capacity in [1, 13, 4096, 1 << 20] {
-            let decompressor = try Decompressor(type, bytes: small, limit: bytes.count)
+            let decompressor = try Decompressor(type, bytes: compressed, limit: bytes.count)
             let block = Memory(capacity: capacity)
-            let whole = Memory(capacity: bytes.count)
+            let output = Memory(capacity: bytes.count)
             var count = 0
             while true {
                 let added = try decompressor.read(into: block, at: 0)
                 if added == 0 { break }
-                whole.copy(ByteSlice(block, offset: 0, count: added), to: count)
+                output.copy(ByteSlice(block, offset: 0, count: added), to: count)
                 count += added
             }
-            #expect(ByteSlice(whole, offset: 0, count: count) == bytes)
+            #expect(ByteSlice(output, offset: 0, count: count) == bytes)
         }
     }
 
@@ -57,24 +57,24 @@ import Testing
         #expect(try type.decompress(bomb, limit: 20_000_000).count == 20_000_000)
     }
 
-    @Test func `refuses a snappy block that claims more than it can hold`() {
-        let liar = ByteSlice([0xff, 0xff, 0xff, 0xff, 0x0f, 0, 1])
+    @Test func `rejects a snappy block with an impossible decompressed size`() {
+        let malformed = ByteSlice([0xff, 0xff, 0xff, 0xff, 0x0f, 0, 1])
         #expect(throws: CompressionError.malformed(.snappy, "a block claims more decompressed bytes than it can have"))
         {
-            try CompressionType.snappy.decompress(liar, limit: .max - 1)
+            try CompressionType.snappy.decompress(malformed, limit: .max - 1)
         }
     }
 
     @Test(arguments: CompressionType.allCases.dropFirst())
     func `a truncated stream is never mistaken for a complete one`(type: CompressionType) throws {
         let bytes = compressible(70_000, seed: 3)
-        let small = try type.compress(bytes)
-        for count in Array(0..<40) + stride(from: 40, to: small.count, by: 997) + [small.count - 1] {
-            let cut = try? type.decompress(small.prefix(count), limit: 1 << 20)
+        let compressed = try type.compress(bytes)
+        for count in Array(0..<40) + stride(from: 40, to: compressed.count, by: 997) + [compressed.count - 1] {
+            let truncated = try? type.decompress(compressed.prefix(count), limit: 1 << 20)
             // Framed Snappy has no end marker. Truncation between blocks yields a shorter stream, which the batch's
             // record count exposes.
-            #expect(cut == nil || (cut?.count ?? 0) < bytes.count)
-            if type != .snappy, count > 0 { #expect(cut == nil, "\(count) of \(small.count) bytes") }
+            #expect(truncated == nil || (truncated?.count ?? 0) < bytes.count)
+            if type != .snappy, count > 0 { #expect(truncated == nil, "\(count) of \(compressed.count) bytes") }
         }
     }
 
@@ -82,9 +82,9 @@ import Testing
     func `corrupt streams never crash the decompressor`(type: CompressionType) throws {
         var random = SeededRandom(seed: 77)
         let bytes = compressible(5000, seed: 9)
-        let small = try type.compress(bytes)
+        let compressed = try type.compress(bytes)
         for _ in 0..<2000 {
-            var changed = small.array
+            var changed = compressed.array
             for _ in 0..<Int.random(in: 1...4, using: &random) {
                 changed[Int.random(in: 0..<changed.count, using: &random)] = UInt8.random(in: 0...255, using: &random)
             }
@@ -94,10 +94,11 @@ import Testing
             let noise = (0..<Int.random(in: 0...64, using: &random)).map { _ in
                 UInt8.random(in: 0...255, using: &random)
             }
-            let start = Bool.random(using: &random) ? small.prefix(Int.random(in: 0...20, using: &random)).array : []
+            let start =
+                Bool.random(using: &random) ? compressed.prefix(Int.random(in: 0...20, using: &random)).array : []
             _ = try? type.decompress(ByteSlice(start + noise), limit: 1 << 20)
         }
         // Contexts remain usable after errors.
-        #expect(try type.decompress(small, limit: 5000) == bytes)
+        #expect(try type.decompress(compressed, limit: 5000) == bytes)
     }
 }

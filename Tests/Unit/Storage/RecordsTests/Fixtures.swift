@@ -39,7 +39,7 @@ func compressible(_ count: Int, seed: UInt64) -> ByteSlice {
     return ByteSlice(bytes.prefix(count))
 }
 
-/// All records of a batch, or the error that ends them.
+/// Reads all records in a batch, throwing on the first error.
 func readAll(_ batch: RecordBatch, limit: Int = 1 << 26) throws(RecordError) -> [Record] {
     var reader = try RecordReader(batch, maxDecompressedBytes: limit)
     var records: [Record] = []

@@ -1,21 +1,22 @@
-// Compressed batches that other producers wrote, and what Kafka's consumers read from them: the count of records and
-// headers, the time of the last record, and the CRC-32C of all keys and then all values. Streams by Python's libraries.
+// Compressed batches written by third-party producers, with the values that Kafka consumers read from them: the record
+// and header counts, the last record's timestamp, and the CRC-32C of all keys followed by all values. The standalone
+// compressed streams were generated with Python libraries.
 
 import Records
 
 struct ForeignBatch: Sendable {
-    let writer: String
+    let producer: String
     let compression: CompressionType
     let recordCount: Int
     let headerCount: Int
     let lastTimestamp: Int64
-    let contentSum: UInt32
+    let contentChecksum: UInt32
     let base64: [String]
 
     static let all: [ForeignBatch] = [
         ForeignBatch(
-            writer: "Java", compression: .gzip, recordCount: 25, headerCount: 0, lastTimestamp: 1795242357062,
-            contentSum: 0xf835_b938,
+            producer: "Java", compression: .gzip, recordCount: 25, headerCount: 0, lastTimestamp: 1795242357062,
+            contentChecksum: 0xf835_b938,
             base64: [
                 "AAAAAAAAALQAAAD9AAAAAAJufmPHAAEAAAAYAAABofzIcSoAAAGh/MhxRgAAAAAAAAABAAAAAAAAAAAAGR+LCAAAAAAAAP+V",
                 "0kELAVEYheE7kiRJkiTpJmmSNAYz18+ZhTSSJEkWk5+ub+vdzDn791mdyjkXPS7Fq/DnT3n31/J28ol/15yrXNxAv5X6JvpU",
@@ -23,8 +24,8 @@ struct ForeignBatch: Sendable {
                 "gvBGE+YUhD+asKAgPNKEJQXxkzGEVPzkioL4yTUF8ZMbCuInEwrCJ38j38FXXgYAAA==",
             ]),
         ForeignBatch(
-            writer: "kafka-python", compression: .gzip, recordCount: 15, headerCount: 0, lastTimestamp: 1767240000014,
-            contentSum: 0x1ee7_22a0,
+            producer: "kafka-python", compression: .gzip, recordCount: 15, headerCount: 0, lastTimestamp: 1767240000014,
+            contentChecksum: 0x1ee7_22a0,
             base64: [
                 "AAAAAAAAAM0AAADvAAAAAAKpKIsmAAEAAAAOAAABm3e2YgAAAAGbd7ZiDgAAAAAAAAAGAAAAAAAAAAAADx+LCAB5OQFrAv+V",
                 "0rsKg0AQRuFZWURERERExGJeIJD75XFsQkAwFilil9I6T5z8ZXYWslOe5qvOYojITvNz6K9Dv5rmx+0+8ppVSYuhKBLKhlUJ",
@@ -32,8 +33,8 @@ struct ForeignBatch: Sendable {
                 "/d+gmsZDOacGNKi29VDOrgENqus8lPNsQNMHG87R+jMEAAA=",
             ]),
         ForeignBatch(
-            writer: "aiokafka", compression: .gzip, recordCount: 15, headerCount: 0, lastTimestamp: 1767243600014,
-            contentSum: 0x6b83_2505,
+            producer: "aiokafka", compression: .gzip, recordCount: 15, headerCount: 0, lastTimestamp: 1767243600014,
+            contentChecksum: 0x6b83_2505,
             base64: [
                 "AAAAAAAAANwAAADgAAAAAALIAo4eAAEAAAAOAAABm3ftUIAAAAGbd+1Qjv////////////8AAAAAAAAADx+LCAB6OQFrAv+F",
                 "0rsKg0AQheFBZBERERERsTiPEHPPm6TMNoFoEcj7FzlW2VnITjHwN181ZxER51/vO2/1z9VjBzNlkSzTaoaZVHmu1R5mUjmn",
@@ -41,8 +42,8 @@ struct ForeignBatch: Sendable {
                 "JBJNOU2RDGaRaPkCYkOVYD4DAAA=",
             ]),
         ForeignBatch(
-            writer: "Java", compression: .snappy, recordCount: 25, headerCount: 0, lastTimestamp: 1795242358581,
-            contentSum: 0x2779_5874,
+            producer: "Java", compression: .snappy, recordCount: 25, headerCount: 0, lastTimestamp: 1795242358581,
+            contentChecksum: 0x2779_5874,
             base64: [
                 "AAAAAAAAALQAAAFgAAAAAAKeFTUzAAIAAAAYAAABofzIdvMAAAGh/Mh3NQAAAAAAAAACAAAAAAAAAAAAGYJTTkFQUFkAAAAA",
                 "AQAAAAEAAAEbsg1oggEAAAABdmphdmEgc25hcHB5IGxpbmUgMCB4mgEAGACEAQCAAQJKRAAAMbpEAAAESkQAADK6RAAABkpE",
@@ -52,8 +53,9 @@ struct ForeignBatch: Sendable {
                 "AKqyAg==",
             ]),
         ForeignBatch(
-            writer: "kafka-python", compression: .snappy, recordCount: 15, headerCount: 0, lastTimestamp: 1767240000014,
-            contentSum: 0x1ee7_22a0,
+            producer: "kafka-python", compression: .snappy, recordCount: 15, headerCount: 0,
+            lastTimestamp: 1767240000014,
+            contentChecksum: 0x1ee7_22a0,
             base64: [
                 "AAAAAAAAAM0AAAFGAAAAAAI/OOYFAAIAAAAOAAABm3e2YgAAAAGbd7ZiDgAAAAAAAAAHAAAAAAAAAAAAD4JTTkFQUFkAAAAA",
                 "AQAAAAEAAAEBswhciAEAAAAEcHl4a2Fma2EtcHl0aG9uIDAgsg8AFACIAQACAkJGAAAxNkYAfg8AAUYEBARCRgAAMjZGAH4P",
@@ -62,8 +64,8 @@ struct ForeignBatch: Sendable {
                 "PrQChhAAAUsEGBhKSwA6uQKKEAABSwQaGkpLADq+AooQAAFLBBwcSksAOsMCihAAAAA=",
             ]),
         ForeignBatch(
-            writer: "aiokafka", compression: .snappy, recordCount: 15, headerCount: 0, lastTimestamp: 1767243600014,
-            contentSum: 0x6b83_2505,
+            producer: "aiokafka", compression: .snappy, recordCount: 15, headerCount: 0, lastTimestamp: 1767243600014,
+            contentChecksum: 0x6b83_2505,
             base64: [
                 "AAAAAAAAANwAAAFAAAAAAAIy8RZkAAIAAAAOAAABm3ftUIAAAAGbd+1Qjv////////////8AAAAAAAAAD4JTTkFQUFkAAAAA",
                 "AQAAAAEAAAD7vgZMagAAAAZhaW9YYWlva2Fma2EgMCCCCwAUAGoAAgIGMjYAADEZNl4LABAAagAEBDY2AAQyIBVsXgsAEABq",
@@ -72,8 +74,8 @@ struct ForeignBatch: Sendable {
                 "EAByABgYOjoAXRpqDAAQAHIAGho6OgBdHmoMABAAcgAcHDo6AF0iagwAAAA=",
             ]),
         ForeignBatch(
-            writer: "Java", compression: .lz4, recordCount: 25, headerCount: 0, lastTimestamp: 1795242360063,
-            contentSum: 0xb305_f51f,
+            producer: "Java", compression: .lz4, recordCount: 25, headerCount: 0, lastTimestamp: 1795242360063,
+            contentChecksum: 0xb305_f51f,
             base64: [
                 "AAAAAAAAALQAAAFjAAAAAAJgfN3UAAMAAAAYAAABofzIfL8AAAGh/Mh8/wAAAAAAAAADAAAAAAAAAAAAGQQiTRhgQIIjAQAA",
                 "/wh8AAAAAXBqYXZhIGx6NCBsaW5lIDAgeAEAFFwAfAB8Aj8AHzE/ABocBD8AHzI/ABocBj8AHzM/ABocCD8AHzQ/ABocCj8A",
@@ -83,8 +85,8 @@ struct ForeignBatch: Sendable {
                 "eHgAAAAAAA==",
             ]),
         ForeignBatch(
-            writer: "kafka-python", compression: .lz4, recordCount: 15, headerCount: 0, lastTimestamp: 1767240000014,
-            contentSum: 0x1ee7_22a0,
+            producer: "kafka-python", compression: .lz4, recordCount: 15, headerCount: 0, lastTimestamp: 1767240000014,
+            contentChecksum: 0x1ee7_22a0,
             base64: [
                 "AAAAAAAAAM0AAAFSAAAAAAJBUJYkAAMAAAAOAAABm3e2YgAAAAGbd7ZiDgAAAAAAAAAIAAAAAAAAAAAADwQiTRhoQDMEAAAA",
                 "AAAACQoBAAD/CYgBAAAABHB5eGthZmthLXB5dGhvbiAwIA8AGm0AiAEAAgJGABoxRgAPDwANAEYALQQERgAaMkYADw8ADQBG",
@@ -93,8 +95,8 @@ struct ForeignBatch: Sendable {
                 "DxAADwBLAC8YGEsAAAu5Ag8QABAASwAvGhpLAAALvgIPEAAQAEsALxwcSwAAC8MCDxAADFAgMTQgAAAAAAA=",
             ]),
         ForeignBatch(
-            writer: "aiokafka", compression: .lz4, recordCount: 15, headerCount: 0, lastTimestamp: 1767243600014,
-            contentSum: 0x6b83_2505,
+            producer: "aiokafka", compression: .lz4, recordCount: 15, headerCount: 0, lastTimestamp: 1767243600014,
+            contentChecksum: 0x6b83_2505,
             base64: [
                 "AAAAAAAAANwAAAErAAAAAAJzB/s5AAMAAAAOAAABm3ftUIAAAAGbd+1Qjv////////////8AAAAAAAAADwQiTRhwQK3nAAAA",
                 "/wVqAAAABmFpb1hhaW9rYWZrYSAwIAsADloAagACAjYALzEgCwAOWgBqAAQENgAvMiALAA5aAGoABgY2AC8zIAsADloAagAI",
@@ -103,8 +105,8 @@ struct ForeignBatch: Sendable {
                 "HDoALzQgDAANUCAxNCAAXU18HwAAAAA=",
             ]),
         ForeignBatch(
-            writer: "Java", compression: .zstd, recordCount: 25, headerCount: 0, lastTimestamp: 1795242361334,
-            contentSum: 0x8286_2795,
+            producer: "Java", compression: .zstd, recordCount: 25, headerCount: 0, lastTimestamp: 1795242361334,
+            contentChecksum: 0x8286_2795,
             base64: [
                 "AAAAAAAAALQAAADqAAAAAAKe5UWDAAQAAAAYAAABofzIgbMAAAGh/MiB9gAAAAAAAAAEAAAAAAAAAAAAGSi1L/0AWGwFAIQF",
                 "fgAAAAFyamF2YSB6c3RkIGxpbmUgMCB4AIABAIABAjGCAQQyBjMINAo1DDYON4QBEDgSOYIUAXQxFjEYMhozHDQeNYYBIDYi",
@@ -112,8 +114,8 @@ struct ForeignBatch: Sendable {
                 "6J5H82ZGJPMRsVmIbmZEYj4iNjuJKYrZoLRjAQAA",
             ]),
         ForeignBatch(
-            writer: "kafka-python", compression: .zstd, recordCount: 15, headerCount: 0, lastTimestamp: 1767240000014,
-            contentSum: 0x1ee7_22a0,
+            producer: "kafka-python", compression: .zstd, recordCount: 15, headerCount: 0, lastTimestamp: 1767240000014,
+            contentChecksum: 0x1ee7_22a0,
             base64: [
                 "AAAAAAAAAM0AAADiAAAAAAIsIn/PAAQAAAAOAAABm3e2YgAAAAGbd7ZiDgAAAAAAAAAJAAAAAAAAAAAADyi1L/1gMwM9BQAE",
                 "BYgBAAAABHB5eGthZmthLXB5dGhvbiAwIACIAQACAjEEBDIGBjMICDQKCjUMDDYODjcQEDgSEjkAkgEAFBQEcHmAATEWFjEY",
@@ -121,8 +123,8 @@ struct ForeignBatch: Sendable {
                 "QTbgIN9BNnAg30E2cJjyTeRcUEwyBg==",
             ]),
         ForeignBatch(
-            writer: "aiokafka", compression: .zstd, recordCount: 15, headerCount: 0, lastTimestamp: 1767243600014,
-            contentSum: 0x6b83_2505,
+            producer: "aiokafka", compression: .zstd, recordCount: 15, headerCount: 0, lastTimestamp: 1767243600014,
+            contentChecksum: 0x6b83_2505,
             base64: [
                 "AAAAAAAAANwAAADlAAAAAAJKO4vkAAQAAAAOAAABm3ftUIAAAAGbd+1Qjv////////////8AAAAAAAAADyi1L/1gPgJVBQCi",
                 "hhUbYMekA6ACVnHNWsMUjo6O7UBrNACAAESQhMAUS01zHjHMObQs509Rzp8hSc4JCHIfHMddYBj3QFHcAQRxl5y7R63dIcbu",
@@ -130,8 +132,8 @@ struct ForeignBatch: Sendable {
                 "mfyAgVkuP2DDLMsP2DDL5AcGzHLIj8d6Bw==",
             ]),
         ForeignBatch(
-            writer: "librdkafka", compression: .gzip, recordCount: 10, headerCount: 0, lastTimestamp: 1795242363790,
-            contentSum: 0x1bb1_9ed0,
+            producer: "librdkafka", compression: .gzip, recordCount: 10, headerCount: 0, lastTimestamp: 1795242363790,
+            contentChecksum: 0x1bb1_9ed0,
             base64: [
                 "AAAAAAAAAAoAAAFwAAAAAALn2G01AAEAAAAJAAABofzIi44AAAGh/MiLjv//////////////////AAAACh+LCAAAAAAAAANl",
                 "0UtqGDEMBuChlBJKKaUn8BEkWZbs41iv0lVLViGnjyfb0dL29wvJb9d1vfx5//s/XtP/vUaDu9qo9DSRKp9SfcYapFNcQpa4",
@@ -141,8 +143,8 @@ struct ForeignBatch: Sendable {
                 "Qs8BRsCauoeoq1wf+9K942ICAAA=",
             ]),
         ForeignBatch(
-            writer: "librdkafka", compression: .snappy, recordCount: 10, headerCount: 0, lastTimestamp: 1795242363801,
-            contentSum: 0x2cd9_da76,
+            producer: "librdkafka", compression: .snappy, recordCount: 10, headerCount: 0, lastTimestamp: 1795242363801,
+            contentChecksum: 0x2cd9_da76,
             base64: [
                 "AAAAAAAAABQAAAIZAAAAAALZcs9NAAIAAAAJAAABofzIi5kAAAGh/MiLmf//////////////////AAAACvYETHwAAAAMc25h",
                 "cHB5ZHJlY29yZCAwAQGoIDVmZWNlYjY2ZmZjODZmMzhkOTUyNzg2YzZkNjk2Yzc5YzJkYmMAfAAAAko/ALAxIDZiODZiMjcz",
@@ -154,8 +156,8 @@ struct ForeignBatch: Sendable {
                 "ABJKPwAcOSAxOTU4MWUB/Ww3Y2VkMDBmZjFjZTUwYjIwNDdlN2E1NjdjNzYA",
             ]),
         ForeignBatch(
-            writer: "librdkafka", compression: .lz4, recordCount: 10, headerCount: 0, lastTimestamp: 1795242363812,
-            contentSum: 0xa7ec_7cc7,
+            producer: "librdkafka", compression: .lz4, recordCount: 10, headerCount: 0, lastTimestamp: 1795242363812,
+            contentChecksum: 0xa7ec_7cc7,
             base64: [
                 "AAAAAAAAAB4AAAIiAAAAAALcY+fyAAMAAAAJAAABofzIi6QAAAGh/MiLpP//////////////////AAAACgQiTRhgQILiAQAA",
                 "8AJ2AAAABmx6NGRyZWNvcmQgMAEA/BwgNWZlY2ViNjZmZmM4NmYzOGQ5NTI3ODZjNmQ2OTZjNzljMmRiYwB2AAACPADwGDEg",
@@ -167,8 +169,8 @@ struct ForeignBatch: Sendable {
                 "MGRmPAAcEjwAgDkgMTk1ODFl8QDwDTdjZWQwMGZmMWNlNTBiMjA0N2U3YTU2N2M3NgAAAAAA",
             ]),
         ForeignBatch(
-            writer: "librdkafka", compression: .zstd, recordCount: 10, headerCount: 0, lastTimestamp: 1795242363823,
-            contentSum: 0x46f2_2418,
+            producer: "librdkafka", compression: .zstd, recordCount: 10, headerCount: 0, lastTimestamp: 1795242363823,
+            contentChecksum: 0x46f2_2418,
             base64: [
                 "AAAAAAAAACgAAAFrAAAAAAL9j6R+AAQAAAAJAAABofzIi68AAAGh/MiLr///////////////////AAAACii1L/0AWI0JADaa",
                 "QRmAKenYiPiJJD0Z0UORpGVcQnCBj8/wEW0BPgA4ADkA1kUFlC5peT/K/buNLjYh57fxP7IWdbEgAIJgIHi7mCQjwUZGzTrS",
@@ -180,7 +182,7 @@ struct ForeignBatch: Sendable {
     ]
 }
 
-/// A stream in a form that none of the producers above writes.
+/// A compressed stream in a format variant that none of the producers above writes.
 struct ForeignStream: Sendable {
     let name: String
     let compression: CompressionType

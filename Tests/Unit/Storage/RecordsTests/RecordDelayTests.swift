@@ -17,7 +17,7 @@ import Testing
         return try #require(RecordBatch(bytes))
     }
 
-    /// In milliseconds from now.
+    /// Returns the due time of a record with these headers, in milliseconds from now.
     private func due(_ headers: [(String, String)], sentAgo: Int64 = 0) throws -> Int64? {
         var reader = try RecordReader(try batch(headers), maxDecompressedBytes: .max)
         let record = try reader.next()
@@ -32,7 +32,9 @@ import Testing
             ("30s", 30_000), ("250", 250), ("level3", 10_000), ("level99", 7_200_000), ("level0", nil), ("0", nil),
         ]
             as [(String, Int64?)])
-    func `a delay has a unit, or is milliseconds, or a level`(text: String, delay: Int64?) throws {
+    func `a delay can be a duration with a unit, plain milliseconds or a delay level`(text: String, delay: Int64?)
+        throws
+    {
         #expect(try due([("martlet-delay", text)]) == delay)
     }
 
@@ -61,9 +63,9 @@ import Testing
         for (header, isDelay) in [
             ("martlet-delay", true), ("martlet-deliver-at", true), ("martlet-delays", false), ("martlet-delax", false),
         ] {
-            let made = try batch(
+            let built = try batch(
                 [("other", "1"), (header, "1")], value: ByteSlice([UInt8](repeating: 1, count: size)), codec)
-            #expect(try made.validate(BatchRules()).hasDelay == isDelay)
+            #expect(try built.validate(BatchRules()).hasDelay == isDelay)
         }
     }
 }

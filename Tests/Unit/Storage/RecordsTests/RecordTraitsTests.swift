@@ -18,7 +18,7 @@ import Testing
 
     @Test func `a plain record has no traits`() throws { #expect(try traits() == RecordTraits(offset: 0)) }
 
-    @Test func `equal keys have equal digests, and the empty key is a key`() throws {
+    @Test func `equal keys have equal hashes, and an empty key differs from no key`() throws {
         #expect(try traits(key: "a").key == traits(key: "a").key && traits(key: "a").key != traits(key: "b").key)
         #expect(try traits(key: "").key != 0)
     }

@@ -131,7 +131,7 @@ struct SingleFetchTests {
             short.highWatermark = 1 << 40
             short.lastStableOffset = 900
             short.logStartOffset = 12
-            short.listsAborted = listsAborted
+            short.includesAbortedList = listsAborted
             short.records = region
             let data = FetchResponse.PartitionData {
                 $0.partitionIndex = 7
@@ -139,7 +139,7 @@ struct SingleFetchTests {
                 $0.lastStableOffset = 900
                 $0.logStartOffset = 12
                 $0.abortedTransactions = listsAborted ? [] : nil
-                $0.records = region.map { .pieces([.file($0)]) } ?? .bytes(.empty)
+                $0.records = region.map { .chunks([.file($0)]) } ?? .bytes(.empty)
             }
             let general = FetchResponse {
                 $0.sessionId = 11

@@ -46,7 +46,7 @@ enum Certificates {
     static func settings(_ certificate: String?) -> TlsSettings {
         var settings = TlsSettings()
         settings.identity = certificate.map { TlsStore(source: "a test", content: Array(($0 + "\n" + key).utf8)) }
-        settings.trusted = TlsStore(source: "a test", content: Array((broker + "\n" + alice).utf8))
+        settings.truststore = TlsStore(source: "a test", content: Array((broker + "\n" + alice).utf8))
         return settings
     }
 }

@@ -32,7 +32,7 @@ import Testing
         for name in Self.javaProperties.split(whereSeparator: \.isWhitespace).map(String.init) {
             let categories = [
                 SecurityProperties.names.contains(name), SecurityProperties.ignored.contains(name),
-                SecurityProperties.refused[name] != nil,
+                SecurityProperties.unsupported[name] != nil,
             ]
             // This property is in two categories, because only built-in handler classes are supported.
             let count = name == "sasl.login.callback.handler.class" ? 2 : 1

@@ -118,8 +118,8 @@ private final class HandshakeFixture {
         server.clientCertificate = .required
         server.protocols = [version]
         var client = Certificates.settings(nil)
-        client.trusted = nil
-        client.checksServer = false
+        client.truststore = nil
+        client.verifiesServer = false
         let fixture = try HandshakeFixture(server: server, client: client)
         let reason = "\(String(describing: fixture.connect("hello").listener.reason))"
         #expect(reason.contains("alert") && !reason.contains("the certificate of the peer is refused"), "\(reason)")

@@ -51,7 +51,7 @@ final class InMemoryTransport: Transport {
     private(set) var isClosed = false
     /// Simulates a peer that has stopped reading, so all sent bytes remain unsent.
     var isSendBlocked = false
-    private(set) var unsentCount = 0
+    private(set) var unsentBytes = 0
     private(set) var receivedCount = 0
 
     private init(_ loop: any EventLoop) { self.loop = loop }
@@ -72,7 +72,7 @@ final class InMemoryTransport: Transport {
     func send(_ pieces: [Outgoing]) {
         for case .bytes(let bytes) in pieces {
             if isSendBlocked {
-                unsentCount += bytes.count
+                unsentBytes += bytes.count
             } else {
                 other?.pending.append(bytes)
             }

@@ -13,7 +13,7 @@ import Testing
 
     private static func credential(_ mechanism: ScramMechanism, _ password: String) throws -> ScramCredential {
         let salt = secureRandomBytes(ScramCredential.saltSize)
-        let salted = try mechanism.salted(password, salt: salt, iterations: ScramCredential.defaultIterations)
+        let salted = try mechanism.saltedPassword(password, salt: salt, iterations: ScramCredential.defaultIterations)
         return try ScramCredential(
             mechanism, saltedPassword: salted, salt: salt, iterations: ScramCredential.defaultIterations)
     }
@@ -38,10 +38,10 @@ import Testing
     private static func authenticate(_ account: SaslAccount, _ users: SaslUsers) throws -> SaslUser {
         var client = SaslClient(account, token: nil)
         var server = SaslServer(account.mechanism, users: users)
-        var message = client.begin()
+        var message = client.initialResponse()
         while true {
             switch try server.respond(to: message) {
-            case .more(let bytes): message = try #require(try client.respond(to: bytes))
+            case .challenge(let bytes): message = try #require(try client.respond(to: bytes))
             case .done(let bytes, let user):
                 #expect(try client.respond(to: bytes) == nil, "the client has not found out whom it talks to")
                 return user
@@ -87,7 +87,7 @@ import Testing
         throws
     {
         var client = SaslClient(SaslAccount(.scram(.sha256), user: "alice", password: "secret"), token: nil)
-        let nonce = try #require(String(decoding: client.begin(), as: UTF8.self).split(separator: ",r=").last)
+        let nonce = try #require(String(decoding: client.initialResponse(), as: UTF8.self).split(separator: ",r=").last)
         let challenge = Array("r=\(nonce)server,s=c2FsdA==,i=\(iterations)".utf8)
         guard !isAccepted else {
             let proof = try #require(try client.respond(to: challenge))
@@ -103,7 +103,7 @@ import Testing
         let users = Self.users(["alice": "secret"])
         func salt(_ name: String) throws -> (salt: String, iterations: String) {
             var server = SaslServer(.scram(mechanism), users: users)
-            guard case .more(let bytes) = try server.respond(to: Array("n,,n=\(name),r=abc".utf8)) else {
+            guard case .challenge(let bytes) = try server.respond(to: Array("n,,n=\(name),r=abc".utf8)) else {
                 return ("", "")
             }
             let parts = String(decoding: bytes, as: UTF8.self).split(separator: ",")

@@ -56,7 +56,7 @@ import Testing
                 try TlsContext(Certificates.settings(pem), isServer: false)
             )
             let network =
-                identify.map { SecureNetwork(wire, server: contexts.0, client: contexts.1, identify: $0) }
+                identify.map { SecureNetwork(wire, server: contexts.0, client: contexts.1, principalMapper: $0) }
                 ?? SecureNetwork(wire, server: contexts.0, client: contexts.1)
             let ends = Confined(Ends(), to: loop)
             _ = try network.listen(SocketAddress(host: "localhost", port: 1)) { ends.value.server = $0 }
@@ -101,12 +101,12 @@ import Testing
         connection.serverEnd?.send([.bytes(block), .bytes(block), .bytes(block), .bytes(block), .bytes(block)])
         connection.serverEnd?.closeAfterSending()
         let read = connection.wire.server.receivedCount
-        let unsent = connection.serverEnd?.unsentCount
+        let unsent = connection.serverEnd?.unsentBytes
         for _ in 0..<100 { connection.clientEnd?.send([.bytes(block)]) }
         connection.loop.run()
         #expect(connection.wire.server.receivedCount == read)
         #expect(connection.server.received.count == block.count)
-        #expect(connection.serverEnd?.unsentCount == unsent)
+        #expect(connection.serverEnd?.unsentBytes == unsent)
     }
 
     /// Returns whether the handshake succeeds after applying the given changes to each side's settings.
@@ -118,7 +118,7 @@ import Testing
         changeServer(&server)
         changeClient(&client)
         let contexts = (try TlsContext(server, isServer: true), try TlsContext(client, isServer: false))
-        return (try? TlsContext.requireHandshake(client: contexts.1, server: contexts.0)) != nil
+        return (try? TlsContext.verifyHandshake(client: contexts.1, server: contexts.0)) != nil
     }
 
     @Test func `a cipher list with Java names enables only those ciphers`() throws {
@@ -213,15 +213,15 @@ import Testing
         }
         let broker = try certificate(Certificates.broker)
         let alice = try certificate(Certificates.alice)
-        #expect(broker.rejection(of: broker, allowsOtherName: false, allowsFewerHostNames: false) == nil)
+        #expect(broker.rejection(of: broker, allowsDnChanges: false, allowsSanChanges: false) == nil)
         #expect(
-            broker.rejection(of: alice, allowsOtherName: false, allowsFewerHostNames: true)?.contains("CN=broker")
+            broker.rejection(of: alice, allowsDnChanges: false, allowsSanChanges: true)?.contains("CN=broker")
                 ?? false)
         #expect(
-            broker.rejection(of: alice, allowsOtherName: true, allowsFewerHostNames: false)?.contains("host names")
+            broker.rejection(of: alice, allowsDnChanges: true, allowsSanChanges: false)?.contains("host names")
                 ?? false)
-        #expect(broker.rejection(of: alice, allowsOtherName: true, allowsFewerHostNames: true) == nil)
+        #expect(broker.rejection(of: alice, allowsDnChanges: true, allowsSanChanges: true) == nil)
         // The new certificate may add host names.
-        #expect(alice.rejection(of: broker, allowsOtherName: true, allowsFewerHostNames: false) == nil)
+        #expect(alice.rejection(of: broker, allowsDnChanges: true, allowsSanChanges: false) == nil)
     }
 }

@@ -8,7 +8,7 @@ import Testing
     private static let now = Timestamp(milliseconds: ExampleTokens.start + 60_000)
 
     private static func rules() throws -> TokenValidator {
-        let keys = try JsonWebKey.set(ByteSlice(ExampleTokens.keys.utf8))
+        let keys = try JsonWebKey.parseKeySet(ByteSlice(ExampleTokens.keys.utf8))
         #expect(keys.count == 4, "keys for encryption and of other kinds are left out")
         return TokenValidator(keys: JwksCache(fixed: keys), audiences: ["martlet"], issuer: "https://issuer")
     }
@@ -18,7 +18,7 @@ import Testing
     ) throws -> SaslUser {
         var rules = try rules()
         change(&rules)
-        return try rules.check(
+        return try rules.validate(
             try JsonWebToken(token), at: Timestamp(milliseconds: ExampleTokens.start + seconds * 1000))
     }
 
@@ -114,7 +114,7 @@ import Testing
 
     private static func server(_ rules: TokenValidator) -> SaslServer {
         var users = SaslUsers(passwords: [:], now: { now }) { _, _ in nil }
-        users.tokens = rules
+        users.tokenValidator = rules
         return SaslServer(.bearer, users: users)
     }
 
@@ -154,7 +154,7 @@ import Testing
 
     @Test func `an unknown key ID triggers one JWKS refresh`() throws {
         var server = Self.server(try Self.rules())
-        guard case .afterFetch(_, "new") = try server.respond(to: Self.message(ExampleTokens.unknownKey)) else {
+        guard case .needsKeyRefresh(_, "new") = try server.respond(to: Self.message(ExampleTokens.unknownKey)) else {
             Issue.record("the keys are not fetched")
             return
         }
@@ -176,7 +176,7 @@ import Testing
 
     @Test func `a token endpoint response yields the token and its lifetime`() throws {
         func response(_ text: String) throws -> (token: String, life: Duration) {
-            try TokenSource.response(ByteSlice(text.utf8), at: Self.now)
+            try TokenSource.parseResponse(ByteSlice(text.utf8), at: Self.now)
         }
         let plain = try response(#"{"access_token":"abc","token_type":"Bearer","expires_in":300}"#)
         #expect(plain.token == "abc" && plain.life == .seconds(300))

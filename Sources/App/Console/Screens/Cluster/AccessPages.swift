@@ -12,17 +12,17 @@ enum AccessPages {
         case users = "Users"
         case quotas = "Quotas"
 
-        var screen: String { self == .rules ? "access" : rawValue.lowercased() }
+        var pageName: String { self == .rules ? "access" : rawValue.lowercased() }
     }
 
     private static let maxRejections = 20
 
     private static func page(_ tab: Tab, body: Html) -> PageResponse {
         let links = Tab.allCases.map { other -> Html in
-            Layout.menuItem(other.rawValue, address: "\(other.screen)", isCurrent: other == tab)
+            Layout.menuItem(other.rawValue, url: "\(other.pageName)", isCurrent: other == tab)
         }
-        let whole: Html = "<h1>Access</h1><nav class=\"tabs\" aria-label=\"Access\"><ul>\(links)</ul></nav>\(body)"
-        return .page(Page(title: "Access: \(tab.rawValue)", section: .access, body: whole))
+        let content: Html = "<h1>Access</h1><nav class=\"tabs\" aria-label=\"Access\"><ul>\(links)</ul></nav>\(body)"
+        return .page(Page(title: "Access: \(tab.rawValue)", section: .access, body: content))
     }
 
     private static let noAuthorizerWarning = Layout.note(
@@ -33,7 +33,7 @@ enum AccessPages {
 
     // MARK: ACLs
 
-    static func rules(_ request: PageRequest) throws -> PageResponse {
+    static func acls(_ request: PageRequest) throws -> PageResponse {
         if let form = request.form { return try AclForms.change(form, userSession: request.userSession) }
         let listed: Result<[AclBinding], ClientError> = request.userSession.result {
             $0.listAcls(AclFilter(), completion: $1)
@@ -45,20 +45,20 @@ enum AccessPages {
         var table = Table(
             "Rules", columns: [.text("Who"), .text("May"), .text("Do"), .text("With"), .text("From"), .text("")])
         table.emptyMessage = searchTerm.isEmpty ? "There are no rules." : "No rule has “\(searchTerm)”."
-        table.fill(shown, query: request.query) { rule in
+        table.fill(shown, query: request.query) { acl in
             [
-                "\(rule.principal == AclBinding.wildcardPrincipal ? "everybody" : rule.principal.description)",
-                rule.permission == .allow ? Layout.badge(.good, text: "may") : Layout.badge(.bad, text: "must not"),
-                "\(AclForms.displayName(rule.operation))",
-                "\(AclForms.displayName(rule.type)) \(rule.name)\(rule.pattern == .prefixed ? "…" : "")",
-                "\(rule.host == "*" ? "anywhere" : rule.host)",
-                AclForms.deleteButton(rule, userSession: request.userSession),
+                "\(acl.principal == AclBinding.wildcardPrincipal ? "everybody" : acl.principal.description)",
+                acl.permission == .allow ? Layout.badge(.good, text: "may") : Layout.badge(.bad, text: "must not"),
+                "\(AclForms.displayName(acl.operation))",
+                "\(AclForms.displayName(acl.type)) \(acl.name)\(acl.pattern == .prefixed ? "…" : "")",
+                "\(acl.host == "*" ? "anywhere" : acl.host)",
+                AclForms.deleteButton(acl, userSession: request.userSession),
             ]
         }
         let body: Html = """
             <h2>Check a right</h2>
             \(AclForms.permissionCheckForm(request.query))
-            \(try AclForms.permissionCheckResult(request, rules: found))
+            \(try AclForms.permissionCheckResult(request, acls: found))
             \(rejections(request.userSession))
             <h2>Rules</h2>
             \(FormField.search("Find a user, topic or group", query: request.query))
@@ -82,10 +82,10 @@ enum AccessPages {
                 ("name", rejection.name))
             let operation = AclOperation(rejection.operation)
             let type = ResourceType(rejection.type)
-            let what =
+            let action =
                 "\(operation.map { AclForms.displayName($0) } ?? "") \(type.map { AclForms.displayName($0) } ?? "") \(rejection.name)"
             return [
-                DisplayFormat.time(rejection.time), "\(rejection.principal)", "\(what)", "\(rejection.host)",
+                DisplayFormat.time(rejection.time), "\(rejection.principal)", "\(action)", "\(rejection.host)",
                 "\(DisplayFormat.count(rejection.count))",
                 "<a href=\"access?\(checkQuery.text)\">Why?</a>",
             ]

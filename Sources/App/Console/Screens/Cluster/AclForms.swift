@@ -18,7 +18,7 @@ enum AclForms {
             types.contains { $0.operations.contains(operation) }
         }
         return """
-            \(FormField(title: userLabel, name: "user", value: query["user"], more: " required").html)
+            \(FormField(title: userLabel, name: "user", value: query["user"], attributes: " required").html)
             \(FormField.menu("Operation", name: "operation", options: operations.map { ($0.name, displayName($0)) }, selected: query["operation"]))
             \(FormField.menu("With", name: "type", options: types.map { ($0.name, displayName($0)) }, selected: query["type"]))
             \(FormField(title: "Name", name: "name", value: query["name"], placeholder: "orders").html)
@@ -42,23 +42,25 @@ enum AclForms {
 
     // MARK: Permission check
 
-    static func permissionCheckResult(_ request: PageRequest, rules: [AclBinding]) throws -> Html {
+    static func permissionCheckResult(_ request: PageRequest, acls: [AclBinding]) throws -> Html {
         guard !request.query["user"].isEmpty else { return .none }
-        let requested = try rule(request.query, permission: .allow)
-        let policy: AuthorizerSettings = try request.userSession.perform { $0.accessPolicy(completion: $1) }
-        let decision = Authorizer(AclIndex(rules), policy: policy).authorize(
+        let requested = try parseAcl(request.query, permission: .allow)
+        let policy: AuthorizerSettings = try request.userSession.perform { $0.authorizerSettings(completion: $1) }
+        let decision = Authorizer(AclIndex(acls), policy: policy).authorize(
             requested.principal, from: nil, operation: requested.operation,
             resource: Resource(requested.type, name: requested.name))
         let name = requested.type == .cluster ? "" : " " + requested.name
-        let what = "\(requested.principal), \(displayName(requested.operation)) \(displayName(requested.type))\(name)"
+        let summary =
+            "\(requested.principal), \(displayName(requested.operation)) \(displayName(requested.type))\(name)"
         return Layout.note(
             decision.isAllowed ? .good : .bad,
-            content: "<strong>\(decision.isAllowed ? "Yes" : "No"):</strong> \(what). The reason: \(decision.reason)."
+            content:
+                "<strong>\(decision.isAllowed ? "Yes" : "No"):</strong> \(summary). The reason: \(decision.reason)."
         )
     }
 
     /// Parses an ACL from the form fields.
-    private static func rule(_ query: Query, permission: Permission) throws -> AclBinding {
+    private static func parseAcl(_ query: Query, permission: Permission) throws -> AclBinding {
         let user = query["user"]
         let principal = user.contains(":") ? Principal(user) : Principal(user: user)
         guard let principal, !principal.name.isEmpty else { throw PageError("Name a user.") }
@@ -66,9 +68,9 @@ enum AclForms {
             throw PageError.incompleteForm
         }
         guard operation == .all || type.operations.contains(operation) else {
-            let known = type.operations.map(displayName).joined(separator: ", ")
+            let supported = type.operations.map(displayName).joined(separator: ", ")
             throw PageError(
-                "“\(displayName(operation))” is no operation with a \(displayName(type)): there are \(known).")
+                "“\(displayName(operation))” is no operation with a \(displayName(type)): there are \(supported).")
         }
         let name = query["name"]
         guard type != .cluster else {
@@ -84,21 +86,21 @@ enum AclForms {
 
     // MARK: Changes
 
-    static func deleteButton(_ rule: AclBinding, userSession: UserSession) -> Html {
+    static func deleteButton(_ acl: AclBinding, userSession: UserSession) -> Html {
         let fields = [
-            (name: "user", value: rule.principal.description), ("operation", rule.operation.name),
-            ("type", rule.type.name), ("name", rule.name),
-            ("pattern", rule.pattern.name), ("permission", rule.permission.name), ("host", rule.host),
+            (name: "user", value: acl.principal.description), ("operation", acl.operation.name),
+            ("type", acl.type.name), ("name", acl.name),
+            ("pattern", acl.pattern.name), ("permission", acl.permission.name), ("host", acl.host),
         ]
-        return ActionButton(title: "Delete", action: "delete", fields: fields, ariaLabel: "Delete: \(rule)").html(
+        return ActionButton(title: "Delete", action: "delete", fields: fields, ariaLabel: "Delete: \(acl)").html(
             for: userSession)
     }
 
     static func change(_ form: Query, userSession: UserSession) throws -> PageResponse {
         guard let permission = Permission(form["permission"]) else { throw PageError.incompleteForm }
         if form["action"] == "create" {
-            let wanted = try rule(form, permission: permission)
-            try userSession.perform { $0.createAcls([wanted], completion: $1) }
+            let binding = try parseAcl(form, permission: permission)
+            try userSession.perform { $0.createAcls([binding], completion: $1) }
             return .redirect("access")
         }
         guard let type = ResourceType(form["type"]), let operation = AclOperation(form["operation"]),

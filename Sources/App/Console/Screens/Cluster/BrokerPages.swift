@@ -12,8 +12,7 @@ enum BrokerPages {
             "Brokers",
             columns: [
                 .text("Broker"), .text("Address"), .text("State"), .number("Leads"), .number("Replicas"),
-                .number("Size"), .number("Free"),
-                .number("Connections"),
+                .number("Size"), .number("Free"), .number("Connections"),
             ])
         table.fill(reports.nodes, query: request.query) { node in
             let id = node.broker.id

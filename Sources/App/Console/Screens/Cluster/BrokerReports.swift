@@ -6,7 +6,7 @@ import ClientCore
 import Environment
 
 struct BrokerReports {
-    /// The lag of a group in all its topics.
+    /// A group's lag across all its topics.
     struct Lag {
         var records = 0
         /// The part of `records` in partitions with no committed offset.
@@ -78,7 +78,7 @@ struct BrokerReports {
         return lags
     }
 
-    /// The lags in one topic by their groups.
+    /// Each group's lag on one topic.
     func lags(of topic: String) -> [String: Int] {
         var lags: [String: Int] = [:]
         for metric in metrics where metric.name == "martlet_group_lag_records" && metric.labels["topic"] == topic {

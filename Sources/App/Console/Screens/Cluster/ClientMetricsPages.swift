@@ -15,7 +15,7 @@ enum ClientMetricsPages {
         let subscriptions: [MetricSubscription] = try request.userSession.perform {
             $0.listSubscriptions(completion: $1)
         }
-        let clients: [PushingClient] = try request.userSession.perform { $0.listPushingClients(completion: $1) }
+        let clients: [TelemetryClientInfo] = try request.userSession.perform { $0.listTelemetryClients(completion: $1) }
         let body: Html = """
             <p>Clients measure how long their requests take, and how long records wait in them. They send these metrics to a broker that asks.</p>
             \(clientTable(clients, hasSubscriptions: !subscriptions.isEmpty, query: request.query).html)
@@ -27,7 +27,7 @@ enum ClientMetricsPages {
         return ClientTabs.page(.metrics, body: body)
     }
 
-    private static func clientTable(_ clients: [PushingClient], hasSubscriptions: Bool, query: Query) -> Table {
+    private static func clientTable(_ clients: [TelemetryClientInfo], hasSubscriptions: Bool, query: Query) -> Table {
         var table = Table(
             "Clients with metrics",
             columns: [.text("Client"), .text("Software"), .text("Address"), .number("Broker"), .text("Last metrics")])
@@ -36,9 +36,9 @@ enum ClientMetricsPages {
             ? "No client has sent metrics yet. Clients learn that they are asked when they connect."
             : "Clients are not asked for metrics."
         table.fill(clients.sorted { ($0.clientId, $0.instance) < ($1.clientId, $1.instance) }, query: query) { client in
-            let address: Html = "client?broker=\(client.broker.rawValue)&amp;instance=\(query: client.instance)"
+            let url: Html = "client?broker=\(client.broker.rawValue)&amp;instance=\(query: client.instance)"
             return [
-                "<a href=\"\(address)\">\(client.clientId.isEmpty ? client.instance : client.clientId)</a>",
+                "<a href=\"\(url)\">\(client.clientId.isEmpty ? client.instance : client.clientId)</a>",
                 "\(client.software)", "\(client.address)", "\(client.broker.rawValue)",
                 client.pushedAt.map { DisplayFormat.time($0) } ?? "<span class=\"off\">none yet</span>",
             ]
@@ -46,15 +46,15 @@ enum ClientMetricsPages {
         return table
     }
 
-    // MARK: One client
+    // MARK: Client details
 
     static func show(_ request: PageRequest) throws -> PageResponse {
         guard let broker = Int32(request.query["broker"]), !request.query["instance"].isEmpty else {
             throw PageError("The address of this page lacks the broker or the instance.", status: 404)
         }
         let instance = request.query["instance"]
-        let found: PushingClient? = try request.userSession.perform {
-            $0.pushingClient(instance, at: NodeId(broker), completion: $1)
+        let found: TelemetryClientInfo? = try request.userSession.perform {
+            $0.describeTelemetryClient(instance, at: NodeId(broker), completion: $1)
         }
         guard let client = found else {
             throw PageError("The broker does not know this client any more: its connection has ended.", status: 404)
@@ -80,7 +80,7 @@ enum ClientMetricsPages {
                 ("Sent every", "\(TimeExpression.text(client.interval))"),
                 ("Instance", "<span class=\"data\">\(client.instance)</span>"),
             ]))
-            \(FormField.search("Find a metric", query: request.query, more: hidden(request.query)))
+            \(FormField.search("Find a metric", query: request.query, extraFields: hidden(request.query)))
             \(table.html)
             <p class="hint">Totals count since the metrics before these. Only the last values are kept.</p>
             """
@@ -114,9 +114,9 @@ enum ClientMetricsPages {
     private static func creationForm(_ userSession: UserSession, isFirst: Bool) -> Html {
         """
         <form class="search" method="post">\(Layout.csrfField(userSession))
-        \(FormField(title: "Name", name: "name", value: isFirst ? "all-clients" : "", more: " required").html)
+        \(FormField(title: "Name", name: "name", value: isFirst ? "all-clients" : "", attributes: " required").html)
         \(FormField(title: "Metrics that begin with", name: "metrics", placeholder: "all").html)
-        \(FormField(title: "Every", name: "interval", value: "1m", placeholder: "such as 30s, 5m", more: " required").html)
+        \(FormField(title: "Every", name: "interval", value: "1m", placeholder: "such as 30s, 5m", attributes: " required").html)
         \(FormField(title: "Only clients", name: "match", placeholder: "client_id=shop-.*").html)
         <div class="actions"><button name="action" value="set">Ask clients</button></div>
         </form>

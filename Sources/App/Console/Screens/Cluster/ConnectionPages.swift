@@ -5,17 +5,17 @@ import Basics
 import ClientCore
 import Environment
 
-/// The pages about clients.
+/// The tabs of the Clients section.
 enum ClientTabs: String, CaseIterable {
     case connections = "Connections"
     case metrics = "Metrics"
 
-    private var screen: String { self == .connections ? "clients" : "client-metrics" }
+    private var pageName: String { self == .connections ? "clients" : "client-metrics" }
 
     static func page(_ tab: ClientTabs, body: Html, isLive: Bool = false) -> PageResponse {
-        let links = allCases.map { Layout.menuItem($0.rawValue, address: "\($0.screen)", isCurrent: $0 == tab) }
-        let whole: Html = "<h1>Clients</h1><nav class=\"tabs\" aria-label=\"Clients\"><ul>\(links)</ul></nav>\(body)"
-        return .page(Page(title: "Clients: \(tab.rawValue)", section: .clients, body: whole, isLive: isLive))
+        let links = allCases.map { Layout.menuItem($0.rawValue, url: "\($0.pageName)", isCurrent: $0 == tab) }
+        let content: Html = "<h1>Clients</h1><nav class=\"tabs\" aria-label=\"Clients\"><ul>\(links)</ul></nav>\(body)"
+        return .page(Page(title: "Clients: \(tab.rawValue)", section: .clients, body: content, isLive: isLive))
     }
 }
 
@@ -24,10 +24,10 @@ enum ConnectionPages {
     static func list(_ request: PageRequest) throws -> PageResponse {
         if let form = request.form { return try close(form, request: request) }
         let query = request.query
-        let known: [ConnectionInfo] = try request.userSession.perform { $0.listConnections(completion: $1) }
-        let nodes = known.count { $0.isFromClusterNode }
+        let allConnections: [ConnectionInfo] = try request.userSession.perform { $0.listConnections(completion: $1) }
+        let nodes = allConnections.count { $0.isFromClusterNode }
         let searchTerm = query["q"].lowercased()
-        let found = known.filter { connection in
+        let found = allConnections.filter { connection in
             (query.has("nodes") || !connection.isFromClusterNode)
                 && (!query.has("client") || connection.clientId == query.untrimmed("client"))
                 && (searchTerm.isEmpty
@@ -35,18 +35,18 @@ enum ConnectionPages {
                         $0.lowercased().contains(searchTerm)
                     })
         }.sorted { $0.sortKey < $1.sortKey }
-        let throttled = found.count { $0.throttled != nil }
+        let throttled = found.count { $0.throttleTime != nil }
         let count =
-            DisplayFormat.count(found.count, one: "connection")
+            DisplayFormat.count(found.count, singular: "connection")
             + (throttled > 0 ? ", \(throttled) slowed down by a quota" : "")
-        let isSingle = query.has("client") || !searchTerm.isEmpty
+        let showsConnections = query.has("client") || !searchTerm.isEmpty
         let title = "Connections of the cluster’s nodes (\(nodes))"
-        let box = nodes > 0 ? FormField.checkbox(title, name: "nodes", isChecked: query.has("nodes")) : .none
+        let checkbox = nodes > 0 ? FormField.checkbox(title, name: "nodes", isChecked: query.has("nodes")) : .none
         let body: Html = """
             \(query.has("client") ? Layout.breadcrumbs(("All clients", "clients")) : .none)
-            \(FormField.search("Find a client, user or address", query: query, more: box))
+            \(FormField.search("Find a client, user or address", query: query, extraFields: checkbox))
             <p class="count" role="status">\(count)</p>
-            \(isSingle ? connections(found, request: request).html : clients(found, query: query).html)
+            \(showsConnections ? connections(found, request: request).html : clients(found, query: query).html)
             """
         return ClientTabs.page(.connections, body: body, isLive: true)
     }
@@ -63,18 +63,19 @@ enum ConnectionPages {
             left, right in
             (left.first?.sortKey ?? "") < (right.first?.sortKey ?? "")
         }
-        table.fill(clients, query: query) { own in
-            guard let first = own.first else { return [] }
-            let hosts = Set(own.map(\.host)).sorted()
+        table.fill(clients, query: query) { clientConnections in
+            guard let first = clientConnections.first else { return [] }
+            let hosts = Set(clientConnections.map(\.host)).sorted()
             let address = query.with(("client", first.clientId), ("page", ""))
             // `Query` omits empty values, so append an empty client ID manually.
             let link = first.clientId.isEmpty ? "\(address.text)&client=" : address.text
             return [
                 "<a href=\"?\(link)\">\(first.name)</a>", "\(first.software)", "\(first.user)",
                 "\(hosts[0])\(hosts.count > 1 ? " and \(hosts.count - 1) more" : "")",
-                "\(DisplayFormat.count(own.count))", rate(own.compactMap(\.received)), rate(own.compactMap(\.sent)),
-                "\(own.map(\.idleTime).min().map { TimeExpression.text($0) } ?? "–")",
-                state(own.lazy.compactMap(\.throttled).max()),
+                "\(DisplayFormat.count(clientConnections.count))", rate(clientConnections.compactMap(\.receiveRate)),
+                rate(clientConnections.compactMap(\.sendRate)),
+                "\(clientConnections.map(\.idleTime).min().map { TimeExpression.text($0) } ?? "–")",
+                state(clientConnections.lazy.compactMap(\.throttleTime).max()),
             ]
         }
         return table
@@ -112,9 +113,9 @@ enum ConnectionPages {
         return [
             "\(connection.name)", "\(connection.software)", "\(connection.user)", "\(connection.address)",
             "\(connection.broker.rawValue) <span class=\"off\">\(connection.listener)</span>",
-            rate([connection.received].compactMap(\.self)), rate([connection.sent].compactMap(\.self)),
+            rate([connection.receiveRate].compactMap(\.self)), rate([connection.sendRate].compactMap(\.self)),
             "\(TimeExpression.text(connection.age))", "\(TimeExpression.text(connection.idleTime))",
-            state(connection.throttled), close.html(for: userSession),
+            state(connection.throttleTime), close.html(for: userSession),
         ]
     }
 
@@ -134,7 +135,7 @@ extension ConnectionInfo {
     fileprivate var host: String { address.lastIndex(of: ":").map { String(address[..<$0]) } ?? address }
 
     /// Throttled clients sort first.
-    fileprivate var sortKey: String { "\(throttled == nil ? 1 : 0) \(clientId) \(broker) \(number)" }
+    fileprivate var sortKey: String { "\(throttleTime == nil ? 1 : 0) \(clientId) \(broker) \(number)" }
 
     /// Whether another cluster node opened the connection, judging by client IDs such as `broker-1`, `node-1` or
     /// `broker-1-fetcher-0`.

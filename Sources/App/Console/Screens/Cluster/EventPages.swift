@@ -65,8 +65,8 @@ enum EventPages {
     }
 
     private static func subjects(_ event: ClusterEventInfo) -> String {
-        let more = event.count - event.subjects.split(separator: ",").count
-        return more > 0 ? "\(event.subjects) and \(DisplayFormat.count(more)) more" : event.subjects
+        let omittedCount = event.count - event.subjects.split(separator: ",").count
+        return omittedCount > 0 ? "\(event.subjects) and \(DisplayFormat.count(omittedCount)) more" : event.subjects
     }
 
     private static func text(_ event: ClusterEventInfo) -> String {
@@ -75,8 +75,8 @@ enum EventPages {
             if event.subjects == Admin.pauseKey { return isSet ? "paused" : "resumed" }
             guard isSet else { return "\(subjects(event)): back to the default" }
             guard !event.value.isEmpty else { return "\(subjects(event)): a new value" }
-            let reading = SettingsEditor.humanReadable(event.value, of: event.subjects).map { " (\($0))" } ?? ""
-            return "\(subjects(event)) = \(event.value)\(reading)"
+            let readableValue = SettingsEditor.humanReadable(event.value, of: event.subjects).map { " (\($0))" } ?? ""
+            return "\(subjects(event)) = \(event.value)\(readableValue)"
         }
         return (titles[event.kind] ?? event.kind) + (event.detail.isEmpty ? "" : ": \(event.detail)")
     }

@@ -48,13 +48,13 @@ enum Overview {
         let ready = Int(reports.sum(readyMetric))
         let unacked = Int(reports.sum("martlet_amqp_queue_unacked_messages"))
         return
-            "<p>In the <a href=\"queues\">queues</a>: \(DisplayFormat.count(ready, one: "message")) ready, \(DisplayFormat.count(unacked)) unacked.</p>"
+            "<p>In the <a href=\"queues\">queues</a>: \(DisplayFormat.count(ready, singular: "message")) ready, \(DisplayFormat.count(unacked)) unacked.</p>"
     }
 
     private static func health(_ condition: ClusterCondition, reports: BrokerReports, shares: ShareBacklogs) -> Html {
-        // Groups have notes of their own, with links.
-        let elsewhere = [ClusterProblem.groupStall, ClusterProblem.unwrittenDeadLetters, ClusterProblem.hidden]
-        let problems = condition.problems.filter { !elsewhere.contains($0.kind) }
+        // Group problems get their own notes, with links.
+        let excludedKinds = [ClusterProblem.groupStall, ClusterProblem.unwrittenDeadLetters, ClusterProblem.hidden]
+        let problems = condition.problems.filter { !excludedKinds.contains($0.kind) }
         let groups = stallNotes(reports) + deadLetterFailureNotes(shares) + deadLetterNotes(shares)
         guard !problems.isEmpty else {
             let brokers = "Every partition has its leader and its replicas."
@@ -101,7 +101,7 @@ enum Overview {
             Layout.note(
                 .warning,
                 content: """
-                    <strong>\(DisplayFormat.count(topic.pendingCount, one: "dead letter"))</strong> in
+                    <strong>\(DisplayFormat.count(topic.pendingCount, singular: "dead letter"))</strong> in
                     <a href="dead-letters?name=\(query: topic.name)">\(topic.name)</a>: records that a share group has given up.
                     """)
         }
@@ -136,13 +136,13 @@ enum Overview {
         guard reports.hasMetrics || !shares.groups.isEmpty else { return .none }
         var lags = reports.groupLags
         for (name, backlog) in shares.groups { lags[name] = backlog.lag }
-        let behind = lags.filter { $0.value.records > 0 }.sorted {
+        let lagging = lags.filter { $0.value.records > 0 }.sorted {
             ($1.value.records, $0.key) < ($0.value.records, $1.key)
         }
         var table = Table(
             "Groups with unread records", columns: [.text("Group"), .number("Lag"), .number("Oldest unread")])
         table.emptyMessage = "All groups have read everything."
-        table.rows = behind.prefix(maxGroups).map { name, lag in
+        table.rows = lagging.prefix(maxGroups).map { name, lag in
             [
                 GroupList.link(name, isShare: shares.groups[name] != nil), lag.html,
                 lag.seconds > 0 ? "\(TimeExpression.text(Duration.seconds(lag.seconds)))" : "–",

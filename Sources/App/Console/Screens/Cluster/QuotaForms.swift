@@ -29,7 +29,7 @@ enum QuotaForms {
         \(FormField.menu("Whose", name: "kind", options: kinds))
         \(FormField(title: "Name", name: "name", placeholder: "empty: all others").html)
         \(FormField.menu("Limit", name: "key", options: titles))
-        \(FormField(title: "Value", name: "value", more: " required inputmode=\"decimal\"").html)
+        \(FormField(title: "Value", name: "value", attributes: " required inputmode=\"decimal\"").html)
         <div class="actions"><button name="action" value="set">Set the limit</button></div>
         </form>
         """
@@ -39,8 +39,8 @@ enum QuotaForms {
         let entity = names.sorted { $0.key < $1.key }.flatMap { type, name in
             [(name: "entity", value: type), (name: "entity-name", value: name.map { "=\($0)" } ?? "")]
         }
-        let meaning = "Delete the limit of \(QuotaInfo.text(names))"
-        return ActionButton(title: "Delete", action: "delete", fields: entity + [("key", key)], ariaLabel: meaning)
+        let label = "Delete the limit of \(QuotaInfo.text(names))"
+        return ActionButton(title: "Delete", action: "delete", fields: entity + [("key", key)], ariaLabel: label)
             .html(for: userSession)
     }
 

@@ -16,7 +16,7 @@ enum SettingsEditor {
 
     static func html(_ resource: ConfigResource, request: PageRequest) throws -> Html {
         let all: [ConfigEntry] = try request.userSession.perform { $0.describeConfigs(resource, completion: $1) }
-        let chosen = request.query["key"]
+        let selectedKey = request.query["key"]
         let isOverridden = { (entry: ConfigEntry) in entry.sourceName != "default" }
         let shown = request.query.has("all") ? all : all.filter { isOverridden($0) || commonSettings.contains($0.name) }
         var table = Table("Settings", columns: [.text("Setting"), .text("Value"), .text("From"), .text("")])
@@ -31,14 +31,14 @@ enum SettingsEditor {
                     ? "<span class=\"off\">at the start</span>" : "<a href=\"?\(change)#setting\">Change</a>",
             ]
         }
-        let more: Html =
+        let toggleLink: Html =
             request.query.has("all")
             ? "<a href=\"?\(request.query.with(("all", "")).text)\">Show only the usual and the changed ones</a>"
             : "<a href=\"?\(request.query.with(("all", "1")).text)\">Show all \(all.count) settings</a>"
         return """
-            \(form(all.filter { !$0.isReadOnly }, chosen: chosen, resource: resource, request: request))
+            \(form(all.filter { !$0.isReadOnly }, selectedKey: selectedKey, resource: resource, request: request))
             \(table.html)
-            <p>\(more)</p>
+            <p>\(toggleLink)</p>
             """
     }
 
@@ -73,13 +73,17 @@ enum SettingsEditor {
         return table[key]?.summary ?? ""
     }
 
-    private static func form(_ entries: [ConfigEntry], chosen: String, resource: ConfigResource, request: PageRequest)
+    private static func form(
+        _ entries: [ConfigEntry], selectedKey: String, resource: ConfigResource, request: PageRequest
+    )
         -> Html
     {
         let options = entries.map { "<option value=\"\($0.name)\"></option>" as Html }
-        let value = entries.first { $0.name == chosen }?.value ?? ""
-        let key = FormField(title: "Setting", name: "key", value: chosen, more: " list=\"settings\" required")
-        let field = FormField(title: "Value", name: "value", value: value, more: chosen.isEmpty ? .none : " autofocus")
+        let value = entries.first { $0.name == selectedKey }?.value ?? ""
+        let key = FormField(
+            title: "Setting", name: "key", value: selectedKey, attributes: " list=\"settings\" required")
+        let field = FormField(
+            title: "Value", name: "value", value: value, attributes: selectedKey.isEmpty ? .none : " autofocus")
         return """
             <form method="post" action="?\(request.query.with(("key", "")).text)" class="bar" id="setting">
             \(Layout.csrfField(request.userSession))

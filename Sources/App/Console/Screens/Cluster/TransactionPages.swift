@@ -26,7 +26,7 @@ enum TransactionPages {
             ]
         }
         let count =
-            "\(DisplayFormat.count(found.count, one: "transactional id")), \(found.count { isOpen($0.state) }) with an open transaction"
+            "\(DisplayFormat.count(found.count, singular: "transactional id")), \(found.count { isOpen($0.state) }) with an open transaction"
         let body: Html = """
             <h1>Transactions</h1>
             \(FormField.search("Find a transactional id", query: request.query))

@@ -13,7 +13,7 @@ enum UserForms {
     static func creationForm(_ userSession: UserSession) -> Html {
         """
         <form class="bar" method="post">\(Layout.csrfField(userSession))
-        <div class="grow">\(FormField(title: "Name", name: "user", more: " required").html)</div>
+        <div class="grow">\(FormField(title: "Name", name: "user", attributes: " required").html)</div>
         <label class="grow">Password
         <input name="password" type="password" autocomplete="new-password" placeholder="leave empty to make one"></label>
         <button name="action" value="set">Save</button>
@@ -26,28 +26,30 @@ enum UserForms {
             for: userSession)
     }
 
-    /// Makes a change, and returns a note about it for the page.
+    /// Applies the submitted form and returns a confirmation message.
     static func change(_ form: Query, userSession: UserSession) throws -> Html {
         let name = form["user"]
         guard !name.isEmpty else { throw PageError("Name a user. Nothing was changed.") }
         if form["action"] == "delete" {
-            let known: [UserInfo] = try userSession.perform { $0.listUsers(completion: $1) }
-            let removed = known.filter { $0.name == name }.map(\.mechanism)
+            let users: [UserInfo] = try userSession.perform { $0.listUsers(completion: $1) }
+            let removed = users.filter { $0.name == name }.map(\.mechanism)
             try userSession.perform { $0.alterUser(name, passwords: [], removed: removed, completion: $1) }
             return Layout.note(.good, content: "\(name) cannot log in any more. Open connections stay.")
         }
-        let given = form.untrimmed("password")
-        let password = given.isEmpty ? Secret.make() : given
+        let enteredPassword = form.untrimmed("password")
+        let password = enteredPassword.isEmpty ? Secret.make() : enteredPassword
         let passwords = try ScramMechanism.allCases.map { mechanism in
             let salt = secureRandomBytes(ScramCredential.saltSize)
             return NewPassword(
                 mechanism: mechanism.rawValue, salt: salt,
-                saltedPassword: try mechanism.salted(
+                saltedPassword: try mechanism.saltedPassword(
                     password, salt: salt, iterations: ScramCredential.defaultIterations),
                 iterations: Int32(clamping: ScramCredential.defaultIterations))
         }
         try userSession.perform { $0.alterUser(name, passwords: passwords, removed: [], completion: $1) }
-        guard given.isEmpty else { return Layout.note(.good, content: "\(name) can log in with the new password.") }
+        guard enteredPassword.isEmpty else {
+            return Layout.note(.good, content: "\(name) can log in with the new password.")
+        }
         return Layout.note(
             .good, content: "\(name) can log in with the password <code>\(password)</code>. It is shown only now.")
     }

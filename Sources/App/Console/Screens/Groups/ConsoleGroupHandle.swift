@@ -9,7 +9,7 @@ struct ConsoleGroupHandle: Sendable {
     let userSession: UserSession
     let coordinator: Confined<CoordinatorClient>
 
-    /// Calls `body` with a connection to the coordinator, which ends with the call.
+    /// Calls `body` with a coordinator connection that is closed when `body` returns.
     static func open<Value>(_ name: String, userSession: UserSession, body: (ConsoleGroupHandle) throws -> Value) throws
         -> Value
     {

@@ -21,7 +21,7 @@ struct GroupDiagnosis {
         self.text = text
     }
 
-    /// `12 records wait, the oldest for 3m20s`
+    /// Describes the lag and the age of the oldest unread record.
     private static func backlog(_ report: GroupLagReport) -> Html {
         let age: Html = report.age.map { ", the oldest for \(TimeExpression.text($0))" } ?? .none
         return "\(DisplayFormat.waiting(report.lag))\(age)"
@@ -94,17 +94,17 @@ struct GroupDiagnosis {
                     meanwhile. \(lastEvent(report)) The events below have the reasons.
                     """)
         }
-        let silent = (report.history?.members ?? [:]).count { $0.value.isStale }
-        guard silent > 0 else { return nil }
+        let staleMemberCount = (report.history?.members ?? [:]).count { $0.value.isStale }
+        guard staleMemberCount > 0 else { return nil }
         return GroupDiagnosis(
             .warning,
             text: """
-                <strong>\(DisplayFormat.count(silent, one: "member")) sent no heartbeat for long.</strong> Without one, others get the partitions soon.
+                <strong>\(DisplayFormat.count(staleMemberCount, singular: "member")) sent no heartbeat for long.</strong> Without one, others get the partitions soon.
                 """)
     }
 
     private static func diagnosePartitions(_ report: GroupLagReport) -> GroupDiagnosis? {
-        guard let row = report.partitions.first(where: { $0.lag > 0 && $0.reader == nil }) else { return nil }
+        guard let row = report.partitions.first(where: { $0.lag > 0 && $0.owner == nil }) else { return nil }
         return GroupDiagnosis(
             .warning,
             text: """
@@ -116,17 +116,17 @@ struct GroupDiagnosis {
     /// Reports a partition with lag and no commit for at least 10 seconds. Members may simply commit infrequently, so
     /// no cause is given yet.
     private static func diagnoseMissingCommits(_ report: GroupLagReport) -> GroupDiagnosis? {
-        let silent = report.partitions.compactMap { row -> (partition: TopicPartition, time: Duration)? in
+        let longestStall = report.partitions.compactMap { row -> (partition: TopicPartition, time: Duration)? in
             guard row.lag > 0, let age = row.age, let progress = report.history?.timeSinceProgress[row.partition] else {
                 return nil
             }
             return (row.partition, min(age, progress))
         }.max { $0.time < $1.time }
-        guard let silent, silent.time >= .seconds(10) else { return nil }
+        guard let longestStall, longestStall.time >= .seconds(10) else { return nil }
         return GroupDiagnosis(
             .note,
             text: """
-                <strong>Nothing was committed in \(silent.partition.description) for \(TimeExpression.text(silent.time)),</strong> though
+                <strong>Nothing was committed in \(longestStall.partition.description) for \(TimeExpression.text(longestStall.time)),</strong> though
                 \(backlog(report)). After half a minute this page says whether a member hangs.
                 """)
     }
@@ -139,9 +139,9 @@ struct GroupDiagnosis {
                 .note,
                 text: "<strong>\(backlog).</strong> This page measures how fast the group reads: a few seconds more.")
         }
-        let speeds: Html = "It reads \(DisplayFormat.rate(read)), and \(DisplayFormat.rate(write)) come in."
+        let rates: Html = "It reads \(DisplayFormat.rate(read)), and \(DisplayFormat.rate(write)) come in."
         if report.lag < Int64(write * 15) {
-            return GroupDiagnosis(.good, text: "<strong>Keeps up.</strong> \(backlog). \(speeds)")
+            return GroupDiagnosis(.good, text: "<strong>Keeps up.</strong> \(backlog). \(rates)")
         }
         if read == 0 {
             return GroupDiagnosis(
@@ -151,17 +151,17 @@ struct GroupDiagnosis {
                     or fail before they commit. Their logs say more.
                     """)
         }
-        if let left = report.timeLeft {
+        if let left = report.catchUpTime {
             return GroupDiagnosis(
                 .note,
-                text: "<strong>Catching up</strong>, in about \(TimeExpression.text(left)). \(backlog). \(speeds)")
+                text: "<strong>Catching up</strong>, in about \(TimeExpression.text(left)). \(backlog). \(rates)")
         }
         let advice: Html =
-            report.readers < report.partitions.count
-            ? "Start more consumers: there are \(report.readers) for \(report.partitions.count) partitions now."
+            report.activeMemberCount < report.partitions.count
+            ? "Start more consumers: there are \(report.activeMemberCount) for \(report.partitions.count) partitions now."
             : "Each partition has its own consumer already: only faster ones help, or more partitions."
         return GroupDiagnosis(
-            .bad, text: "<strong>The group reads too slowly.</strong> \(backlog). \(speeds) \(advice)")
+            .bad, text: "<strong>The group reads too slowly.</strong> \(backlog). \(rates) \(advice)")
     }
 
     private static func isRebalancing(_ group: DescribedGroup) -> Bool {
@@ -171,8 +171,8 @@ struct GroupDiagnosis {
     private static func recentRebalances(_ report: GroupLagReport, now: Timestamp) -> Int {
         let events = report.history?.events ?? []
         // Ignore rebalances caused by pausing or resuming the group.
-        return zip(events, events.dropFirst()).count { former, event in
-            event.kind == "rebalance-began" && !["paused", "resumed"].contains(former.kind)
+        return zip(events, events.dropFirst()).count { previous, event in
+            event.kind == "rebalance-began" && !["paused", "resumed"].contains(previous.kind)
                 && now.milliseconds - event.time.milliseconds < 600_000
         }
     }

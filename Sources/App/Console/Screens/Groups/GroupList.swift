@@ -18,14 +18,16 @@ enum GroupList {
         var found = all.filter { searchTerm.isEmpty || $0.id.lowercased().contains(searchTerm) }
         let isByLag = query["sort"] != "name" && !lags.isEmpty
         if isByLag { found.sort { (lags[$1.id]?.records ?? 0, $0.id) < (lags[$0.id]?.records ?? 0, $1.id) } }
-        let plain = query.with(("page", ""))
+        let firstPageQuery = query.with(("page", ""))
         var table = Table(
             "Groups",
             columns: [
-                Table.Column(title: "Group", sortedBy: plain.with(("sort", "name")), order: isByLag ? nil : .ascending),
+                Table.Column(
+                    title: "Group", sortedBy: firstPageQuery.with(("sort", "name")), order: isByLag ? nil : .ascending),
                 .text("State"), .text("Kind"),
                 Table.Column(
-                    title: "Lag", isNumber: true, sortedBy: plain.with(("sort", "")), order: isByLag ? .descending : nil
+                    title: "Lag", isNumber: true, sortedBy: firstPageQuery.with(("sort", "")),
+                    order: isByLag ? .descending : nil
                 ),
                 .number("Oldest unread"), .number("Dead letters"),
             ])
@@ -39,7 +41,7 @@ enum GroupList {
         let body: Html = """
             <div class="title"><h1>Groups</h1></div>
             \(FormField.search("Find a group", query: query))
-            <p class="count" role="status">\(DisplayFormat.count(found.count, one: "group"))</p>
+            <p class="count" role="status">\(DisplayFormat.count(found.count, singular: "group"))</p>
             \(table.html)
             """
         return .page(Page(title: "Groups", section: .groups, body: body, isLive: true))

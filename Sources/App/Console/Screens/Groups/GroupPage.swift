@@ -15,12 +15,12 @@ enum GroupPage {
             \(Layout.breadcrumbs(("Groups", "groups")))
             <div class="title"><h1>\(name)</h1>
             <div class="actions">\(buttons(report, request: request))</div></div>
-            \(changes(request.query, report: report, userSession: request.userSession))
+            \(actionNotice(request.query, report: report, userSession: request.userSession))
             \(Layout.note(diagnosis.tone, content: diagnosis.text))\(noCommitNote(report))
             \(Layout.definitionList([
-                ("Lag", "\(DisplayFormat.count(report.lag, one: "record"))"),
+                ("Lag", "\(DisplayFormat.count(report.lag, singular: "record"))"),
                 ("Oldest unread", age(report.lag, age: report.age)),
-                ("Last progress", "\(report.progress.map { "\(TimeExpression.text($0)) ago" } ?? "–")"),
+                ("Last progress", "\(report.timeSinceProgress.map { "\(TimeExpression.text($0)) ago" } ?? "–")"),
                 ("Members", "\(report.group.members.count)"), ("State", "\(GroupList.state(report.group.state))"),
                 ("Kind", "\(GroupList.kind(report.group.type))"),
             ]))
@@ -33,13 +33,13 @@ enum GroupPage {
         return .page(Page(title: "Group \(name)", section: .groups, body: body, isLive: true))
     }
 
-    /// Says why a group without offsets has a lag.
+    /// Explains why partitions without committed offsets show lag.
     private static func noCommitNote(_ report: GroupLagReport) -> Html {
         let partitions = report.unstarted
         guard !partitions.isEmpty else { return .none }
         return """
-            <p class="hint">The group has committed nothing in \(DisplayFormat.count(partitions.count, one: "partition")) yet, so that all
-            \(DisplayFormat.count(partitions.reduce(0) { $0 + $1.lag }, one: "record")) there count. With auto.offset.reset=latest it leaves them
+            <p class="hint">The group has committed nothing in \(DisplayFormat.count(partitions.count, singular: "partition")) yet, so that all
+            \(DisplayFormat.count(partitions.reduce(0) { $0 + $1.lag }, singular: "record")) there count. With auto.offset.reset=latest it leaves them
             out.</p>
             """
     }
@@ -56,7 +56,7 @@ enum GroupPage {
     }
 
     /// The result of the previous action, or a confirmation prompt.
-    private static func changes(_ query: Query, report: GroupLagReport, userSession: UserSession) -> Html {
+    private static func actionNotice(_ query: Query, report: GroupLagReport, userSession: UserSession) -> Html {
         if query.has("pause"), !report.isPaused {
             return """
                 <section class="box warning">
@@ -80,10 +80,10 @@ enum GroupPage {
         let rest: Html =
             passed == 0
             ? .none
-            : " In \(DisplayFormat.count(passed, one: "partition")) the group had read further meanwhile, and goes on from there."
+            : " In \(DisplayFormat.count(passed, singular: "partition")) the group had read further meanwhile, and goes on from there."
         return Layout.note(
             removed.isEmpty ? .good : .warning,
-            content: "<strong>\(DisplayFormat.count(count, one: "offset")) moved.</strong>\(rest)\(note)")
+            content: "<strong>\(DisplayFormat.count(count, singular: "offset")) moved.</strong>\(rest)\(note)")
     }
 
     private static func buttons(_ report: GroupLagReport, request: PageRequest) -> Html {
@@ -122,7 +122,7 @@ enum GroupPage {
                 "\(row.position.committed.map { DisplayFormat.count($0.rawValue) } ?? "none yet")",
                 "\(DisplayFormat.count(row.position.end.rawValue))",
                 "\(row.readRate.map { DisplayFormat.rate($0) } ?? "–")",
-                row.reader.map { "\($0.clientId) <span class=\"off\">\($0.address)</span>" }
+                row.owner.map { "\($0.clientId) <span class=\"off\">\($0.address)</span>" }
                     ?? "<span class=\"off\">nobody</span>",
             ]
         }
@@ -135,11 +135,11 @@ enum GroupPage {
             columns: [.text("Client"), .text("Address"), .number("Partitions"), .text("Last heartbeat"), .text("Id")])
         table.emptyMessage = "The group has no members."
         table.fill(report.group.members, query: query, page: "members") { member in
-            let known = report.history?.members[member.id]
-            let heartbeatAge: Html = known?.timeSinceHeartbeat.map { "\(TimeExpression.text($0)) ago" } ?? "–"
+            let activity = report.history?.members[member.id]
+            let heartbeatAge: Html = activity?.timeSinceHeartbeat.map { "\(TimeExpression.text($0)) ago" } ?? "–"
             return [
                 "\(member.clientId)", "\(member.address)", "\(member.assigned.count)",
-                known?.isStale == true ? "\(heartbeatAge) \(Layout.badge(.warning, text: "silent"))" : heartbeatAge,
+                activity?.isStale == true ? "\(heartbeatAge) \(Layout.badge(.warning, text: "silent"))" : heartbeatAge,
                 "<span class=\"data\">\(member.instanceId ?? member.id)</span>",
             ]
         }

@@ -58,7 +58,7 @@ enum OffsetResetPage {
 
     // MARK: Target selection
 
-    /// The topics that the group reads, though it may have committed nothing yet.
+    /// The topics that the group consumes, including those without committed offsets.
     private static func topics(_ committed: [CommittedOffset], group: ConsoleGroupHandle) -> [String] {
         let topics = Set(committed.map(\.partition.topic))
         return topics.union(describe(group)?.topics(withOffsets: topics, history: try? group.history()) ?? []).sorted()
@@ -70,14 +70,14 @@ enum OffsetResetPage {
 
     private static func form(_ query: Query, topics: [String]) -> Html {
         let chosen = topics.count == 1 ? topics : query.all("topic")
-        let wanted = resetMode(query)
+        let selectedMode = resetMode(query)
         func choice(_ kind: String, _ name: String, _ value: String, _ text: Html, isChosen: Bool) -> Html {
-            let mark: Html = isChosen ? " checked" : .none
+            let checkedAttribute: Html = isChosen ? " checked" : .none
             return
-                "<label class=\"choice\"><input type=\"\(kind)\" name=\"\(name)\" value=\"\(value)\"\(mark)> \(text)</label>"
+                "<label class=\"choice\"><input type=\"\(kind)\" name=\"\(name)\" value=\"\(value)\"\(checkedAttribute)> \(text)</label>"
         }
         func target(_ value: String, _ text: Html) -> Html {
-            choice("radio", "to", value, text, isChosen: wanted == value)
+            choice("radio", "to", value, text, isChosen: selectedMode == value)
         }
         func field(_ name: String, _ title: String, _ placeholder: String) -> Html {
             "<input name=\"\(name)\" value=\"\(query[name])\" aria-label=\"\(title)\" placeholder=\"\(placeholder)\">"
@@ -114,8 +114,8 @@ enum OffsetResetPage {
 
     /// The selected reset mode. If none is selected, the only mode whose field has a value.
     private static func resetMode(_ query: Query) -> String {
-        let written = ["time", "offset", "shift"].filter { !query[$0].isEmpty }
-        return query["to"].isEmpty && written.count == 1 ? written[0] : query["to"]
+        let filledModes = ["time", "offset", "shift"].filter { !query[$0].isEmpty }
+        return query["to"].isEmpty && filledModes.count == 1 ? filledModes[0] : query["to"]
     }
 
     /// Whether the URL specifies a reset mode and the value that it requires.
@@ -123,7 +123,7 @@ enum OffsetResetPage {
         query.has("to") && (!["time", "offset", "shift"].contains(query["to"]) || !query[query["to"]].isEmpty)
     }
 
-    // MARK: The preview
+    // MARK: Preview
 
     private static func preview(_ request: PageRequest, committed: [CommittedOffset], group: ConsoleGroupHandle) throws
         -> Html
@@ -152,15 +152,15 @@ enum OffsetResetPage {
         }
         return """
             <p>Nothing is changed yet.</p>
-            \(skipped > 0 ? Layout.note(.warning, content: "\(DisplayFormat.count(skipped, one: "unread record")) will be left out.") : .none)
-            \(repeated > 0 ? Layout.note(.note, content: "\(DisplayFormat.count(repeated, one: "record")) will be read again.") : .none)
+            \(skipped > 0 ? Layout.note(.warning, content: "\(DisplayFormat.count(skipped, singular: "unread record")) will be left out.") : .none)
+            \(repeated > 0 ? Layout.note(.note, content: "\(DisplayFormat.count(repeated, singular: "record")) will be read again.") : .none)
             \(table.html)
             \(described.map { warning($0) } ?? .none)
             <form method="post" action="?name=\(query: group.name)" class="actions" data-wait="Moving offsets …">
             \(Layout.csrfField(group.userSession))
             <input type="hidden" name="moves" value="\(list(changed) { $0.to })">
             <input type="hidden" name="seen" value="\(list(changed) { $0.from })">
-            <button>Move \(DisplayFormat.count(changed.count, one: "offset"))</button>
+            <button>Move \(DisplayFormat.count(changed.count, singular: "offset"))</button>
             <a class="button quiet" href="?\(request.query.with(("to", ""), ("preview", "")).text)">Choose again</a>
             </form>
             """
@@ -186,7 +186,7 @@ enum OffsetResetPage {
         return Layout.note(
             .warning,
             content: """
-                The group has \(DisplayFormat.count(group.members.count, one: "member")). Reading stops for a moment while the offsets change, and
+                The group has \(DisplayFormat.count(group.members.count, singular: "member")). Reading stops for a moment while the offsets change, and
                 goes on from there. A member that does not give its partitions back within \(TimeExpression.text(PausedGroup.waitLimit)) is
                 removed from the group, so that the others need not wait for it. If it is alive, it joins again.
                 """)
@@ -196,11 +196,12 @@ enum OffsetResetPage {
         let other = query["other"]
         let topics = Set(query.all("topic") + (other.isEmpty ? [] : [other]))
         guard !topics.isEmpty else { throw PageError("Choose at least one topic.") }
-        let numbers = try numbers(query["partition"])
+        let partitionNumbers = try partitionNumbers(query["partition"])
         let partitions = try topics.sorted().flatMap { topic in
-            try userSession.topic(topic).partitions.map(\.partition).filter { numbers?.contains($0) ?? true }.map {
-                TopicPartition(topic, $0)
-            }
+            try userSession.topic(topic).partitions.map(\.partition).filter { partitionNumbers?.contains($0) ?? true }
+                .map {
+                    TopicPartition(topic, $0)
+                }
         }
         guard !partitions.isEmpty else { throw PageError("The topics do not have these partitions.") }
         guard partitions.count <= maxPartitions else {
@@ -213,21 +214,21 @@ enum OffsetResetPage {
             guard let bounds = bounds[partition] else {
                 throw PageError("The partition \(partition) does not exist any more.")
             }
-            let wanted = target(partition, current[partition], bounds)
+            let targetOffset = target(partition, current[partition], bounds)
             let position = ConsumerLagPosition(committed: current[partition], start: bounds.start, end: bounds.end)
-            return Move(partition: partition, position: position, to: min(max(wanted, bounds.start), bounds.end))
+            return Move(partition: partition, position: position, to: min(max(targetOffset, bounds.start), bounds.end))
         }
     }
 
-    /// Nil for all partitions.
-    private static func numbers(_ text: String) throws -> Set<Int32>? {
+    /// Parses a list of partition numbers. Returns nil for empty input, which means all partitions.
+    private static func partitionNumbers(_ text: String) throws -> Set<Int32>? {
         guard !text.isEmpty else { return nil }
         let isSeparator = { (character: Character) in character == "," || character == " " }
-        let numbers = text.split(whereSeparator: isSeparator).compactMap { Int32($0) }
-        guard numbers.count == text.split(whereSeparator: isSeparator).count else {
+        let partitionNumbers = text.split(whereSeparator: isSeparator).compactMap { Int32($0) }
+        guard partitionNumbers.count == text.split(whereSeparator: isSeparator).count else {
             throw PageError("“\(text)” are no partitions. Write numbers such as 0, 3.")
         }
-        return Set(numbers)
+        return Set(partitionNumbers)
     }
 
     private typealias Target = (TopicPartition, Offset?, PartitionBounds) -> Offset
@@ -265,32 +266,33 @@ enum OffsetResetPage {
 
     private static func apply(_ form: Query, group: ConsoleGroupHandle) throws -> PageResponse {
         let offsets = offsets(in: form.untrimmed("moves"))
-        let seen = Dictionary(Self.offsets(in: form.untrimmed("seen")).map { ($0.partition, $0.offset) }) { first, _ in
+        let previewedOffsets = Dictionary(Self.offsets(in: form.untrimmed("seen")).map { ($0.partition, $0.offset) }) {
+            first, _ in
             first
         }
         guard !offsets.isEmpty, offsets.count <= maxPartitions else { throw PageError.incompleteForm }
         let history = try? group.history()
         var removed = 0
-        var passed = 0
+        var skippedCount = 0
         func change() throws {
-            let current = seen.isEmpty ? [] : try group.committed()
+            let current = previewedOffsets.isEmpty ? [] : try group.committed()
             let rest = offsets.filter { move in
-                guard let from = seen[move.partition], from < move.offset else { return true }
+                guard let from = previewedOffsets[move.partition], from < move.offset else { return true }
                 return !current.contains { $0.partition == move.partition && $0.offset >= move.offset }
             }
-            passed = offsets.count - rest.count
+            skippedCount = offsets.count - rest.count
             if !rest.isEmpty { try commit(rest, group: group) }
         }
         if let history, !history.isIdle, !history.isPaused {
-            removed = try PausedGroup.during(group, change: change)
+            removed = try PausedGroup.withPause(group, change: change)
         } else {
             try change()
         }
         group.userSession.lagRateTracker.forget(group.name)
         return .redirect(
-            "group?name=\(Query.encoded(group.name))&moved=\(offsets.count - passed)"
+            "group?name=\(Query.encoded(group.name))&moved=\(offsets.count - skippedCount)"
                 + (removed > 0 ? "&removed=\(removed)" : "")
-                + (passed > 0 ? "&passed=\(passed)" : ""))
+                + (skippedCount > 0 ? "&passed=\(skippedCount)" : ""))
     }
 
     private static func commit(_ offsets: [OffsetToCommit], group: ConsoleGroupHandle) throws {
@@ -311,10 +313,11 @@ enum OffsetResetPage {
 enum PausedGroup {
     static let waitLimit: Duration = .seconds(30)
 
-    /// Returns how many members were removed, since they did not revoke their partitions.
-    static func during(_ group: ConsoleGroupHandle, change: () throws -> Void) throws -> Int {
-        var fence = GroupFence(waitLimit: waitLimit)
-        fence.hanging = Set(try group.lag().stalls.compactMap(\.member?.id))
+    /// Runs `change` while the group is paused. Returns the number of members removed for failing to revoke their
+    /// partitions.
+    static func withPause(_ group: ConsoleGroupHandle, change: () throws -> Void) throws -> Int {
+        var fence = GroupFence(revocationTimeout: waitLimit)
+        fence.stalledMembers = Set(try group.lag().stalls.compactMap(\.member?.id))
         // The pause has an expiry, so the group resumes even if this process exits.
         let end = SystemClock().wallClock.milliseconds + (waitLimit + .seconds(30)).wholeMilliseconds
         try group.userSession.perform { $0.setPause(of: group.name, end: "\(end)", completion: $1) }

@@ -8,9 +8,9 @@ import Reactor
 
 struct ShareBacklogs {
     struct Backlog {
-        /// Records that are not finished, by topic.
+        /// The number of unfinished records in each topic.
         var topics: [String: Int64] = [:]
-        /// The age of the oldest record that is not finished.
+        /// The age of the oldest unfinished record.
         var age: Duration?
         var deadLetters: DeadLetterTopic?
         /// Why dead letters cannot be written.
@@ -32,13 +32,13 @@ struct ShareBacklogs {
     init(_ listed: [ListedGroup], userSession: UserSession) {
         let names = listed.filter { $0.type == "share" }.prefix(ShareBacklogs.maxGroups).map(\.id)
         guard !names.isEmpty else { return }
-        let end = SystemClock().now + ShareBacklogs.queryTimeBudget
+        let deadline = SystemClock().now + ShareBacklogs.queryTimeBudget
         // Ignore errors, so that a user without access to a setting or topic still sees the rest.
         let settings: [String: String]? = try? userSession.perform { admin, done in
             admin.configs(names.map { .group($0) }, key: DeadLetterTopic.nameKey, completion: done)
         }
         var deadLetters: [String: DeadLetterTopic] = [:]
-        for name in names where SystemClock().now < end {
+        for name in names where SystemClock().now < deadline {
             let offsets: [ShareOffset]? = try? ConsoleGroupHandle.open(name, userSession: userSession) { group in
                 try group.userSession.perform { $0.shareOffsets(group.coordinator.value, completion: $1) }
             }

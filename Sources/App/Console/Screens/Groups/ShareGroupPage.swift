@@ -16,7 +16,7 @@ enum ShareGroupPage {
 
         var group: DescribedGroup { progress.group }
         var lag: Int64 { progress.lag }
-        /// The age of the oldest record that is not finished.
+        /// The age of the oldest unfinished record.
         var age: Duration? { lag > 0 ? progress.age : nil }
 
         func sum(_ count: KeyPath<ShareRecords, Int>) -> Int { records.values.reduce(0) { $0 + $1[keyPath: count] } }
@@ -24,14 +24,14 @@ enum ShareGroupPage {
 
     static func show(_ request: PageRequest) throws -> PageResponse {
         let name = request.query["name"]
-        let report = try ConsoleGroupHandle.open(name, userSession: request.userSession) { try make($0) }
+        let report = try ConsoleGroupHandle.open(name, userSession: request.userSession) { try loadReport($0) }
         let deadLetters = report.deadLetters?.link ?? "–"
         let body: Html = """
             \(Layout.breadcrumbs(("Groups", "groups")))
             <div class="title"><h1>\(name)</h1></div>
             \(deadLetterNote(report))\(lossNotes(report))\(diagnosis(report))
             \(Layout.definitionList([
-                ("Not finished", "\(DisplayFormat.count(report.lag, one: "record"))"),
+                ("Not finished", "\(DisplayFormat.count(report.lag, singular: "record"))"),
                 ("Oldest", "\(report.age.map { TimeExpression.text($0) } ?? "–")"), ("Ready", count(ready(report), report: report)),
                 ("Unacked", count(report.sum(\.acquired), report: report)),
                 ("Delayed", count(report.sum(\.delayed), report: report)), ("Dead letters", deadLetters),
@@ -45,7 +45,7 @@ enum ShareGroupPage {
         return .page(Page(title: "Share group \(name)", section: .groups, body: body, isLive: true))
     }
 
-    private static func make(_ group: ConsoleGroupHandle) throws -> Report {
+    private static func loadReport(_ group: ConsoleGroupHandle) throws -> Report {
         let progress = try GroupLagReport(group.coordinator, client: group.userSession)
         let records: [ShareRecords] = try group.userSession.perform { $0.shareRecords(of: group.name, completion: $1) }
         // Ignore errors, so that a user without access to the settings or topic still sees the rest.
@@ -55,7 +55,7 @@ enum ShareGroupPage {
         let topic = settings?[DeadLetterTopic.nameKey] ?? ""
         return Report(
             progress: progress,
-            records: Dictionary(records.filter(\.isCounted).map { ($0.partition, $0) }) { first, _ in first },
+            records: Dictionary(records.filter(\.hasCounts).map { ($0.partition, $0) }) { first, _ in first },
             losses: records.flatMap { records in records.losses.map { (records.partition, $0) } },
             deadLetters: topic.isEmpty ? nil : try? DeadLetterTopic(topic, client: group.userSession))
     }
@@ -67,7 +67,7 @@ enum ShareGroupPage {
         return Layout.note(
             .warning,
             content: """
-                <strong>\(DisplayFormat.count(deadLetters.pendingCount, one: "dead letter")).</strong> The group has given up these records.
+                <strong>\(DisplayFormat.count(deadLetters.pendingCount, singular: "dead letter")).</strong> The group has given up these records.
                 <a href="dead-letters?name=\(query: deadLetters.name)">See why, and put them back</a>.
                 """)
     }
@@ -104,7 +104,7 @@ enum ShareGroupPage {
             return Layout.note(
                 .warning,
                 content:
-                    "<strong>\(DisplayFormat.count(delayed, one: "record")) failed</strong> and wait for their next try. Members work on \(acquiredCount)."
+                    "<strong>\(DisplayFormat.count(delayed, singular: "record")) failed</strong> and wait for their next try. Members work on \(acquiredCount)."
             )
         }
         return Layout.note(
@@ -118,8 +118,8 @@ enum ShareGroupPage {
         guard let oldest = records.oldest else { return records.undelivered == 0 ? "nothing" : "a member" }
         let time = TimeExpression.text(oldest.remaining)
         let record: Html =
-            "<a href=\"\(RecordPage.address(records.partition, offset: oldest.offset))\">\(oldest.offset.rawValue)</a>"
-        let deliveries = DisplayFormat.count(oldest.deliveryCount, one: "delivery", many: "deliveries")
+            "<a href=\"\(RecordPage.url(records.partition, offset: oldest.offset))\">\(oldest.offset.rawValue)</a>"
+        let deliveries = DisplayFormat.count(oldest.deliveryCount, singular: "delivery", plural: "deliveries")
         switch oldest.state {
         case "acquired":
             return "\(record): the acknowledgement of \(oldest.member), for \(time) more, after \(deliveries)"

@@ -27,11 +27,11 @@ struct StallMessages {
     var hanging: Html? {
         let texts = report.stalls.prefix(3).compactMap { stall -> Html? in
             guard let member = stall.member else { return nil }
-            let place: Html =
-                stall.readsElsewhere
+            let symptom: Html =
+                stall.progressesElsewhere
                 ? "does not get further in \(stall.candidates[0].partition.description)" : "stands still"
             return """
-                <strong>\(member.clientId) \(place).</strong> It has committed nothing\(stall.readsElsewhere ? " there" : Html.none) since
+                <strong>\(member.clientId) \(symptom).</strong> It has committed nothing\(stall.progressesElsewhere ? " there" : Html.none) since
                 \(time(stall)), though records wait. It may hang at \(candidates(stall)). Its log says at which.
                 \(skipRecordLinks(stall)) Then restart the member: before, another one would get the same record.
                 """
@@ -39,14 +39,14 @@ struct StallMessages {
         return texts.isEmpty ? nil : texts.joined(by: "<br>")
     }
 
-    /// Members that hold up a rebalance.
+    /// Describes members that are blocking a rebalance, if any.
     var blockingRebalance: Html? {
         guard let history = report.history,
-            let begin = history.events.last(where: { $0.kind == "rebalance-began" })?.time
+            let start = history.events.last(where: { $0.kind == "rebalance-began" })?.time
         else {
             return nil
         }
-        let time = Duration.milliseconds(now.milliseconds - begin.milliseconds)
+        let time = Duration.milliseconds(now.milliseconds - start.milliseconds)
         let late = report.group.members.filter { history.members[$0.id]?.isAwaited ?? false }
         guard time > .seconds(10), !late.isEmpty else { return nil }
         return """
@@ -56,8 +56,8 @@ struct StallMessages {
     }
 
     private func time(_ stall: GroupStall) -> Html {
-        let begin = (now.milliseconds - stall.duration.wholeMilliseconds) / 1000 * 1000
-        return "\(DisplayFormat.time(Timestamp(milliseconds: begin))), for \(TimeExpression.text(stall.duration))"
+        let start = (now.milliseconds - stall.duration.wholeMilliseconds) / 1000 * 1000
+        return "\(DisplayFormat.time(Timestamp(milliseconds: start))), for \(TimeExpression.text(stall.duration))"
     }
 
     private func candidates(_ stall: GroupStall) -> Html {
@@ -69,11 +69,11 @@ struct StallMessages {
     }
 
     private func skipRecordLinks(_ stall: GroupStall) -> Html {
-        let links = stall.candidates.prefix(3).map { place -> Html in
-            let address: Html = "group-offsets?name=\(query: report.group.id)&amp;topic=\(query: place.partition.topic)"
+        let links = stall.candidates.prefix(3).map { candidate -> Html in
+            let url: Html = "group-offsets?name=\(query: report.group.id)&amp;topic=\(query: candidate.partition.topic)"
             return """
-                <a href="\(address)&amp;partition=\(place.partition.partition)&amp;to=offset">go on behind it in
-                \(place.partition.description)</a>
+                <a href="\(url)&amp;partition=\(candidate.partition.partition)&amp;to=offset">go on behind it in
+                \(candidate.partition.description)</a>
                 """
         }
         return links.isEmpty ? .none : "If a record is bad, \(links.joined(by: " or "))."

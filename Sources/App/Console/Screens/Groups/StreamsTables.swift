@@ -5,7 +5,7 @@ import Basics
 import ClientCore
 
 enum StreamsTables {
-    /// Nothing for other groups.
+    /// Empty unless the group is a streams group.
     static func sections(_ group: DescribedGroup, query: Query) -> Html {
         guard group.type == "streams" else { return .none }
         return "<h2>Tasks</h2>\(tasks(group, query: query).html)<h2>Topology</h2>\(topology(group, query: query).html)"
@@ -39,7 +39,7 @@ enum StreamsTables {
             columns: [.text("Subtopology"), .text("Reads"), .text("Repartitions into"), .text("Changelogs")])
         table.emptyMessage = "The topology has no parts."
         table.fill(group.subtopologies, query: query, page: "topology") {
-            ["\($0.id)", links($0.reads), links($0.writes), links($0.changelogs)]
+            ["\($0.id)", links($0.sourceTopics), links($0.sinkTopics), links($0.changelogs)]
         }
         return table
     }

@@ -31,7 +31,7 @@ enum AmqpClientPages {
         table.fill(found, query: request.query) { row($0, userSession: request.userSession) }
         let body: Html = """
             \(FormField.search("Find a name, user or address", query: request.query))
-            <p class="count" role="status">\(DisplayFormat.count(found.count, one: "connection"))</p>
+            <p class="count" role="status">\(DisplayFormat.count(found.count, singular: "connection"))</p>
             <div class="dense">\(table.html)</div>
             \(Layout.commands(["martlet", "amqp", "connections"]))
             """
@@ -77,10 +77,11 @@ enum AmqpClientPages {
             ])
         table.emptyMessage = all.isEmpty ? "No channel is open." : "No channel has “\(request.query["q"])”."
         table.fill(found, query: request.query, row: row(ofChannel:))
-        let one: Html = "<p>Those of the connection \(connection). <a href=\"amqp-channels\">All channels</a></p>"
+        let connectionNote: Html =
+            "<p>Those of the connection \(connection). <a href=\"amqp-channels\">All channels</a></p>"
         let body: Html = """
-            \(connection.isEmpty ? FormField.search("Find a user or address", query: request.query) : one)
-            <p class="count" role="status">\(DisplayFormat.count(found.count, one: "channel"))</p>
+            \(connection.isEmpty ? FormField.search("Find a user or address", query: request.query) : connectionNote)
+            <p class="count" role="status">\(DisplayFormat.count(found.count, singular: "channel"))</p>
             <div class="dense">\(table.html)</div>
             \(Layout.commands(["martlet", "amqp", "channels"]))
             """
@@ -89,13 +90,13 @@ enum AmqpClientPages {
 
     private static func row(ofChannel channel: ApiObject) -> [Html] {
         let connection = channel["connection_details"]
-        let shared = channel["global_prefetch_count"]
+        let globalPrefetch = channel["global_prefetch_count"]
         let address = "\(connection["peer_host"].text):\(connection["peer_port"].text)"
         let mode = channel["confirm"].isTrue ? "confirm" : channel["transactional"].isTrue ? "transactional" : "–"
         return [
             "<a href=\"amqp-connections?q=\(query: connection["name"].text)\">\(address)</a>&nbsp;(\(channel["number"].number))",
             "\(channel["user"].text)", "\(channel["vhost"].text)", "\(mode)", channel["consumer_count"].count,
-            channel["prefetch_count"].limit + (shared.number > 0 ? ", \(shared.count) for all" : .none),
+            channel["prefetch_count"].limit + (globalPrefetch.number > 0 ? ", \(globalPrefetch.count) for all" : .none),
             channel["messages_unacknowledged"].count, channel["messages_unconfirmed"].count,
             channel.rate(of: "publish"), channel.rate(of: "deliver_get"),
             Layout.badge(channel["state"].text == "running" ? .good : .warning, text: channel["state"].text),

@@ -31,7 +31,7 @@ struct AmqpPageResource {
     init(_ request: PageRequest) {
         let host = request.query.untrimmed("vhost")
         self.init(
-            request.screen.hasPrefix("queue") ? .queue : .exchange, name: request.query.untrimmed("name"),
+            request.pageName.hasPrefix("queue") ? .queue : .exchange, name: request.query.untrimmed("name"),
             in: host.isEmpty ? "/" : host)
     }
 
@@ -40,9 +40,9 @@ struct AmqpPageResource {
     /// The management API path.
     var path: [String] { ["\(kind.rawValue)s", host, name] }
 
-    func address(_ tab: Tab = .summary) -> String {
-        let screen = kind.rawValue + (tab == .summary ? "" : "-\(tab.rawValue.lowercased())")
-        return "\(screen)?\(Query().with(("vhost", host == "/" ? "" : host), ("name", name)).text)"
+    func url(_ tab: Tab = .summary) -> String {
+        let pageName = kind.rawValue + (tab == .summary ? "" : "-\(tab.rawValue.lowercased())")
+        return "\(pageName)?\(Query().with(("vhost", host == "/" ? "" : host), ("name", name)).text)"
     }
 
     /// Names with invalid UTF-8 are not linked: JSON encoding has replaced those bytes, so a lookup would fail.
@@ -50,23 +50,23 @@ struct AmqpPageResource {
         guard !name.unicodeScalars.contains("\u{fffd}") else {
             return "<span class=\"name\">\(name)</span> \(Layout.badge(.note, text: "no UTF-8"))"
         }
-        return "<a class=\"name\" href=\"\(address())\">\(isDefaultExchange ? "(default)" : name)</a>"
+        return "<a class=\"name\" href=\"\(url())\">\(isDefaultExchange ? "(default)" : name)</a>"
     }
 
     /// The arguments of a CLI command that targets this queue or exchange.
-    func command(_ verb: String, more: [String] = []) -> [String] {
-        ["martlet", kind.rawValue, verb, name] + more + (host == "/" ? [] : ["-p", host])
+    func command(_ verb: String, arguments: [String] = []) -> [String] {
+        ["martlet", kind.rawValue, verb, name] + arguments + (host == "/" ? [] : ["-p", host])
     }
 
     /// `object` is the management API's description of this queue or exchange.
     func page(_ tab: Tab, object: ApiObject, body: Html, status: Int = 200) -> PageResponse {
-        let links = tabs(object).map { Layout.menuItem($0.rawValue, address: "\(address($0))", isCurrent: $0 == tab) }
+        let links = tabs(object).map { Layout.menuItem($0.rawValue, url: "\(url($0))", isCurrent: $0 == tab) }
         let list: (text: String, address: String) = kind == .queue ? ("Queues", "queues") : ("Exchanges", "exchanges")
         let badges =
             [Layout.badge(.note, text: object["type"].text)]
             + object.badges("durable", "auto_delete", "exclusive", "internal")
         let title = isDefaultExchange ? "The default exchange" : name
-        let whole: Html = """
+        let content: Html = """
             \(host == "/" ? Layout.breadcrumbs(list) : Layout.breadcrumbs(list, (host, "\(list.address)?vhost=\(Query.encoded(host))")))
             <div class="title"><h1>\(title)</h1><span>\(badges.joined(by: " "))</span></div>
             <nav class="tabs" aria-label="This \(kind.rawValue)"><ul>\(links)</ul></nav>
@@ -74,7 +74,7 @@ struct AmqpPageResource {
             """
         let isLive = kind == .queue && tab == .summary
         return .page(
-            Page(title: "\(title): \(tab.rawValue)", section: .queues, body: whole, status: status, isLive: isLive))
+            Page(title: "\(title): \(tab.rawValue)", section: .queues, body: content, status: status, isLive: isLive))
     }
 
     /// Messages cannot be removed from a stream, and only the owning connection can use an exclusive queue.

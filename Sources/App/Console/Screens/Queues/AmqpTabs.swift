@@ -9,14 +9,14 @@ enum AmqpTabs: String, CaseIterable {
     case connections = "Connections"
     case channels = "Channels"
 
-    private var screen: String { (self == .queues || self == .exchanges ? "" : "amqp-") + rawValue.lowercased() }
+    private var pageName: String { (self == .queues || self == .exchanges ? "" : "amqp-") + rawValue.lowercased() }
 
     func page(_ body: Html) -> PageResponse {
         let links = AmqpTabs.allCases.map {
-            Layout.menuItem($0.rawValue, address: "\($0.screen)", isCurrent: $0 == self)
+            Layout.menuItem($0.rawValue, url: "\($0.pageName)", isCurrent: $0 == self)
         }
-        let whole: Html = "<h1>\(rawValue)</h1><nav class=\"tabs\" aria-label=\"AMQP\"><ul>\(links)</ul></nav>\(body)"
-        return .page(Page(title: rawValue, section: .queues, body: whole, isLive: true))
+        let content: Html = "<h1>\(rawValue)</h1><nav class=\"tabs\" aria-label=\"AMQP\"><ul>\(links)</ul></nav>\(body)"
+        return .page(Page(title: rawValue, section: .queues, body: content, isLive: true))
     }
 }
 

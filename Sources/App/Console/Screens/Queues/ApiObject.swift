@@ -34,7 +34,7 @@ struct ApiObject {
         return fields.map { ($0.name, $0.value.text ?? $0.value.encoded) }
     }
 
-    /// The fields of an object, one in a line.
+    /// The object's fields, one per line.
     var lines: Html { pairs.map { "<span class=\"name\">\($0.name)=\($0.text)</span>" }.joined(by: "<br>") }
 
     func table(_ caption: String, empty: Html) -> Html {
@@ -44,8 +44,8 @@ struct ApiObject {
         return table.html
     }
 
-    func rate(of measure: String) -> Html {
-        Double(self["message_stats"]["\(measure)_details"]["rate"].text).map { "\(DisplayFormat.rate($0))" } ?? "–"
+    func rate(of metric: String) -> Html {
+        Double(self["message_stats"]["\(metric)_details"]["rate"].text).map { "\(DisplayFormat.rate($0))" } ?? "–"
     }
 
     /// A badge for each of the given fields that is true.
@@ -69,12 +69,12 @@ struct ApiList {
             try request.userSession.api(
                 .get, path: path, query: parameters + [("page", "\(number)"), ("page_size", "\(Paging.defaultSize)")])
         }
-        let wanted = max(1, request.query.number(page) ?? 1)
+        let requestedPage = max(1, request.query.number(page) ?? 1)
         let found: ApiObject
         do {
-            found = try fetch(wanted)
-        } catch let problem as PageError where problem.status == 400 && wanted > 1 {
-            // The list has become shorter.
+            found = try fetch(requestedPage)
+        } catch let problem as PageError where problem.status == 400 && requestedPage > 1 {
+            // The list has shrunk and the requested page no longer exists, so show the last page.
             found = try fetch(max(1, fetch(1)["page_count"].number))
         }
         items = found["items"].items

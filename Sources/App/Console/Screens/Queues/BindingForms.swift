@@ -11,8 +11,8 @@ enum BindingForms {
 
     static func table(_ direction: Direction, of resource: AmqpPageResource, request: PageRequest) throws -> Html {
         let isIncoming = direction == .incoming
-        let end = resource.kind == .queue ? [] : [isIncoming ? "destination" : "source"]
-        let list = try ApiList(resource.path + ["bindings"] + end, request: request, page: direction.rawValue)
+        let pathSuffix = resource.kind == .queue ? [] : [isIncoming ? "destination" : "source"]
+        let list = try ApiList(resource.path + ["bindings"] + pathSuffix, request: request, page: direction.rawValue)
         var table = Table(
             isIncoming ? "Bindings to here" : "Bindings from here",
             columns: [.text(isIncoming ? "From exchange" : "To"), .text("Routing key"), .text("Arguments"), .text("")])
@@ -21,12 +21,12 @@ enum BindingForms {
             let source = AmqpPageResource(.exchange, name: binding["source"].text, in: resource.host)
             let kind = AmqpPageResource.Kind(rawValue: binding["destination_type"].text) ?? .queue
             let target = AmqpPageResource(kind, name: binding["destination"].text, in: resource.host)
-            // Encoded, since a form would change the control characters in a name.
-            let ends = Query().with(
+            // URL-encode the names, because form submission would alter their control characters.
+            let endpoints = Query().with(
                 ("source", source.name), ("kind", kind.rawValue), ("target", target.name),
                 ("key", binding["properties_key"].text))
             let button = ActionButton(
-                title: "Unbind", fields: [("binding", ends.text)],
+                title: "Unbind", fields: [("binding", endpoints.text)],
                 ariaLabel: "Unbind \(target.name) from \(source.name) with the key “\(binding["routing_key"].text)”")
             return [
                 isIncoming ? source.link : "<span class=\"off\">\(kind.rawValue)</span> \(target.link)",
@@ -38,11 +38,12 @@ enum BindingForms {
     }
 
     static func unbind(_ form: Query, at resource: AmqpPageResource, userSession: UserSession) throws -> PageResponse {
-        let ends = Query(form["binding"])
-        guard let kind = AmqpPageResource.Kind(rawValue: ends["kind"]) else { throw PageError.incompleteForm }
-        let target = AmqpPageResource(kind, name: ends.untrimmed("target"), in: resource.host)
-        try userSession.api(.delete, path: path(from: ends.untrimmed("source"), to: target) + [ends.untrimmed("key")])
-        return .redirect(resource.address())
+        let endpoints = Query(form["binding"])
+        guard let kind = AmqpPageResource.Kind(rawValue: endpoints["kind"]) else { throw PageError.incompleteForm }
+        let target = AmqpPageResource(kind, name: endpoints.untrimmed("target"), in: resource.host)
+        try userSession.api(
+            .delete, path: path(from: endpoints.untrimmed("source"), to: target) + [endpoints.untrimmed("key")])
+        return .redirect(resource.url())
     }
 
     /// Handles the bind form, which takes a source exchange on a queue's page and a destination on an exchange's page.
@@ -67,7 +68,7 @@ enum BindingForms {
                 .post, path: path(from: isQueue ? other : resource.name, to: target), body: bindingFields)
             return .none
         }
-        if request.form != nil, outcome.status == 200 { return .redirect(resource.address()) }
+        if request.form != nil, outcome.status == 200 { return .redirect(resource.url()) }
         let kinds = FormField.menu(
             "To", name: "kind", options: [("queue", "a queue"), ("exchange", "an exchange")], selected: form["kind"])
         let command = isQueue ? resource : AmqpPageResource(.queue, name: "QUEUE", in: resource.host)
@@ -75,12 +76,12 @@ enum BindingForms {
             \(outcome.html)
             <form method="post" class="stacked">\(Layout.csrfField(request.userSession))
             \(isQueue ? .none : kinds)
-            \(FormField(title: isQueue ? "From the exchange" : "Its name", name: "other", value: other, more: " required").html)
+            \(FormField(title: isQueue ? "From the exchange" : "Its name", name: "other", value: other, attributes: " required").html)
             \(FormField(title: "Routing key", name: "key", value: form.untrimmed("key")).html)
             \(FormField.textArea("Arguments, one NAME=VALUE in a line", name: "arguments", value: form.untrimmed("arguments"), rows: 2))
             <button>Add the binding</button>
             </form>
-            \(Layout.commands(command.command("bind", more: [isQueue ? "EXCHANGE" : resource.name, "KEY"])))
+            \(Layout.commands(command.command("bind", arguments: [isQueue ? "EXCHANGE" : resource.name, "KEY"])))
             """
         return resource.page(.bind, object: object, body: body, status: outcome.status)
     }

@@ -17,8 +17,8 @@ enum ExchangePages {
             return [link] + hosts.cells(exchange) + ["\(exchange["type"].text)", badges, "\(exchange["policy"].text)"]
         }
         let body: Html = """
-            \(FormField.search("Find an exchange", query: request.query, more: hosts.menu))
-            <p class="count" role="status">\(DisplayFormat.count(list.count, one: "exchange"))</p>
+            \(FormField.search("Find an exchange", query: request.query, extraFields: hosts.menu))
+            <p class="count" role="status">\(DisplayFormat.count(list.count, singular: "exchange"))</p>
             \(table.html)
             \(Layout.commands(["martlet", "exchange", "list"] + hosts.option))
             """

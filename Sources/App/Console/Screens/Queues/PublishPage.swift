@@ -1,4 +1,4 @@
-// The form that publishes a message: to an exchange, or through the default one to a queue.
+// The form that publishes a message to an exchange, or to a queue through the default exchange.
 
 import AdminClient
 import Bytes
@@ -41,7 +41,7 @@ enum PublishPage {
             resource.kind == .queue
             ? (AmqpPageResource(.exchange, name: "", in: resource.host), resource.name)
             : (resource, form.untrimmed("key"))
-        // Browsers send lines with a carriage return.
+        // Browsers submit line breaks as CRLF.
         let message: [(String, Json)] = [
             ("routing_key", .string(key)), ("properties", .object(properties)),
             ("payload", .string(form.untrimmed("body").replacing("\r\n", with: "\n"))),

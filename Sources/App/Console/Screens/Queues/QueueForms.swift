@@ -25,18 +25,18 @@ enum QueueForms {
             guard !found.isEmpty else { return Layout.note(.note, content: "No message is ready.") }
             let them = found.count == 1 ? "it" : "them"
             return Layout.note(
-                .good, content: "Got \(DisplayFormat.count(found.count, one: "message")) and put \(them) back.")
+                .good, content: "Got \(DisplayFormat.count(found.count, singular: "message")) and put \(them) back.")
                 + found.enumerated().map { message($1, number: $0 + 1, in: resource.host) }.joined()
         }
         let count = request.form?["count"] ?? "1"
         let body: Html = """
             <p>This takes the first messages as a consumer does, and puts them back. That does not count as a delivery.</p>
             <form method="post" class="bar">\(Layout.csrfField(request.userSession))
-            \(FormField(title: "How many", name: "count", value: count, more: " required inputmode=\"numeric\"").html)
+            \(FormField(title: "How many", name: "count", value: count, attributes: " required inputmode=\"numeric\"").html)
             <button>Get messages and put them back</button>
             </form>
             \(outcome.html)
-            \(Layout.commands(resource.command("get", more: ["--requeue"])))
+            \(Layout.commands(resource.command("get", arguments: ["--requeue"])))
             """
         return resource.page(.messages, object: queue, body: body, status: outcome.status)
     }
@@ -75,13 +75,15 @@ enum QueueForms {
                 }
                 parameters.append(("count", .int(count)))
             }
-            let done = try request.userSession.api(.post, path: resource.path + ["move"], body: parameters)
-            remaining = done["remaining"].number
+            let result = try request.userSession.api(.post, path: resource.path + ["move"], body: parameters)
+            remaining = result["remaining"].number
             let target = AmqpPageResource(.queue, name: destination, in: resource.host).link
-            let rest = remaining > 0 ? " \(DisplayFormat.count(remaining, one: "is", many: "are")) left to move." : ""
+            let rest =
+                remaining > 0 ? " \(DisplayFormat.count(remaining, singular: "is", plural: "are")) left to move." : ""
             return Layout.note(
                 remaining > 0 ? .warning : .good,
-                content: "Moved \(DisplayFormat.count(done["moved"].number, one: "message")) to \(target).\(rest)")
+                content:
+                    "Moved \(DisplayFormat.count(result["moved"].number, singular: "message")) to \(target).\(rest)")
         }
         let queue = try request.userSession.api(.get, path: resource.path)
         let count = remaining > 0 ? "\(remaining)" : outcome.status == 200 ? "" : request.form?["count"] ?? ""
@@ -91,33 +93,33 @@ enum QueueForms {
             <p>This moves ready messages to another queue of the same virtual host, the first ones first. Each leaves this
             queue when the other has stored it.</p>
             <form method="post" class="stacked" data-wait="Moving…">\(Layout.csrfField(request.userSession))
-            \(FormField(title: "To the queue", name: "destination", value: destination, more: " required").html)
-            \(FormField(title: "How many", name: "count", value: count, placeholder: "all", more: " inputmode=\"numeric\"").html)
+            \(FormField(title: "To the queue", name: "destination", value: destination, attributes: " required").html)
+            \(FormField(title: "How many", name: "count", value: count, placeholder: "all", attributes: " inputmode=\"numeric\"").html)
             \(remaining > 0 ? "<button autofocus>Go on</button>" as Html : "<button>Move the messages</button>")
             </form>
-            \(Layout.commands(resource.command("move", more: [destination.isEmpty ? "DESTINATION" : destination])))
+            \(Layout.commands(resource.command("move", arguments: [destination.isEmpty ? "DESTINATION" : destination])))
             """
         return resource.page(.move, object: queue, body: body, status: outcome.status)
     }
 
-    // MARK: Deleting
+    // MARK: Purging
 
     static func purge(_ request: PageRequest) throws -> PageResponse {
         let resource = AmqpPageResource(request)
         if request.form != nil {
             try request.userSession.api(.delete, path: resource.path + ["contents"])
-            return .redirect(resource.address())
+            return .redirect(resource.url())
         }
         let queue = try request.userSession.api(.get, path: resource.path)
         let count =
-            queue["messages_ready"].value.integer.map { DisplayFormat.count($0, one: "ready message") }
+            queue["messages_ready"].value.integer.map { DisplayFormat.count($0, singular: "ready message") }
             ?? "all ready messages"
         let body: Html = """
             <section class="box warning">
             <p><strong>Delete \(count) for ever?</strong> Those that come until then are deleted, too. Unacked ones stay.</p>
             <form method="post" class="actions">\(Layout.csrfField(request.userSession))
             <button class="danger">Delete them</button>
-            <a class="button quiet" href="\(resource.address())">Cancel</a>
+            <a class="button quiet" href="\(resource.url())">Cancel</a>
             </form>
             </section>
             \(Layout.commands(resource.command("purge")))

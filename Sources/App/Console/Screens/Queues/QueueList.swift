@@ -39,8 +39,8 @@ enum QueueList {
         ]
         let body: Html = """
             \(Layout.definitionList(counts(overview["queue_totals"]) + rates(overview) + clients))
-            \(FormField.search("Find a queue", query: query, more: hosts.menu + (sorting.map { FormField.hidden("sort", value: $0.key) } ?? .none)))
-            <p class="count" role="status">\(DisplayFormat.count(list.count, one: "queue"))</p>
+            \(FormField.search("Find a queue", query: query, extraFields: hosts.menu + (sorting.map { FormField.hidden("sort", value: $0.key) } ?? .none)))
+            <p class="count" role="status">\(DisplayFormat.count(list.count, singular: "queue"))</p>
             <div class="dense">\(table.html)</div>
             \(Layout.commands(["martlet", "queue", "list"] + hosts.option))
             """

@@ -67,7 +67,7 @@ enum QueuePage {
         }
         guard others > 0 else { return table.html }
         let group: Html = "<a href=\"share-group?name=\(query: queue["topic"].text)\">its share group</a>"
-        return "\(table.html)<p>\(DisplayFormat.count(others, one: "more consumer")): see \(group).</p>"
+        return "\(table.html)<p>\(DisplayFormat.count(others, singular: "more consumer")): see \(group).</p>"
     }
 
     private static func policy(_ queue: ApiObject) -> Html {

@@ -33,7 +33,7 @@ enum QueueTopicList {
         let body: Html = """
             <div class="title"><h1>Queues</h1></div>
             \(FormField.search("Find a queue", query: request.query))
-            <p class="count" role="status">\(DisplayFormat.count(found.count, one: "queue"))</p>
+            <p class="count" role="status">\(DisplayFormat.count(found.count, singular: "queue"))</p>
             \(table.html)
             \(Layout.commands(["martlet", "queue", "list"]))
             """

@@ -26,7 +26,7 @@ enum DeadLetterPages {
                 \(Layout.definitionList([
                     ("Waiting", "\(DisplayFormat.count(deadLetters.pendingCount))"), ("Put back", "\(DisplayFormat.count(deadLetters.redrivenCount))"),
                 ]))
-                \(deadLetters.pendingCount > 0 ? waiting(deadLetters, request: request) : "<p>No dead letter waits here.</p>")
+                \(deadLetters.pendingCount > 0 ? pendingSection(deadLetters, request: request) : "<p>No dead letter waits here.</p>")
                 \(Layout.commands(
                     ["martlet", "dlq", "peek", topic.name], ["martlet", "dlq", "redrive", topic.name, "--execute"],
                     ["martlet", "dlq", "purge", topic.name]))
@@ -35,7 +35,7 @@ enum DeadLetterPages {
     }
 
     /// Renders the bulk actions first, because the list may be long.
-    private static func waiting(_ deadLetters: DeadLetterTopic, request: PageRequest) -> Html {
+    private static func pendingSection(_ deadLetters: DeadLetterTopic, request: PageRequest) -> Html {
         if request.query.has("delete") { return deletion(deadLetters, request: request) }
         let clock = SystemClock()
         let end = clock.now + countingTimeBudget
@@ -45,28 +45,28 @@ enum DeadLetterPages {
             "<h2>Why they are here</h2>\((try? list(deadLetters, userSession: request.userSession).html) ?? .none)"
         let isComplete: Bool
         do {
-            isComplete = try redriveRun.run(isExecuted: false, shouldStop: { clock.now >= end })
+            isComplete = try redriveRun.run(execute: false, shouldStop: { clock.now >= end })
         } catch {
             return
                 "\(Layout.note(.warning, content: "\(text(error))"))\(form(request, deadLetters: deadLetters, needsTopic: true))\(list)"
         }
         var table = Table("Where they go", columns: [.text("Topic"), .number("Records")])
-        table.fill(redriveRun.moved.sorted { $0.key < $1.key }, query: request.query) { name, count in
+        table.fill(redriveRun.redrivenCounts.sorted { $0.key < $1.key }, query: request.query) { name, count in
             [
                 "<a href=\"topic?name=\(query: name)\">\(name)</a>",
                 "\(DisplayFormat.count(count))\(isComplete ? "" : " and more")",
             ]
         }
-        let gone: Html =
+        let missingRecordsNote: Html =
             redriveRun.skipped == 0
             ? .none
             : Layout.note(
                 .warning,
                 content:
-                    "\(DisplayFormat.count(redriveRun.skipped, one: "dead letter")) only name a record that is gone. They are left out."
+                    "\(DisplayFormat.count(redriveRun.skipped, singular: "dead letter")) only name a record that is gone. They are left out."
             )
         return
-            "\(form(request, deadLetters: deadLetters, needsTopic: false))\(gone)\(list)<h2>Where they go</h2>\(table.html)"
+            "\(form(request, deadLetters: deadLetters, needsTopic: false))\(missingRecordsNote)\(list)<h2>Where they go</h2>\(table.html)"
     }
 
     /// The oldest pending dead letters and their reasons. Values stored only in the source topic are fetched while the
@@ -85,13 +85,13 @@ enum DeadLetterPages {
         table.rows = deadLetters.map { deadLetter in
             let source = deadLetter.source.map { RecordPage.link($0.partition, offset: $0.offset) }
             let original = deadLetter.hasContent || clock.now < end ? try? originals.original(of: deadLetter) : nil
-            let address = RecordPage.address(deadLetter.partition, offset: deadLetter.record.offset)
+            let url = RecordPage.url(deadLetter.partition, offset: deadLetter.record.offset)
             let offset = deadLetter.record.offset.rawValue
             let button = ActionButton(
-                title: "Put back", address: address, action: "back", ariaLabel: "Put offset \(offset) back")
+                title: "Put back", url: url, action: "back", ariaLabel: "Put offset \(offset) back")
             return [
                 DisplayFormat.time(deadLetter.record.timestamp, withZone: false),
-                "<a href=\"\(address)\">offset \(offset)</a>", source ?? "\(deadLetter.topic ?? "–")",
+                "<a href=\"\(url)\">offset \(offset)</a>", source ?? "\(deadLetter.topic ?? "–")",
                 original.map { RecordText.preview($0.value, totalBytes: $0.value?.count ?? 0) } ?? "–",
                 "\(deadLetter.explanation ?? "–")", deadLetter.topic == nil ? .none : button.html(for: userSession),
             ]
@@ -103,7 +103,7 @@ enum DeadLetterPages {
         """
         <form method="post" class="bar">\(Layout.csrfField(request.userSession))
         <div class="grow">\(FormField(
-            title: "Into another topic", name: "target", placeholder: "each into its own", more: needsTopic ? " required" : .none).html)</div>
+            title: "Into another topic", name: "target", placeholder: "each into its own", attributes: needsTopic ? " required" : .none).html)</div>
         <span class="actions"><button>Put all \(DisplayFormat.count(deadLetters.pendingCount)) back</button>
         <a class="button quiet" href="?\(request.query.with(("delete", "1")).text)">Delete all</a></span>
         </form>
@@ -118,7 +118,7 @@ enum DeadLetterPages {
         let ends = deadLetters.partitions.filter { $0.end > $0.start }.map { "\($0.partition.partition):\($0.end)" }
         return """
             <section class="box warning">
-            <p><strong>Delete \(DisplayFormat.count(deadLetters.pendingCount, one: "dead letter")) for ever?</strong> Nobody will work on these records.</p>
+            <p><strong>Delete \(DisplayFormat.count(deadLetters.pendingCount, singular: "dead letter")) for ever?</strong> Nobody will work on these records.</p>
             <form method="post" action="?name=\(query: deadLetters.name)" class="actions">\(Layout.csrfField(request.userSession))
             \(FormField.hidden("ends", value: ends.joined(separator: ",")))
             <button class="danger" name="action" value="delete">Delete them</button>
@@ -138,7 +138,7 @@ enum DeadLetterPages {
             return (TopicPartition(topic, partition), Offset(end))
         }
         guard !ends.isEmpty else { throw PageError("This form is not complete. Nothing was deleted.") }
-        let outcomes: [FoundOffset] = try userSession.perform { $0.deleteRecords(ends, completion: $1) }
+        let outcomes: [OffsetLookupResult] = try userSession.perform { $0.deleteRecords(ends, completion: $1) }
         if let error = outcomes.lazy.compactMap(\.error).first { throw error }
         return Layout.note(.good, content: "The dead letters are deleted.")
     }
@@ -150,9 +150,9 @@ enum DeadLetterPages {
         redriveRun.target = form["target"].isEmpty ? nil : form["target"]
         redriveRun.skipsMissing = true
         do {
-            let isDone = try redriveRun.run(isExecuted: true, shouldStop: { clock.now >= end })
-            let count = redriveRun.moved.values.reduce(0, +)
-            let text = "\(DisplayFormat.count(count, one: "record")) \(count == 1 ? "is" : "are") back"
+            let isDone = try redriveRun.run(execute: true, shouldStop: { clock.now >= end })
+            let count = redriveRun.redrivenCounts.values.reduce(0, +)
+            let text = "\(DisplayFormat.count(count, singular: "record")) \(count == 1 ? "is" : "are") back"
             return Layout.note(
                 isDone ? .good : .warning, content: isDone ? "\(text)." : "\(text) so far. Go on with the rest.")
         } catch let problem as RedriveRun.Problem {

@@ -11,7 +11,7 @@ enum DelayedPage {
         let topic = try request.userSession.topic(request.query["name"])
         if let form = request.form {
             let done: DelayedRecords = try request.userSession.perform {
-                $0.cancelDelayedRecords(of: topic.name, choice: .id(form["id"]), completion: $1)
+                $0.cancelDelayedRecords(of: topic.name, selector: .id(form["id"]), completion: $1)
             }
             guard done.cancelledCount > 0 else {
                 throw PageError(
@@ -24,7 +24,7 @@ enum DelayedPage {
             let key = request.query["q"]
             let found: DelayedRecords = try request.userSession.perform { admin, done in
                 admin.delayedRecords(
-                    of: topic.name, choice: key.isEmpty ? .all : .key(key), count: maxRows, completion: done)
+                    of: topic.name, selector: key.isEmpty ? .all : .key(key), count: maxRows, completion: done)
             }
             let total = found.counts[topic.name] ?? 0
             var table = Table(
@@ -44,8 +44,8 @@ enum DelayedPage {
                 ]
             }
             return """
-                \(FormField.search("Find by the whole key", query: request.query, more: FormField.hidden("name", value: topic.name)))
-                <p class="count" role="status">\(DisplayFormat.count(total, one: "record")) waiting\(total > maxRows ? "; here are the first" : "")</p>
+                \(FormField.search("Find by the whole key", query: request.query, extraFields: FormField.hidden("name", value: topic.name)))
+                <p class="count" role="status">\(DisplayFormat.count(total, singular: "record")) waiting\(total > maxRows ? "; here are the first" : "")</p>
                 \(found.isComplete ? .none : Layout.note(.warning, content: "\(incompleteResultsMessage)"))
                 \(table.html)
                 """

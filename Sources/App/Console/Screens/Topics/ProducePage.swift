@@ -1,4 +1,4 @@
-// The form that writes a record.
+// The form that produces a record to a topic.
 
 import Basics
 import Bytes
@@ -12,12 +12,12 @@ enum ProducePage {
         if let form = request.form {
             do {
                 let delivery = try request.userSession.send(try record(form), to: topic.name)
-                let address = RecordPage.address(
+                let url = RecordPage.url(
                     TopicPartition(delivery.topic, delivery.partition), offset: delivery.offset)
                 note = Layout.note(
                     .good,
                     content:
-                        "Written: <a href=\"\(address)\">offset \(delivery.offset.rawValue) of partition \(delivery.partition)</a>."
+                        "Written: <a href=\"\(url)\">offset \(delivery.offset.rawValue) of partition \(delivery.partition)</a>."
                 )
             } catch let problem as PageError {
                 note = Layout.note(.bad, content: "\(problem.text)")
@@ -54,7 +54,7 @@ enum ProducePage {
             }
             return RecordHeader(key: String(line[..<equals]), value: ByteSlice(line[line.index(after: equals)...].utf8))
         }
-        // Browsers send lines with a carriage return.
+        // Browsers submit line breaks as CRLF.
         let value = form.untrimmed("value").replacing("\r\n", with: "\n")
         let key = form.untrimmed("key")
         return ProducerRecord(

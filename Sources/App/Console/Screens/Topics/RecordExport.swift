@@ -14,12 +14,12 @@ enum RecordExport {
     static func file(_ query: RecordQuery, userSession: UserSession) throws -> PageResponse {
         var search = try query.search(userSession, maxFieldBytes: .max)
         let clock = SystemClock()
-        let end = clock.now + timeBudget
+        let deadline = clock.now + timeBudget
         var text: [UInt8] = []
         var count = 0
-        while search.remaining > 0, count < maxCount, text.count < maxBytes, clock.now < end {
+        while search.remaining > 0, count < maxCount, text.count < maxBytes, clock.now < deadline {
             let found = try search.advance(
-                limit: min(RecordQuery.pageSize, maxCount - count), shouldStop: { clock.now >= end }
+                limit: min(RecordQuery.pageSize, maxCount - count), shouldStop: { clock.now >= deadline }
             ) {
                 blocks in
                 try TopicRecords.fetch(query.filter, blocks: blocks, userSession: userSession)

@@ -9,14 +9,14 @@ import Records
 
 enum RecordPage {
     /// The time budget for finding the previous record.
-    private static let searchTime: Duration = .milliseconds(300)
+    private static let searchTimeBudget: Duration = .milliseconds(300)
 
-    static func address(_ partition: TopicPartition, offset: Offset) -> Html {
+    static func url(_ partition: TopicPartition, offset: Offset) -> Html {
         "record?name=\(query: partition.topic)&amp;partition=\(partition.partition)&amp;offset=\(offset.rawValue)"
     }
 
     static func link(_ partition: TopicPartition, offset: Offset) -> Html {
-        "<a href=\"\(address(partition, offset: offset))\">\(partition.description) offset \(offset.rawValue)</a>"
+        "<a href=\"\(url(partition, offset: offset))\">\(partition.description) offset \(offset.rawValue)</a>"
     }
 
     static func show(_ request: PageRequest) throws -> PageResponse {
@@ -30,8 +30,8 @@ enum RecordPage {
                 "There is no record at offset \(offset) of \(partition). It was deleted, or never was.", status: 404)
         }
         let record = found.record
-        let own = DeadLetter(record, in: partition)
-        let origin = own.topic == nil || own.topic == topic.name ? nil : own
+        let parsed = DeadLetter(record, in: partition)
+        let origin = parsed.topic == nil || parsed.topic == topic.name ? nil : parsed
         var originals = OriginalReader(request.userSession)
         let original = try origin.flatMap { $0.hasContent ? nil : try originals.original(of: $0) }
         if request.query.has("file") {
@@ -63,12 +63,12 @@ enum RecordPage {
     {
         func link(_ found: FoundRecord?, _ text: String) -> Html {
             found.map {
-                "<a class=\"button quiet\" href=\"\(address(partition, offset: $0.record.offset))\">\(text)</a> "
+                "<a class=\"button quiet\" href=\"\(url(partition, offset: $0.record.offset))\">\(text)</a> "
             } ?? .none
         }
         let clock = SystemClock()
-        let end = clock.now + searchTime
-        let older = try userSession.lastRecord(of: partition, below: offset) { clock.now >= end }
+        let deadline = clock.now + searchTimeBudget
+        let older = try userSession.lastRecord(of: partition, below: offset) { clock.now >= deadline }
         return
             "<span>\(link(older, "Older"))\(link(try userSession.firstRecord(of: partition, from: offset + 1), "Newer"))</span>"
     }
@@ -127,11 +127,11 @@ enum RecordPage {
         var redriveRun = RedriveRun(try DeadLetterTopic(deadLetterTopic, client: userSession), client: userSession)
         let note: Html
         do {
-            if let delivery = try redriveRun.redrive(deadLetter, isRepeated: form["action"] == "again") {
-                let address = RecordPage.address(
+            if let delivery = try redriveRun.redrive(deadLetter, force: form["action"] == "again") {
+                let url = RecordPage.url(
                     TopicPartition(delivery.topic, delivery.partition), offset: delivery.offset)
                 note = Layout.note(
-                    .good, content: "<a href=\"\(address)\">\(topic) has the record again</a>, at its end.")
+                    .good, content: "<a href=\"\(url)\">\(topic) has the record again</a>, at its end.")
             } else {
                 note = Layout.note(.note, content: "This dead letter was put back before. Nothing was written.")
             }

@@ -9,7 +9,7 @@ import Records
 struct RecordQuery {
     /// The number of results per page.
     static let pageSize = 50
-    /// A URL cannot hold the progress of more partitions.
+    /// The maximum number of partitions whose search positions fit in a URL.
     private static let maxPartitions = 700
 
     let query: Query
@@ -22,7 +22,7 @@ struct RecordQuery {
     var hasFilters: Bool { ["key", "text", "header", "from", "to", "partition"].contains { !query[$0].isEmpty } }
 
     /// The number of results still needed to fill the page.
-    var wanted: Int { min(RecordQuery.pageSize, max(1, query.number("want") ?? RecordQuery.pageSize)) }
+    var neededCount: Int { min(RecordQuery.pageSize, max(1, query.number("want") ?? RecordQuery.pageSize)) }
 
     /// The number of offsets already searched. Clamped because it comes from the URL and sums must not overflow.
     var searched: Int64 { min(max(0, Int64(query["searched"]) ?? 0), 1 << 60) }
@@ -71,12 +71,12 @@ struct RecordQuery {
                 bounds[found.partition]?.end = found.offset
             }
         }
-        let reached = reached
+        let resumeOffsets = resumeOffsets
         let remainingRanges = bounds.sorted { $0.key < $1.key }.compactMap {
             partition, bounds -> RecordSearch.UnsearchedRange? in
             var end = bounds.end
-            if let reached {
-                guard let before = reached[partition.partition] else { return nil }
+            if let resumeOffsets {
+                guard let before = resumeOffsets[partition.partition] else { return nil }
                 end = min(end, before)
             }
             return RecordSearch.UnsearchedRange(partition: partition.partition, start: bounds.start, end: end)
@@ -85,8 +85,8 @@ struct RecordQuery {
             topic: topic.name, filter: filter, unsearched: remainingRanges, maxFieldBytes: maxFieldBytes)
     }
 
-    /// The offset down to which each partition was searched; nil at the beginning.
-    private var reached: [Int32: Offset]? {
+    /// The lowest offset searched so far in each partition, or nil for a new search.
+    private var resumeOffsets: [Int32: Offset]? {
         guard query.has("at") else { return nil }
         let pairs = query["at"].split(separator: ",").compactMap { pair -> (Int32, Offset)? in
             let parts = pair.split(separator: ".")
@@ -101,9 +101,9 @@ struct RecordQuery {
     }
 
     /// The query that continues `search`.
-    func continued(_ search: RecordSearch, searched: Int64, want: Int) -> Query {
+    func continued(_ search: RecordSearch, searched: Int64, neededCount: Int) -> Query {
         let at = search.unsearched.map { "\($0.partition).\(String($0.end.rawValue, radix: 36))" }.joined(
             separator: ",")
-        return query.with(("at", at), ("searched", "\(searched)"), ("want", "\(want)"), ("part", ""))
+        return query.with(("at", at), ("searched", "\(searched)"), ("want", "\(neededCount)"), ("part", ""))
     }
 }

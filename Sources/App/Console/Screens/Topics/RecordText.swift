@@ -19,8 +19,8 @@ enum RecordText {
     }
 
     static func fileExtension(_ value: ByteSlice) -> String {
-        let begin = value.prefix(1).array
-        if begin == [UInt8(ascii: "{")] || begin == [UInt8(ascii: "[")], (try? JsonReader.read(value)) != nil {
+        let firstByte = value.prefix(1).array
+        if firstByte == [UInt8(ascii: "{")] || firstByte == [UInt8(ascii: "[")], (try? JsonReader.read(value)) != nil {
             return "json"
         }
         return text(value) == nil ? "bin" : "txt"
@@ -64,10 +64,10 @@ enum RecordText {
         stride(from: 0, to: bytes.count, by: 16).map { start in
             let line = bytes.dropFirst(start).prefix(16)
             let position = String(start, radix: 16)
-            let numbers = hexadecimal(line)
-            let letters = line.array.map { $0 >= 0x20 && $0 < 0x7f ? String(Unicode.Scalar($0)) : "." }.joined()
-            return String(repeating: "0", count: max(0, 6 - position.count)) + position + "  " + numbers
-                + String(repeating: " ", count: max(0, 47 - numbers.count)) + "  " + letters
+            let hex = hexadecimal(line)
+            let ascii = line.array.map { $0 >= 0x20 && $0 < 0x7f ? String(Unicode.Scalar($0)) : "." }.joined()
+            return String(repeating: "0", count: max(0, 6 - position.count)) + position + "  " + hex
+                + String(repeating: " ", count: max(0, 47 - hex.count)) + "  " + ascii
         }.joined(separator: "\n")
     }
 }

@@ -20,7 +20,8 @@ enum TopicCreation {
         let defaults = brokerDefaults(request.userSession)
         func field(_ title: String, _ name: String, _ placeholder: String, _ more: Html = .none) -> Html {
             FormField(
-                title: title, name: name, value: form[name], placeholder: placeholder, more: more, problem: problem
+                title: title, name: name, value: form[name], placeholder: placeholder, attributes: more,
+                problem: problem
             ).html
         }
         let body: Html = """
@@ -65,8 +66,8 @@ enum TopicCreation {
             }
             topic.configs = [("retention.ms", "\(time.wholeMilliseconds)")]
         }
-        let wanted = topic
-        let outcomes: [Admin.Outcome] = try userSession.perform { $0.createTopics([wanted], completion: $1) }
+        let newTopic = topic
+        let outcomes: [Admin.Outcome] = try userSession.perform { $0.createTopics([newTopic], completion: $1) }
         if let error = outcomes.first?.error { throw error }
         return .redirect("topic?name=\(Query.encoded(topic.name))")
     }
@@ -90,7 +91,7 @@ enum DurationInput {
     /// Also accepts spaces and spelled-out units, as in `30 days` and `2 weeks`.
     static func duration(_ text: String) -> Duration? {
         let plain = text.lowercased().filter { !$0.isWhitespace }
-        if let known = TimeExpression.duration(plain) { return known }
+        if let parsed = TimeExpression.duration(plain) { return parsed }
         let number = plain.prefix { $0.isNumber || $0 == "." }
         let unit = String(plain.dropFirst(number.count))
         if ["w", "week", "weeks"].contains(unit) { return TimeExpression.duration("\(number)d").map { $0 * 7 } }

@@ -14,7 +14,7 @@ enum TopicDetails {
 
     static func partitions(_ request: PageRequest) throws -> PageResponse {
         let topic = try request.userSession.topic(request.query["name"])
-        if let form = request.form { return try add(form, topic: topic, request: request) }
+        if let form = request.form { return try addPartitions(form, topic: topic, request: request) }
         let paging = Paging(topic.partitions.count, query: request.query, size: 100)
         let shown = Array(topic.partitions[paging.range])
         let bounds = try request.userSession.bounds(of: shown.map { TopicPartition(topic.name, $0.partition) })
@@ -54,7 +54,7 @@ enum TopicDetails {
     private static func addPartitionsForm(_ topic: TopicInfo, userSession: UserSession) -> Html {
         let field = FormField(
             title: "Partitions in all", name: "partitions", placeholder: "\(topic.partitions.count + 1)",
-            more: " required inputmode=\"numeric\"")
+            attributes: " required inputmode=\"numeric\"")
         return """
             <h2>More partitions</h2>
             <form method="post" class="bar">\(Layout.csrfField(userSession))
@@ -65,7 +65,7 @@ enum TopicDetails {
             """
     }
 
-    private static func add(_ form: Query, topic: TopicInfo, request: PageRequest) throws -> PageResponse {
+    private static func addPartitions(_ form: Query, topic: TopicInfo, request: PageRequest) throws -> PageResponse {
         guard let count = Int32(form["partitions"]), count > topic.partitions.count else {
             throw PageError(
                 "The topic has \(topic.partitions.count) partitions. Write a higher number. Nothing was changed.")
@@ -82,12 +82,12 @@ enum TopicDetails {
     static func groups(_ request: PageRequest) throws -> PageResponse {
         let topic = try request.userSession.topic(request.query["name"])
         let all: [ListedGroup] = try request.userSession.perform { $0.listGroups(completion: $1) }
-        let readers = all.filter { $0.type != "share" && !$0.isRedriveGroup }
+        let consumerGroups = all.filter { $0.type != "share" && !$0.isRedriveGroup }
         let reports = try BrokerReports(request.userSession)
         let (lags, queriedCount) =
             reports.hasMetrics
-            ? (reports.lags(of: topic.name), readers.count)
-            : queryLags(readers, topic: topic, userSession: request.userSession)
+            ? (reports.lags(of: topic.name), consumerGroups.count)
+            : queryLags(consumerGroups, topic: topic, userSession: request.userSession)
         let shares = ShareBacklogs(all, userSession: request.userSession)
         var table = Table("Groups that read the topic", columns: [.text("Group"), .text("State"), .number("Lag")])
         table.emptyMessage = "No group reads this topic."
@@ -103,8 +103,8 @@ enum TopicDetails {
             ]
         }
         let more: Html =
-            queriedCount < readers.count
-            ? "<p class=\"hint\">Of \(readers.count) groups, the first \(queriedCount) were asked.</p>" : .none
+            queriedCount < consumerGroups.count
+            ? "<p class=\"hint\">Of \(consumerGroups.count) groups, the first \(queriedCount) were asked.</p>" : .none
         return try TopicPageHeader.page(topic, tab: .groups, request: request) { "\(table.html)\(more)" }
     }
 
@@ -113,10 +113,10 @@ enum TopicDetails {
     private static func queryLags(_ groups: [ListedGroup], topic: TopicInfo, userSession: UserSession) -> (
         lags: [String: Int], asked: Int
     ) {
-        let end = SystemClock().now + queryTimeBudget
+        let deadline = SystemClock().now + queryTimeBudget
         var lags: [String: Int] = [:]
         var queriedCount = 0
-        for group in groups where SystemClock().now < end {
+        for group in groups where SystemClock().now < deadline {
             queriedCount += 1
             let found = try? ConsoleGroupHandle.open(group.id, userSession: userSession) {
                 try GroupPositions($0.coordinator, client: userSession, topics: [topic.name])

@@ -17,31 +17,34 @@ enum TopicList {
         let found = all.filter {
             (showsInternal || !$0.isInternal) && (searchTerm.isEmpty || $0.name.lowercased().contains(searchTerm))
         }
-        let hidden = all.count { $0.isInternal }
+        let internalCount = all.count { $0.isInternal }
         let match = searchTerm.isEmpty ? "" : " with “\(searchTerm)” in the name"
         let body: Html = """
             <div class="title"><h1>Topics</h1><a class="button" href="new-topic">New topic</a></div>
-            \(searchForm(query, hidden: hidden))
-            <p class="count" role="status">\(DisplayFormat.count(found.count, one: "topic"))\(match)</p>
+            \(searchForm(query, internalCount: internalCount))
+            <p class="count" role="status">\(DisplayFormat.count(found.count, singular: "topic"))\(match)</p>
             \(table(found, request: request).html)
             """
         return .page(Page(title: "Topics", section: .topics, body: body, isLive: true))
     }
 
-    private static func searchForm(_ query: Query, hidden: Int) -> Html {
+    private static func searchForm(_ query: Query, internalCount: Int) -> Html {
         let sorting = query["sort"].isEmpty ? .none : FormField.hidden("sort", value: query["sort"])
-        let box = FormField.checkbox("Internal topics (\(hidden))", name: "internal", isChecked: query.has("internal"))
-        return FormField.search("Find a topic", query: query, more: "\(sorting)\(box)")
+        let checkbox = FormField.checkbox(
+            "Internal topics (\(internalCount))", name: "internal", isChecked: query.has("internal"))
+        return FormField.search("Find a topic", query: query, extraFields: "\(sorting)\(checkbox)")
     }
 
     private static func table(_ found: [TopicInfo], request: PageRequest) -> Table {
-        let plain = request.query.with(("page", ""))
+        let firstPageQuery = request.query.with(("page", ""))
         let sorting = Sorting(rawValue: request.query["sort"]) ?? .name
-        func column(_ title: String, _ own: Sorting) -> Table.Column {
-            let order: Table.Column.Order? = sorting != own ? nil : own == .name ? .ascending : .descending
-            let value = own == .name ? "" : own.rawValue
+        func column(_ title: String, _ columnSorting: Sorting) -> Table.Column {
+            let order: Table.Column.Order? =
+                sorting != columnSorting ? nil : columnSorting == .name ? .ascending : .descending
+            let value = columnSorting == .name ? "" : columnSorting.rawValue
             return Table.Column(
-                title: title, isNumber: own != .name, sortedBy: plain.with(("sort", value)), order: order)
+                title: title, isNumber: columnSorting != .name, sortedBy: firstPageQuery.with(("sort", value)),
+                order: order)
         }
         var table = Table(
             "Topics",
@@ -61,13 +64,13 @@ enum TopicList {
         if sorting != .size { sizes = TopicPageStatistics.sizes(shown, userSession: request.userSession) }
         let statistics = TopicPageStatistics.all(shown, userSession: request.userSession)
         table.fill(ordered, query: request.query) { topic in
-            let known = statistics[topic.name]
+            let topicStatistics = statistics[topic.name]
             return [
                 "<a href=\"topic?name=\(query: topic.name)\">\(topic.name)</a> \(TopicBadges.html(topic))",
                 "\(topic.partitions.count)", "\(topic.partitions.map(\.replicas.count).max() ?? 0)",
-                known.map { "\(DisplayFormat.count($0.records))" } ?? "–",
-                known?.recent.map { "\(DisplayFormat.count($0))" } ?? "–",
-                known?.last.map { DisplayFormat.time($0, withZone: false) } ?? "–",
+                topicStatistics.map { "\(DisplayFormat.count($0.records))" } ?? "–",
+                topicStatistics?.recent.map { "\(DisplayFormat.count($0))" } ?? "–",
+                topicStatistics?.last.map { DisplayFormat.time($0, withZone: false) } ?? "–",
                 sizes[topic.name].map { "\(DisplayFormat.bytes($0))" } ?? "–",
             ]
         }
@@ -82,10 +85,10 @@ enum TopicList {
 enum TopicBadges {
     static func html(_ topic: TopicInfo) -> Html {
         let withoutLeader = topic.partitions.count { $0.leader == .none }
-        let behind = topic.partitions.count { $0.leader != .none && $0.inSync.count < $0.replicas.count }
+        let underReplicated = topic.partitions.count { $0.leader != .none && $0.inSync.count < $0.replicas.count }
         return [
             withoutLeader == 0 ? .none : Layout.badge(.bad, text: "\(withoutLeader) without a leader"),
-            behind == 0 ? .none : Layout.badge(.warning, text: "\(behind) with replicas behind"),
+            underReplicated == 0 ? .none : Layout.badge(.warning, text: "\(underReplicated) with replicas behind"),
             topic.isInternal ? Layout.badge(.note, text: "internal") : .none,
         ].joined(by: " ")
     }

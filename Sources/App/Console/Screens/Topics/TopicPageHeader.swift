@@ -14,7 +14,7 @@ enum TopicPageHeader {
         /// Only for topics that contain dead letters.
         case deadLetters = "Dead letters"
 
-        var screen: String {
+        var pageName: String {
             switch self {
             case .records: "topic"
             case .deadLetters: "dead-letters"
@@ -26,7 +26,7 @@ enum TopicPageHeader {
     static func html(_ topic: TopicInfo, tab: Tab?) -> Html {
         let links = Tab.allCases.filter { $0 != .deadLetters || tab == $0 }.map { other -> Html in
             Layout.menuItem(
-                other.rawValue, address: "\(other.screen)?name=\(query: topic.name)", isCurrent: other == tab)
+                other.rawValue, url: "\(other.pageName)?name=\(query: topic.name)", isCurrent: other == tab)
         }
         return """
             \(Layout.breadcrumbs(("Topics", "topics")))

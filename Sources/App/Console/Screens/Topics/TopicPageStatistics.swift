@@ -26,8 +26,8 @@ struct TopicPageStatistics {
         let minuteAgo = Timestamp(milliseconds: SystemClock().wallClock.milliseconds - minute)
         let counted: [OffsetSpec] = [.end, .start]
         let all: [OffsetSpec] = [.end, .start, .time(minuteAgo), .maxTimestamp]
-        let wanted = partitions.count <= maxTimedPartitions ? all : counted
-        let found = try? userSession.offsets(partitions.with(wanted))
+        let specs = partitions.count <= maxTimedPartitions ? all : counted
+        let found = try? userSession.offsets(partitions.with(specs))
         var ends: [TopicPartition: Offset] = [:]
         var statistics: [String: TopicPageStatistics] = [:]
         for item in found ?? [] where item.error == nil {
@@ -53,7 +53,7 @@ struct TopicPageStatistics {
         return statistics
     }
 
-    /// The bytes on the leaders by topic.
+    /// The total size of each topic's leader replicas, in bytes.
     static func sizes(_ topics: [TopicInfo], userSession: UserSession) -> [String: Int64] {
         let bytes: [ReplicaSize] = userSession.call(within: .seconds(3)) { $0.sizes(of: topics, completion: $1) }
         return Dictionary(bytes.map { ($0.partition.topic, $0.bytes) }, uniquingKeysWith: +)

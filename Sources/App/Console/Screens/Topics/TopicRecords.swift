@@ -9,14 +9,14 @@ import Reactor
 import Records
 
 enum TopicRecords {
-    /// The time for which one request searches.
+    /// The search time budget for one request.
     private static let stepTime: Duration = .milliseconds(300)
     private static let maxFetchedBytes = 4 << 20
 
     static func show(_ request: PageRequest) throws -> PageResponse {
         let topic = try request.userSession.topic(request.query["name"])
         let query = RecordQuery(query: request.query, topic: topic)
-        if request.query.has("part") { return .part(try results(query, userSession: request.userSession)) }
+        if request.query.has("part") { return .fragment(try results(query, userSession: request.userSession)) }
         if request.query.has("file") { return try RecordExport.file(query, userSession: request.userSession) }
         // Auto-refresh unless the user is searching or viewing older records.
         let isLive = !query.hasFilters && !request.query.has("at")
@@ -32,14 +32,14 @@ enum TopicRecords {
         }
     }
 
-    // MARK: The form
+    // MARK: Search form
 
     private static func form(_ query: RecordQuery) -> Html {
         func field(_ name: String, _ title: String, _ placeholder: String = "") -> Html {
             FormField(title: title, name: name, value: query.query.untrimmed(name), placeholder: placeholder).html
         }
         let text = FormField(
-            title: "Value contains", name: "text", value: query.query.untrimmed("text"), more: " data-focus")
+            title: "Value contains", name: "text", value: query.query.untrimmed("text"), attributes: " data-focus")
         let plain: Html = "topic?name=\(query: query.topic.name)"
         let clear: Html = query.hasFilters ? "<a class=\"button quiet\" href=\"\(plain)\">Clear</a>" : .none
         return """
@@ -63,15 +63,15 @@ enum TopicRecords {
         var search = try query.search(userSession)
         let before = search.remaining
         let clock = SystemClock()
-        let end = clock.now + stepTime
-        let found = try search.advance(limit: query.wanted, shouldStop: { clock.now >= end }) { blocks in
+        let deadline = clock.now + stepTime
+        let found = try search.advance(limit: query.neededCount, shouldStop: { clock.now >= deadline }) { blocks in
             try fetch(query.filter, blocks: blocks, userSession: userSession)
         }
         let searched = query.searched + before - search.remaining
-        let isFull = found.count >= query.wanted
+        let isFull = found.count >= query.neededCount
         let reached = query.filter.isEmpty ? nil : isFull ? found.last?.record.timestamp : search.reached
         let next = query.continued(
-            search, searched: searched, want: isFull ? RecordQuery.pageSize : query.wanted - found.count)
+            search, searched: searched, neededCount: isFull ? RecordQuery.pageSize : query.neededCount - found.count)
         let hasDeadLetters = found.contains { item in
             DeadLetter(item.record, in: item.partition).topic.map { $0 != query.topic.name } ?? false
         }
@@ -104,19 +104,19 @@ enum TopicRecords {
         let reached = reached.map { ", back to \(DisplayFormat.time($0))" as Html } ?? .none
         let text: Html =
             showsAll
-            ? "The newest \(DisplayFormat.count(searched)) of \(DisplayFormat.count(all, one: "record"))\(reached)."
-            : "Searched \(DisplayFormat.count(searched)) of \(DisplayFormat.count(all, one: "record"))\(reached)."
+            ? "The newest \(DisplayFormat.count(searched)) of \(DisplayFormat.count(all, singular: "record"))\(reached)."
+            : "Searched \(DisplayFormat.count(searched)) of \(DisplayFormat.count(all, singular: "record"))\(reached)."
         guard search.remaining > 0 else {
             return
-                "<p class=\"progress\" role=\"status\">\(showsAll ? "All" : "Searched all") \(DisplayFormat.count(all, one: "record")).</p>"
+                "<p class=\"progress\" role=\"status\">\(showsAll ? "All" : "Searched all") \(DisplayFormat.count(all, singular: "record")).</p>"
         }
-        let address: Html = "?\(next.text)"
+        let url: Html = "?\(next.text)"
         let kind: Html = isFull ? .none : " data-goes-on"
         return """
-            <div class="progress"\(kind) data-next="\(address)">
+            <div class="progress"\(kind) data-next="\(url)">
             <p role="status">\(text)</p>
             \(isFull ? .none : "<progress max=\"\(all)\" value=\"\(searched)\" aria-label=\"Searched\"></progress>")
-            <a class="button quiet" href="\(address)">\(isFull ? "Show older ones" : "Search on")</a>
+            <a class="button quiet" href="\(url)">\(isFull ? "Show older ones" : "Search on")</a>
             </div>
             """
     }
@@ -131,7 +131,7 @@ enum TopicRecords {
             let number = found.partition.partition
             return [
                 DisplayFormat.time(record.timestamp, withZone: false), "\(number)",
-                "<a href=\"\(RecordPage.address(found.partition, offset: record.offset))\">\(record.offset.rawValue)</a>",
+                "<a href=\"\(RecordPage.url(found.partition, offset: record.offset))\">\(record.offset.rawValue)</a>",
                 RecordText.preview(record.key, totalBytes: record.key?.count ?? 0),
                 RecordText.preview(record.value, totalBytes: found.valueSize),
             ]

@@ -24,7 +24,7 @@ enum TopicRemoval {
             topic, userSession in
             // -1 means up to the high watermark.
             let all = topic.partitions.map { (TopicPartition(topic.name, $0.partition), Offset(-1)) }
-            let outcomes: [FoundOffset] = try userSession.perform { $0.deleteRecords(all, completion: $1) }
+            let outcomes: [OffsetLookupResult] = try userSession.perform { $0.deleteRecords(all, completion: $1) }
             if let error = outcomes.lazy.compactMap(\.error).first { throw error }
             return .redirect("topic?name=\(Query.encoded(topic.name))")
         }
@@ -43,11 +43,11 @@ enum TopicRemoval {
         }
         return try TopicPageHeader.page(topic, tab: nil, request: request) {
             let count = TopicPageStatistics.all([topic], userSession: request.userSession)[topic.name]?.records
-            let records = count.map { DisplayFormat.count($0, one: "record") } ?? "all records"
+            let records = count.map { DisplayFormat.count($0, singular: "record") } ?? "all records"
             return """
                 \(Layout.note(.warning, content: "\(warning(records))"))
                 <form method="post" class="stacked">\(Layout.csrfField(request.userSession))
-                \(FormField(title: "Write the name of the topic", name: "topic", more: " required", problem: problem).html)
+                \(FormField(title: "Write the name of the topic", name: "topic", attributes: " required", problem: problem).html)
                 <button class="danger">\(button)</button>
                 </form>
                 """

@@ -8,7 +8,7 @@ import ReplicaManagement
 import ShareGroups
 
 /// Validation that does not need the coordinator.
-private func changeError(_ groupId: String, shard: Shard) -> ErrorCode? {
+private func validationError(_ groupId: String, shard: Shard) -> ErrorCode? {
     guard shard.shares.isEnabled else { return .unsupportedVersion }
     return groupId.isEmpty ? .invalidGroupId : nil
 }
@@ -18,10 +18,10 @@ enum AlterShareOffsetsHandler {
     private typealias Partition = AlterShareGroupOffsetsResponse.AlterShareGroupOffsetsResponsePartition
 
     static func handle(_ request: AlterShareGroupOffsetsRequest, call: Call) {
-        if let code = changeError(request.groupId, shard: call.shard) { return fail(code, call: call) }
+        if let code = validationError(request.groupId, shard: call.shard) { return fail(code, call: call) }
         call.markWaiting()
         var codes: [SharePartitionKey: ErrorCode] = [:]
-        var starts: [Uuid: [Int32: Int64?]] = [:]
+        var startOffsets: [Uuid: [Int32: Int64?]] = [:]
         for topic in request.topics {
             guard let view = call.shard.view.topic(topic.topicName) else { continue }
             for partition in topic.partitions {
@@ -32,11 +32,12 @@ enum AlterShareOffsetsHandler {
                 } else if partition.startOffset < -1 {
                     codes[key] = .invalidRequest
                 } else {
-                    starts[view.id, default: [:]][partition.partitionIndex] = .some(partition.startOffset.ifNotNegative)
+                    startOffsets[view.id, default: [:]][partition.partitionIndex] = .some(
+                        partition.startOffset.ifNotNegative)
                 }
             }
         }
-        call.shard.shares.initializer.alter(starts, of: request.groupId) { code, results in
+        call.shard.shares.initializer.alter(startOffsets, of: request.groupId) { code, results in
             guard code == .none else { return fail(code, call: call) }
             call.shard.shares.announceReset(of: request.groupId) {
                 respond(to: request, codes: codes.merging(results) { $1 }, call: call)
@@ -79,7 +80,7 @@ enum DeleteShareOffsetsHandler {
     private typealias Topic = DeleteShareGroupOffsetsResponse.DeleteShareGroupOffsetsResponseTopic
 
     static func handle(_ request: DeleteShareGroupOffsetsRequest, call: Call) {
-        if let code = changeError(request.groupId, shard: call.shard) { return fail(code, call: call) }
+        if let code = validationError(request.groupId, shard: call.shard) { return fail(code, call: call) }
         call.markWaiting()
         let ids = Set(request.topics.compactMap { call.shard.view.topic($0.topicName)?.id })
         call.shard.shares.initializer.delete(topics: ids, of: request.groupId) { code, results in

@@ -1,4 +1,4 @@
-// JoinGroup, SyncGroup, Heartbeat and LeaveGroup: the requests of members of classic groups to their coordinator.
+// Handlers for the classic group protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 
 import CoordinatorKit
 import CoordinatorRuntime
@@ -22,7 +22,7 @@ enum JoinGroupHandler {
 }
 
 enum SyncGroupHandler {
-    /// The first version in which members name their protocol.
+    /// The first version that requires the protocol type and name.
     private static let firstVersionWithProtocolName: Int16 = 5
 
     static func handle(_ request: SyncGroupRequest, call: Call) {
@@ -34,7 +34,7 @@ enum SyncGroupHandler {
         } completion: { outcome in
             switch outcome {
             case .success(let response): call.respond(response)
-            // The coordinator has lost the rebalance, so all members must rejoin. Most clients do not expect
+            // The rebalance state was lost in the failover, so all members must rejoin. Most clients do not expect
             // COORDINATOR_LOAD_IN_PROGRESS here.
             case .failure(.loading): call.respond(SyncGroupResponse { $0.errorCode = .rebalanceInProgress })
             case .failure(let error): call.respond(SyncGroupResponse { $0.errorCode = error.code })
@@ -49,8 +49,8 @@ enum HeartbeatHandler {
             core.leasedHeartbeat(request, token: token, moment: moment)
         } completion: { outcome in
             switch outcome {
-            case .success(let reply): call.respond(reply.response, repeatedBy: reply.lease)
-            // The sessions of the members begin when the group is loaded, so no member can have missed a heartbeat yet.
+            case .success(let reply): call.respond(reply.response, cachedUnder: reply.lease)
+            // Report success: session timers start only after loading, so no member can have missed a heartbeat.
             case .failure(.loading): call.respond(HeartbeatResponse())
             case .failure(let error): call.respond(HeartbeatResponse { $0.errorCode = error.code })
             }

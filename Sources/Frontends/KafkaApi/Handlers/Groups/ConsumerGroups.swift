@@ -1,4 +1,4 @@
-// ConsumerGroupHeartbeat and ConsumerGroupDescribe: groups of the consumer protocol (KIP-848).
+// Handlers for the consumer group protocol (KIP-848): ConsumerGroupHeartbeat and ConsumerGroupDescribe.
 
 import ClusterImage
 import Configuration
@@ -22,7 +22,7 @@ enum ConsumerGroupHeartbeatHandler {
             core.leasedHeartbeat(request, client: client, token: token, moment: moment)
         } completion: { outcome in
             switch outcome {
-            case .success(let reply): call.respond(reply.response, repeatedBy: reply.lease)
+            case .success(let reply): call.respond(reply.response, cachedUnder: reply.lease)
             case .failure(let error): fail(error.code, call: call)
             }
         }
@@ -37,10 +37,10 @@ enum ConsumerGroupDescribeHandler {
     static func handle(_ request: ConsumerGroupDescribeRequest, call: Call) {
         call.describeGroups(
             request.groupIds, withOperations: request.includeAuthorizedOperations,
-            isServed: servesConsumerGroups(call.shard)
+            isEnabled: servesConsumerGroups(call.shard)
         ) {
             $0.describeConsumerGroup($1, token: $2, moment: $3)
-        } done: { groups in
+        } completion: { groups in
             call.respond(ConsumerGroupDescribeResponse { $0.groups = groups })
         }
     }

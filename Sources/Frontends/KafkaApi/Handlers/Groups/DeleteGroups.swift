@@ -16,7 +16,7 @@ enum DeleteGroupsHandler {
             Result(refusing: $0, $1)
         } request: { groupId, add in
             delete(groupId, call: call, add: add)
-        } done: { results in
+        } completion: { results in
             call.respond(DeleteGroupsResponse { $0.results = results })
         }
     }
@@ -29,7 +29,7 @@ enum DeleteGroupsHandler {
         } completion: { outcome in
             switch outcome {
             case .success(.finished(let code)): add(Result(refusing: groupId, code))
-            case .success(.needsDeletionOfStates(let partitions)):
+            case .success(.needsStateDeletion(let partitions)):
                 guard !isLastAttempt else { return add(Result(refusing: groupId, .nonEmptyGroup)) }
                 call.markWaiting()
                 call.shard.shares.initializer.delete(partitions, of: groupId) { codes in

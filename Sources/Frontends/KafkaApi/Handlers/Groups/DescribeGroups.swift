@@ -23,7 +23,7 @@ enum DescribeGroupsHandler {
         let client = call.groupClient()
         call.describeGroups(request.groups, withOperations: request.includeAuthorizedOperations) {
             $0.describeGroup($1, client: client, token: $2, moment: $3)
-        } done: { groups in
+        } completion: { groups in
             call.respond(DescribeGroupsResponse { $0.groups = groups })
         }
     }

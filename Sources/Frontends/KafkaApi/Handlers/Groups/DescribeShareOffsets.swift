@@ -16,11 +16,11 @@ enum DescribeShareOffsetsHandler {
 
     static func handle(_ request: DescribeShareGroupOffsetsRequest, call: Call) {
         call.markWaiting()
-        let isServed = call.shard.shares.isEnabled
+        let isEnabled = call.shard.shares.isEnabled
         GroupResponseCollector<Group>.collect(request.groups, call: call) {
             failed($0.groupId, code: $1)
         } request: { requested, add in
-            guard isServed else { return add(failed(requested.groupId, code: .unsupportedVersion)) }
+            guard isEnabled else { return add(failed(requested.groupId, code: .unsupportedVersion)) }
             guard !requested.groupId.isEmpty else { return add(failed("", code: .invalidGroupId)) }
             if let topics = requested.topics {
                 return describe(
@@ -34,7 +34,7 @@ enum DescribeShareOffsetsHandler {
                     var topics = known.compactMap { id, partitions in
                         call.shard.view.topic(id).map { (name: $0.name, partitions: partitions) }
                     }
-                    // AMQP consumers use the group of a queue without joining it.
+                    // AMQP consumers use a queue's share group without joining it.
                     if topics.isEmpty, call.shard.view.topic(requested.groupId)?.configuration.queue.isQueue == true {
                         topics = [(requested.groupId, [0])]
                     }
@@ -42,7 +42,7 @@ enum DescribeShareOffsetsHandler {
                 case .failure(let error): add(failed(requested.groupId, code: error.code))
                 }
             }
-        } done: { groups in
+        } completion: { groups in
             call.respond(DescribeShareGroupOffsetsResponse { $0.groups = groups })
         }
     }

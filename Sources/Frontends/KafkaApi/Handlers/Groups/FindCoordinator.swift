@@ -27,9 +27,9 @@ enum FindCoordinatorHandler {
         }
     }
 
-    private typealias Found = FindCoordinatorResponse.Coordinator
+    private typealias CoordinatorEntry = FindCoordinatorResponse.Coordinator
 
-    /// The first version that has several keys in one request.
+    /// The first version that supports batched keys.
     private static let firstBatchVersion: Int16 = 4
 
     static func handle(_ request: FindCoordinatorRequest, call: Call) {
@@ -64,9 +64,9 @@ enum FindCoordinatorHandler {
     }
 
     /// Returns the endpoint of the coordinator, or the error if there is none.
-    private static func find(_ key: String, type: Int8, call: Call) -> Found {
-        func missing(_ code: ErrorCode, _ message: String = "") -> Found {
-            Found {
+    private static func find(_ key: String, type: Int8, call: Call) -> CoordinatorEntry {
+        func errorEntry(_ code: ErrorCode, _ message: String = "") -> CoordinatorEntry {
+            CoordinatorEntry {
                 $0.key = key
                 $0.nodeId = -1
                 $0.port = -1
@@ -75,17 +75,17 @@ enum FindCoordinatorHandler {
             }
         }
         guard let type = KeyType(rawValue: type) else {
-            return missing(.invalidRequest, ErrorCode.invalidRequest.message)
+            return errorEntry(.invalidRequest, ErrorCode.invalidRequest.message)
         }
-        if let error = missingFeature(type, call: call) { return missing(error.code, error.text) }
+        if let error = missingFeature(type, call: call) { return errorEntry(error.code, error.text) }
         guard let name = type == .sharePartition ? SharePartitionKey(key)?.description : key else {
-            return missing(.invalidRequest)
+            return errorEntry(.invalidRequest)
         }
         guard let id = call.shard.context.peers.coordinator(of: name, in: type.topic),
             let broker = call.shard.view.image.brokers[id],
             !broker.isFenced, let endpoint = broker.endpoint(call.context.listener)
-        else { return missing(.coordinatorNotAvailable) }
-        return Found {
+        else { return errorEntry(.coordinatorNotAvailable) }
+        return CoordinatorEntry {
             $0.key = key
             $0.nodeId = broker.id.rawValue
             $0.host = endpoint.host

@@ -1,7 +1,7 @@
-// Collects the results of a request that names many groups. The coordinator of each group handles its share, for a
-// limited number of groups at a time, and the results are put in the order of the request.
+// Fans out a multi-group request to the groups' coordinators with bounded concurrency, and collects the results in
+// request order.
 //
-// A request may name any number of groups, but the response is limited in bytes. Groups beyond the limit get an error.
+// A request may list any number of groups, but the response size is limited. Groups beyond the limit get an error.
 
 import Basics
 import Environment
@@ -13,13 +13,13 @@ package final class GroupResponseCollector<Element: WireStruct> {
 
     /// The maximum number of groups in flight.
     private static var maxInFlight: Int { 1000 }
-    /// Bytes of results after which all further groups get an error.
+    /// Once the results reach this size, all remaining groups get an error.
     private static var maxBytes: Int { 256 << 20 }
 
     private let call: Call
     private let request: (Int, @escaping Completion) -> Void
     private let makeError: (Int) -> Element
-    private let done: ([Element]) -> Void
+    private let completion: ([Element]) -> Void
     private var results: [Element?]
     private var remaining: Int
     private var next = 0
@@ -27,36 +27,36 @@ package final class GroupResponseCollector<Element: WireStruct> {
     private var byteCount = 0
     private var isRequesting = false
 
-    /// Collects the results of `groups`. `request` requests the result of one, `failed` makes the error for a group
-    /// beyond the byte limit, and `done` gets all results in order.
+    /// Calls `request` for each group, then `completion` with all results in order. `failed` builds the error entry for
+    /// a group beyond the size limit.
     package static func collect<Group>(
         _ groups: [Group], call: Call, failed: @escaping (Group, ErrorCode) -> Element,
-        request: @escaping (Group, @escaping Completion) -> Void, done: @escaping ([Element]) -> Void
+        request: @escaping (Group, @escaping Completion) -> Void, completion: @escaping ([Element]) -> Void
     ) {
-        guard !groups.isEmpty else { return done([]) }
+        guard !groups.isEmpty else { return completion([]) }
         GroupResponseCollector(
             groups.count, call: call, makeError: { failed(groups[$0], .invalidRequest) },
-            request: { request(groups[$0], $1) }, done: done
+            request: { request(groups[$0], $1) }, completion: completion
         )
-        .proceed()
+        .submitMore()
     }
 
     private init(
         _ count: Int, call: Call, makeError: @escaping (Int) -> Element,
         request: @escaping (Int, @escaping Completion) -> Void,
-        done: @escaping ([Element]) -> Void
+        completion: @escaping ([Element]) -> Void
     ) {
         self.call = call
         self.makeError = makeError
         self.request = request
-        self.done = done
+        self.completion = completion
         results = [Element?](repeating: nil, count: count)
         remaining = count
     }
 
     /// Starts requests for more groups. Coordinators on this loop can reply synchronously, so this yields to other
     /// events after `maxInFlight` groups.
-    private func proceed() {
+    private func submitMore() {
         guard !isRequesting else { return }
         isRequesting = true
         var budget = GroupResponseCollector.maxInFlight
@@ -73,8 +73,8 @@ package final class GroupResponseCollector<Element: WireStruct> {
         }
         isRequesting = false
         guard budget == 0, next < results.count else { return }
-        let here = Confined(self, to: call.loop)
-        call.loop.post { here.value.proceed() }
+        let confinedSelf = Confined(self, to: call.loop)
+        call.loop.post { confinedSelf.value.submitMore() }
     }
 
     private func add(_ index: Int, result: Element) {
@@ -83,6 +83,6 @@ package final class GroupResponseCollector<Element: WireStruct> {
         byteCount += result.encodedSize(version: call.version)
         inFlight -= 1
         remaining -= 1
-        if remaining == 0 { done(results.compactMap { $0 }) } else { proceed() }
+        if remaining == 0 { completion(results.compactMap { $0 }) } else { submitMore() }
     }
 }

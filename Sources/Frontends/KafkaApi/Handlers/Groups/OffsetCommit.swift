@@ -1,5 +1,5 @@
-// OffsetCommit, which is translated for `GroupCoordinators.commit`, and OffsetDelete, whose unknown partitions get
-// their errors here.
+// The OffsetCommit and OffsetDelete handlers. OffsetCommit is delegated to `GroupCoordinators.commit`. OffsetDelete
+// rejects unknown partitions before it reaches the coordinator.
 
 import Basics
 import ClusterImage
@@ -13,9 +13,9 @@ enum OffsetCommitHandler {
     private static let firstVersionWithTopicIds: Int16 = 10
 
     static func handle(_ request: OffsetCommitRequest, call: Call) {
-        let parts = ResolvedOffsetCommit(
+        let resolved = ResolvedOffsetCommit(
             OffsetCommit(request), usesIds: call.version >= firstVersionWithTopicIds, view: call.shard.view)
-        call.shard.groups.commit(parts, by: call.groupClient(), within: call.postDelay) {
+        call.shard.groups.commit(resolved, by: call.groupClient(), within: call.postDelay) {
             call.respond(OffsetCommitResponse($0))
         }
     }
@@ -45,10 +45,10 @@ extension OffsetCommitResponse {
                 .init {
                     $0.name = topic.name
                     $0.topicId = topic.id
-                    $0.partitions = topic.partitions.map { done in
+                    $0.partitions = topic.partitions.map { partition in
                         .init {
-                            $0.partitionIndex = done.index
-                            $0.errorCode = done.error
+                            $0.partitionIndex = partition.index
+                            $0.errorCode = partition.error
                         }
                     }
                 }

@@ -1,13 +1,14 @@
-// OffsetFetch: the committed offsets of groups. Requests name one group before version 8 and several since then; they
-// name topics by ID since version 10.
+// OffsetFetch: returns groups' committed offsets. Version 8 added multiple groups per request, and version 10 added
+// topic IDs.
 //
-// A member that gets a fatal error keeps its partitions and never reads them. So a coordinator that is not available
-// responds COORDINATOR_LOAD_IN_PROGRESS: librdkafka, and Java consumers before 3.9, treat COORDINATOR_NOT_AVAILABLE as
-// fatal. Each partition gets the error, too, since aiokafka and sarama check only those.
+// Error codes are chosen so that clients retry, because a member that gets a fatal error keeps its partitions but never
+// consumes them. An unavailable coordinator returns COORDINATOR_LOAD_IN_PROGRESS, since librdkafka and Java consumers
+// before 3.9 treat COORDINATOR_NOT_AVAILABLE as fatal. The error is also set on each partition, because aiokafka and
+// sarama check only partition errors.
 //
-// On NOT_COORDINATOR every client looks for the coordinator, but librdkafka repeats the request only if a partition has
-// UNSTABLE_OFFSET_COMMIT. So partitions have that error since version 9, which clients that check only partitions do
-// not use.
+// All clients rediscover the coordinator after NOT_COORDINATOR, but librdkafka retries the request only if a partition
+// reports UNSTABLE_OFFSET_COMMIT. Partitions therefore carry that error in version 9 and later, which the clients that
+// check only partition errors do not use.
 
 import Authorization
 import Basics
@@ -23,7 +24,7 @@ enum OffsetFetchHandler {
 
     private static let firstVersionWithGroups: Int16 = 8
     private static let firstVersionWithTopicIds: Int16 = 10
-    /// Since this version all clients check the error of the group before those of the partitions.
+    /// From this version on, all clients check the group error before partition errors.
     private static let firstVersionThatChecksGroupFirst: Int16 = 9
 
     static func handle(_ request: OffsetFetchRequest, call: Call) {
@@ -36,7 +37,7 @@ enum OffsetFetchHandler {
             .error($0, code: $1)
         } request: { group, add in
             fetch(group, requiresStable: request.requireStable, call: call, completion: add)
-        } done: { groups in
+        } completion: { groups in
             call.respond(OffsetFetchResponse { $0.groups = groups })
         }
     }
@@ -47,7 +48,7 @@ enum OffsetFetchHandler {
         return .error(requested, code: code, partitionCode: isUnstable ? .unstableOffsetCommit : code)
     }
 
-    /// Requests the offsets of one group from its coordinator. Topics with an unknown ID get their error here.
+    /// Fetches one group's offsets from its coordinator. Unknown topic IDs are rejected locally.
     private static func fetch(
         _ requested: RequestedGroup, requiresStable: Bool, call: Call, completion: @escaping (GroupResult) -> Void
     ) {
@@ -64,9 +65,9 @@ enum OffsetFetchHandler {
                 }
             }
         }
-        let named = known
+        let resolved = known
         call.submitToCoordinator(of: requested.groupId) { core, token, moment in
-            core.fetchOffsets(named, requiresStable: requiresStable, token: token, moment: moment)
+            core.fetchOffsets(resolved, requiresStable: requiresStable, token: token, moment: moment)
         } completion: { outcome in
             switch outcome {
             case .success(var found):

@@ -44,12 +44,12 @@ enum ShareGroupHeartbeatHandler {
 enum ShareGroupDescribeHandler {
     static func handle(_ request: ShareGroupDescribeRequest, call: Call) {
         let withOperations = request.includeAuthorizedOperations
-        let isServed = call.shard.shares.isEnabled
+        let isEnabled = call.shard.shares.isEnabled
         call.describeGroups(
-            request.groupIds, withOperations: withOperations, isServed: isServed, includesErrorMessage: true
+            request.groupIds, withOperations: withOperations, isEnabled: isEnabled, includesErrorMessage: true
         ) {
             $0.describeShareGroup($1, token: $2, moment: $3)
-        } done: { groups in
+        } completion: { groups in
             call.respond(ShareGroupDescribeResponse { $0.groups = groups })
         }
     }

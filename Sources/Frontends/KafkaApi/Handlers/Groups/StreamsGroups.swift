@@ -1,5 +1,5 @@
-// StreamsGroupHeartbeat, StreamsGroupDescribe and StreamsGroupTopologyDescriptionUpdate: groups of Kafka Streams
-// (KIP-1071).
+// Handlers for Kafka Streams groups (KIP-1071): StreamsGroupHeartbeat, StreamsGroupDescribe and
+// StreamsGroupTopologyDescriptionUpdate.
 
 import Authorization
 import Basics
@@ -11,7 +11,7 @@ import KafkaProtocol
 import MetadataService
 import ReplicaManagement
 
-/// Why this node serves no streams groups; nil if it does.
+/// Returns an error message if streams groups are disabled on this node.
 private func streamsError(_ shard: Shard) -> String? {
     guard shard.view.image.level(of: "streams.version") >= 1 else {
         return "The cluster offers no streams groups: raise its feature streams.version to 1."
@@ -38,14 +38,13 @@ enum StreamsGroupHeartbeatHandler {
             switch outcome {
             case .success(let reply):
                 if !reply.topicsToCreate.isEmpty { create(reply.topicsToCreate, of: request.groupId, call: call) }
-                call.respond(reply.response, repeatedBy: reply.lease)
+                call.respond(reply.response, cachedUnder: reply.lease)
             case .failure(let error): fail(error.code, call: call)
             }
         }
     }
 
-    /// Has the controller create internal topics on behalf of the client, and tells the coordinator which are still
-    /// missing.
+    /// Creates internal topics through the controller on the client's behalf, and reports failures to the coordinator.
     private static func create(_ topics: [CreateTopicsRequest.CreatableTopic], of groupId: String, call: Call) {
         let shard = call.shard
         let client = RequestingClient(of: call, version: CreateTopicsRequest.versions.upperBound)
@@ -73,11 +72,12 @@ enum StreamsGroupHeartbeatHandler {
 
 enum StreamsGroupDescribeHandler {
     static func handle(_ request: StreamsGroupDescribeRequest, call: Call) {
-        let isServed = streamsError(call.shard) == nil
-        call.describeGroups(request.groupIds, withOperations: request.includeAuthorizedOperations, isServed: isServed) {
+        let isEnabled = streamsError(call.shard) == nil
+        call.describeGroups(request.groupIds, withOperations: request.includeAuthorizedOperations, isEnabled: isEnabled)
+        {
             core, id, token, _ in
             core.describeStreamsGroup(id, wantsTopologyDescription: request.includeTopologyDescription, token: token)
-        } done: { groups in
+        } completion: { groups in
             call.respond(StreamsGroupDescribeResponse { $0.groups = groups })
         }
     }

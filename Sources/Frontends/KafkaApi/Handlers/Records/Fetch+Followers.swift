@@ -20,7 +20,8 @@ extension FetchHandler {
             guard let replica = topic(key)?.replicas[key.partition], let epoch = replica.leaderEpoch,
                 state.position.leaderEpoch.rawValue < 0 || state.position.leaderEpoch == epoch
             else { continue }
-            // The offset proves nothing if it lies outside this log, or if the follower's log differs from it.
+            // Ignore a fetch offset that is out of range or comes from a diverged log, because it does not show
+            // replication progress.
             let offset = state.position.offset
             guard offset >= replica.log.startOffset, offset <= replica.log.endOffset,
                 replica.divergence(from: state.position) == nil
@@ -34,14 +35,15 @@ extension FetchHandler {
             case .success(let mayJoin):
                 if mayJoin { replicas.proposeInSyncChange(replica, eligible: view.eligibleEpochs) }
             case .failure(.unknownReplica):
-                // The follower may already know an assignment that this node does not know yet.
+                // The follower may have a newer replica assignment than this node.
                 followerErrors[key] = state.position.leaderEpoch.rawValue >= 0 ? .futureLeaderEpoch : .notLeader
             case .failure(.stale), .failure(.notLeader): followerErrors[key] = .notLeader
             }
         }
     }
 
-    /// Whether `follower` gets no records now: it is throttled and not in sync, and the quota is exceeded (KIP-73).
+    /// Whether to withhold records from `follower`: the replica is throttled and out of sync, and the quota is exceeded
+    /// (KIP-73).
     func isThrottled(_ follower: NodeId, replica: Partition, topic: TopicView) -> Bool {
         let replicas = shard.replicas
         guard topic.isThrottledLeader(replica.id.partition, on: replicas.node.nodeId), let leader = replica.leader
@@ -51,21 +53,22 @@ extension FetchHandler {
         return !leader.inSync.contains(follower) && replicas.quotas.leader.isExceeded(replicas, at: call.loop.now)
     }
 
-    /// Returns the result for a throttled follower. Nothing wakes its request: it gets records when it fetches again.
+    /// Returns an empty result for a throttled follower. The parked request is not woken when the throttle lifts; a
+    /// later fetch gets the records.
     func throttledResult(_ replica: Partition, position: ReadPosition) -> PartitionRead {
         var result = PartitionRead(withoutRecordsOf: replica)
         result.divergence = replica.divergence(from: position)
         return result
     }
 
-    /// Counts the bytes that throttled replicas get, in sync or not.
-    func countThrottled(_ results: [PartitionRead]) {
+    /// Charges bytes sent to throttled replicas to the leader replication quota, even if they are in sync.
+    func recordThrottledBytes(_ results: [PartitionRead]) {
         let replicas = shard.replicas
         var bytes = 0
-        for index in results.indices where results[index].count > 0 {
+        for index in results.indices where results[index].byteCount > 0 {
             let key = partitions[index].key
             if topic(key)?.isThrottledLeader(key.partition, on: replicas.node.nodeId) ?? false {
-                bytes += results[index].count
+                bytes += results[index].byteCount
             }
         }
         replicas.quotas.leader.record(bytes, at: call.loop.now)

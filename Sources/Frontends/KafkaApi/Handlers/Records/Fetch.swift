@@ -20,12 +20,12 @@ final class FetchHandler: ReadClient {
     let call: Call
     /// Whether the client names topics by ID.
     private let usesTopicIds: Bool
-    /// The broker that fetches as a follower; nil for a consumer.
+    /// The fetching follower's broker ID; nil for a consumer.
     private let follower: NodeId?
-    /// Errors of partitions whose leader rejected the follower's progress.
+    /// Per-partition errors from recording the follower's progress.
     var followerErrors: [PartitionKey: PartitionError] = [:]
     private let requested: RequestedPartitions
-    /// The rack of a consumer; empty if it names none.
+    /// The consumer's rack; empty if not specified.
     private let rack: String
 
     /// Fast path for single-partition requests, which avoids decoding into arrays. If a sessionless consumer finds
@@ -38,16 +38,16 @@ final class FetchHandler: ReadClient {
         }
         let parameters = request.parameters
         guard let position = request.position else {
-            FetchHandler(parameters, named: [], call: call)?.start(parameters)
+            FetchHandler(parameters, listed: [], call: call)?.start(parameters)
             return true
         }
         guard let topic = call.shard.context.topic(request.topicName(in: reader), id: request.topicId) else {
             return false
         }
         if respondImmediately(parameters, position: position, topic: topic, call: call) { return true }
-        let named = RequestedPartition(
-            topicId: request.topicId, topicName: request.hasTopicName ? topic.name : "", given: position)
-        FetchHandler(parameters, named: [named], call: call)?.start(parameters)
+        let listed = RequestedPartition(
+            topicId: request.topicId, topicName: request.hasTopicName ? topic.name : "", fetchPosition: position)
+        FetchHandler(parameters, listed: [listed], call: call)?.start(parameters)
         return true
     }
 
@@ -77,7 +77,7 @@ final class FetchHandler: ReadClient {
         response.highWatermark = read.highWatermark.rawValue
         response.lastStableOffset = read.lastStable.rawValue
         response.logStartOffset = read.logStart.rawValue
-        response.listsAborted = parameters.limit == .lastStable
+        response.includesAbortedList = parameters.limit == .lastStable
         response.records = read.region
         call.respond(response)
         return true
@@ -86,19 +86,20 @@ final class FetchHandler: ReadClient {
     static func handle(_ request: FetchRequest, call: Call) {
         let parameters = FetchRequestParameters(request, version: call.version)
         FetchHandler(
-            parameters, named: request.namedPartitions, forgotten: request.forgottenPartitions, rack: request.rackId,
+            parameters, listed: request.requestedPartitions, forgotten: request.forgottenPartitions,
+            rack: request.rackId,
             call: call)?.start(
                 parameters)
     }
 
-    /// Returns nil, and responds, if the request does not fit its session.
+    /// Responds with an error and returns nil if the fetch session is unknown or does not match the request.
     init?(
-        _ parameters: FetchRequestParameters, named: [RequestedPartition], forgotten: [PartitionKey] = [],
+        _ parameters: FetchRequestParameters, listed: [RequestedPartition], forgotten: [PartitionKey] = [],
         rack: String = "", call: Call
     ) {
         do throws(FetchSessionError) {
-            requested = try call.shard.sessions.partitions(
-                parameters, named: named, forgotten: forgotten, version: call.version, now: call.loop.now,
+            requested = try call.shard.fetchSessions.partitions(
+                parameters, listed: listed, forgotten: forgotten, version: call.version, now: call.loop.now,
                 random: call.shard.node.environment.random)
         } catch {
             call.respond(FetchResponse { $0.errorCode = error.code })
@@ -165,16 +166,17 @@ final class FetchHandler: ReadClient {
     func finish(_ results: [PartitionRead]) {
         var throttleTimeMs: Int32 = 0
         if follower != nil {
-            countThrottled(results)
+            recordThrottledBytes(results)
         } else {
             var bytes = 0
-            for index in results.indices { bytes += results[index].count }
+            for index in results.indices { bytes += results[index].byteCount }
             let (delay, isRefused) = call.recordFetch(bytes)
             throttleTimeMs = Int32(clamping: delay.wholeMilliseconds)
             if isRefused { return respondWithoutRecords(FetchResponse { $0.throttleTimeMs = throttleTimeMs }) }
         }
         for index in results.indices {
-            count(results[index].count, hasFailed: results[index].error != nil, replica: results[index].replica)
+            recordFetchMetrics(
+                results[index].byteCount, hasFailed: results[index].error != nil, replica: results[index].replica)
         }
         guard results.count == 1, throttleTimeMs == 0, !call.isTimed, results[0].isPlain,
             mustInclude(results[0], sent: partitions[0].sent)
@@ -204,17 +206,17 @@ final class FetchHandler: ReadClient {
         call.respond(response)
     }
 
-    /// Responds to a client that has exceeded its quota. If the request has opened a session, the session is closed
-    /// again: the response names none, so that the next request opens another one.
+    /// Sends an empty response to a throttled client. A session that this request created is closed and omitted from
+    /// the response, so the next request creates a new one.
     private func respondWithoutRecords(_ throttled: FetchResponse) {
         var response = throttled
         if let session = requested.session {
-            if requested.isFull { shard.sessions.close(session.id) } else { response.sessionId = session.id }
+            if requested.isFull { shard.fetchSessions.close(session.id) } else { response.sessionId = session.id }
         }
         call.respond(response)
     }
 
-    private func count(_ bytes: Int, hasFailed: Bool, replica: Partition?) {
+    private func recordFetchMetrics(_ bytes: Int, hasFailed: Bool, replica: Partition?) {
         if follower == nil {
             replica?.traffic.recordFetch(bytes, hasFailed: hasFailed)
         } else {
@@ -225,7 +227,8 @@ final class FetchHandler: ReadClient {
     /// Whether the response must include the partition. Incremental fetches omit unchanged ones.
     private func mustInclude(_ result: PartitionRead, sent: SentPartition?) -> Bool {
         guard let sent else { return true }
-        return requested.isFull || result.isUrgent || result.hasNewHighWatermark || result.count > 0 || sent.hadError
+        return requested.isFull || result.needsImmediateResponse || result.hasNewHighWatermark || result.byteCount > 0
+            || sent.hadError
             || sent.highWatermark != result.highWatermark.rawValue || sent.startOffset != result.logStart.rawValue
     }
 
@@ -235,7 +238,7 @@ final class FetchHandler: ReadClient {
         data.highWatermark = result.highWatermark.rawValue
         data.lastStableOffset = result.lastStable.rawValue
         data.logStartOffset = result.logStart.rawValue
-        data.records = result.region.map { .pieces([.file($0)]) } ?? .bytes(.empty)
+        data.records = result.region.map { .chunks([.file($0)]) } ?? .bytes(.empty)
         data.abortedTransactions = result.aborted?.map { aborted in
             FetchResponse.AbortedTransaction {
                 $0.producerId = aborted.producerId
@@ -250,7 +253,7 @@ final class FetchHandler: ReadClient {
             data.currentLeader.leaderId = id.rawValue
             data.currentLeader.leaderEpoch = epoch.rawValue
         }
-        if let nearer = result.preferredReadReplica { data.preferredReadReplica = nearer.rawValue }
+        if let preferredReplica = result.preferredReadReplica { data.preferredReadReplica = preferredReplica.rawValue }
         guard let error = result.error else { return data }
         // Old clients treat unknown error codes as fatal, but refresh their metadata on NOT_LEADER_OR_FOLLOWER.
         data.errorCode =
@@ -263,10 +266,10 @@ final class FetchHandler: ReadClient {
     private func add(
         _ data: FetchResponse.PartitionData, of key: PartitionKey, to response: inout FetchResponse
     ) {
-        let isSame = response.responses.last.map {
+        let isSameTopic = response.responses.last.map {
             usesTopicIds ? $0.topicId == key.topicId : $0.topic == key.topicName
         }
-        if isSame ?? false {
+        if isSameTopic ?? false {
             response.responses[response.responses.count - 1].partitions.append(data)
             return
         }
@@ -301,7 +304,7 @@ extension SentPartition {
         highWatermark = result.highWatermark.rawValue
         startOffset = result.logStart.rawValue
         hadError = result.error != nil
-        hadRecords = result.count > 0
+        hadRecords = result.byteCount > 0
     }
 }
 
@@ -315,7 +318,7 @@ extension SingleFetchResponse {
         highWatermark = result.highWatermark.rawValue
         lastStableOffset = result.lastStable.rawValue
         logStartOffset = result.logStart.rawValue
-        listsAborted = result.aborted != nil
+        includesAbortedList = result.aborted != nil
         records = result.region
     }
 }

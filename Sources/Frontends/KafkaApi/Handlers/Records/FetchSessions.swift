@@ -12,7 +12,7 @@ import Environment
 import KafkaProtocol
 import ReplicaManagement
 
-/// A partition as a request names it: its topic has a name or an ID, not both.
+/// Identifies a partition in a request, by either topic name or topic ID.
 struct PartitionKey: Hashable {
     var topicId: Uuid
     var topicName: String
@@ -28,10 +28,10 @@ struct RequestedPartition {
     /// Nil outside of a session.
     var sent: SentPartition?
 
-    init(topicId: Uuid, topicName: String, given: FetchPosition) {
-        key = PartitionKey(topicId: topicId, topicName: topicName, partition: given.partition)
-        position = ReadPosition(given)
-        logStartOffset = given.logStartOffset
+    init(topicId: Uuid, topicName: String, fetchPosition: FetchPosition) {
+        key = PartitionKey(topicId: topicId, topicName: topicName, partition: fetchPosition.partition)
+        position = ReadPosition(fetchPosition)
+        logStartOffset = fetchPosition.logStartOffset
     }
 }
 
@@ -85,7 +85,7 @@ final class FetchSession {
         if indexes.count < partitions.count { reorder(partitions.filter { indexes[$0.key] != nil }) }
     }
 
-    /// Moves the partitions that had records behind the others, so that the size limit starves none.
+    /// Moves partitions that returned records to the end, so that the response size limit cannot starve the others.
     func rotate() {
         func hadRecords(_ index: Int) -> Bool { partitions[index].sent?.hadRecords ?? false }
         guard partitions.indices.drop(while: { !hadRecords($0) }).contains(where: { !hadRecords($0) }) else { return }
@@ -125,7 +125,7 @@ struct FetchSessions {
 
     /// Returns the partitions that a request reads; opens, continues or closes its session.
     mutating func partitions(
-        _ parameters: FetchRequestParameters, named: [RequestedPartition], forgotten: [PartitionKey], version: Int16,
+        _ parameters: FetchRequestParameters, listed: [RequestedPartition], forgotten: [PartitionKey], version: Int16,
         now: Instant, random: any RandomSource
     ) throws(FetchSessionError) -> RequestedPartitions {
         let usesTopicIds = version >= 13
@@ -135,10 +135,10 @@ struct FetchSessions {
             guard epoch == FetchSessionEpoch.initial, version >= 7,
                 let session = open(
                     isFollower: parameters.replicaId >= 0, usesTopicIds: usesTopicIds, now: now, random: random)
-            else { return RequestedPartitions(partitions: named, session: nil, isFull: true) }
-            var named = named
-            for index in named.indices { named[index].sent = session.set(named[index]) }
-            return RequestedPartitions(partitions: named, session: session, isFull: true)
+            else { return RequestedPartitions(partitions: listed, session: nil, isFull: true) }
+            var listed = listed
+            for index in listed.indices { listed[index].sent = session.set(listed[index]) }
+            return RequestedPartitions(partitions: listed, session: session, isFull: true)
         }
         guard let session = sessions[parameters.sessionId] else {
             throw FetchSessionError(code: .fetchSessionIdNotFound)
@@ -147,7 +147,7 @@ struct FetchSessions {
         guard session.usesTopicIds == usesTopicIds else { throw FetchSessionError(code: .fetchSessionTopicIdError) }
         session.epoch = FetchSessionEpoch.next(epoch)
         session.lastUsed = now
-        for index in named.indices { session.set(named[index]) }
+        for index in listed.indices { session.set(listed[index]) }
         session.forget(forgotten)
         return RequestedPartitions(partitions: session.partitions, session: session, isFull: false)
     }
@@ -177,28 +177,29 @@ struct FetchSessions {
 }
 
 extension ReadPosition {
-    init(_ given: FetchPosition) {
+    init(_ fetchPosition: FetchPosition) {
         self.init()
-        offset = Offset(given.fetchOffset)
-        maxBytes = Int(max(0, given.partitionMaxBytes))
-        leaderEpoch = LeaderEpoch(given.currentLeaderEpoch)
-        lastEpoch = LeaderEpoch(given.lastFetchedEpoch)
-        highWatermark = Offset(given.highWatermark)
+        offset = Offset(fetchPosition.fetchOffset)
+        maxBytes = Int(max(0, fetchPosition.partitionMaxBytes))
+        leaderEpoch = LeaderEpoch(fetchPosition.currentLeaderEpoch)
+        lastEpoch = LeaderEpoch(fetchPosition.lastFetchedEpoch)
+        highWatermark = Offset(fetchPosition.highWatermark)
     }
 }
 
 extension FetchRequest {
-    var namedPartitions: [RequestedPartition] {
-        var named: [RequestedPartition] = []
+    var requestedPartitions: [RequestedPartition] {
+        var listed: [RequestedPartition] = []
         for topic in topics {
             let partitions = topic.partitions.span
             for index in partitions.indices {
-                named.append(
+                listed.append(
                     RequestedPartition(
-                        topicId: topic.topicId, topicName: topic.topic, given: FetchPosition(partitions[index])))
+                        topicId: topic.topicId, topicName: topic.topic, fetchPosition: FetchPosition(partitions[index]))
+                )
             }
         }
-        return named
+        return listed
     }
 
     var forgottenPartitions: [PartitionKey] {

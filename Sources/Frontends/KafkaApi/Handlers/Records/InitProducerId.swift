@@ -1,4 +1,5 @@
-// InitProducerId: an identity for an idempotent producer (KIP-98), or the next epoch for one with a transactional ID.
+// InitProducerId: allocates a producer ID for an idempotent producer (KIP-98), or bumps a transactional producer's
+// epoch.
 
 import Basics
 import ClusterImage
@@ -10,33 +11,33 @@ import Transactions
 enum InitProducerIdHandler {
     /// Version 6 (KIP-939) is not stable yet.
     static let latestVersion: Int16 = 5
-    /// The first version whose clients know PRODUCER_FENCED.
+    /// The first version that supports PRODUCER_FENCED.
     private static let firstVersionWithFenced: Int16 = 4
 
     static func handle(_ request: InitProducerIdRequest, call: Call) {
         guard (request.producerId == -1) == (request.producerEpoch == -1) else {
-            return refuse(.invalidRequest, call: call)
+            return reject(.invalidRequest, call: call)
         }
         guard let transactionalId = request.transactionalId else { return respondWithNewId(call) }
-        guard !transactionalId.isEmpty else { return refuse(.invalidRequest, call: call) }
+        guard !transactionalId.isEmpty else { return reject(.invalidRequest, call: call) }
         // The client may have found this coordinator before a node with an older release joined.
-        if let error = call.shard.node.error(without: .transactions) { return refuse(error.code, call: call) }
+        if let error = call.shard.node.error(without: .transactions) { return reject(error.code, call: call) }
         call.markWaiting()
-        call.shard.transactions.submitWithProducerId(transactionalId) { core, freshId, token, moment in
-            core.initProducerId(request, freshId: freshId, token: token, moment: moment)
+        call.shard.transactions.submitWithProducerId(transactionalId) { core, newProducerId, token, moment in
+            core.initProducerId(request, newProducerId: newProducerId, token: token, moment: moment)
         } completion: { outcome in
-            var response = outcome.reply(or: InitProducerIdResponse.refused)
+            var response = outcome.reply(or: InitProducerIdResponse.rejected)
             if call.version < firstVersionWithFenced { response.errorCode = response.errorCode.forOldProducers }
             call.respond(response)
         }
     }
 
-    private static func refuse(_ code: ErrorCode, call: Call) { call.respond(InitProducerIdResponse.refused(code)) }
+    private static func reject(_ code: ErrorCode, call: Call) { call.respond(InitProducerIdResponse.rejected(code)) }
 
     private static func respondWithNewId(_ call: Call) {
         call.shard.transactions.producerIds.next { id in
             // Clients retry this error.
-            guard let id else { return refuse(.coordinatorLoadInProgress, call: call) }
+            guard let id else { return reject(.coordinatorLoadInProgress, call: call) }
             call.respond(
                 InitProducerIdResponse {
                     $0.producerId = id
@@ -47,6 +48,6 @@ enum InitProducerIdHandler {
 }
 
 extension ErrorCode {
-    /// The error for clients that do not know PRODUCER_FENCED.
+    /// The equivalent error for clients that predate PRODUCER_FENCED.
     var forOldProducers: ErrorCode { self == .producerFenced ? .invalidProducerEpoch : self }
 }

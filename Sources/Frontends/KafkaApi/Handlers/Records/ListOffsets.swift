@@ -1,5 +1,4 @@
-// ListOffsets: the offsets of timestamps, and of special values such as the earliest and latest offset. `OffsetSearch`
-// finds them.
+// ListOffsets: looks up offsets by timestamp, or by a sentinel such as earliest or latest, using `OffsetSearch`.
 
 import Authorization
 import Basics
@@ -14,27 +13,29 @@ enum ListOffsetsHandler {
     private typealias Requested = ListOffsetsRequest.ListOffsetsPartition
     private typealias PartitionResponse = ListOffsetsResponse.ListOffsetsPartitionResponse
 
-    /// Replica ID of clients that accept the log of any replica, not only of the leader.
+    /// The replica ID that lets a client query any replica, not just the leader.
     private static let anyReplica: Int32 = -2
 
     private static let timeoutKey = BrokerKeys.remoteListOffsetsRequestTimeoutMs
 
     static func handle(_ request: ListOffsetsRequest, call: Call) {
         let context = call.shard.context
-        let ofAnyReplica = request.replicaId == anyReplica
-        let isReplica = request.replicaId >= 0 || ofAnyReplica
+        let allowsAnyReplica = request.replicaId == anyReplica
+        let isReplica = request.replicaId >= 0 || allowsAnyReplica
         var search = OffsetSearch(
             limit: isReplica ? .logEnd : request.isolationLevel == 1 ? .lastStable : .highWatermark, context: context)
-        let repeated = repeatedPartitions(request)
+        let duplicates = duplicatePartitions(request)
         for topic in request.topics {
             let view = context.view.topic(topic.name)
             for partition in topic.partitions {
-                let isRepeated = repeated.contains(TopicPartition(topic.name, partition.partitionIndex))
-                var target = isRepeated ? nil : target(partition.timestamp, version: ofAnyReplica ? .max : call.version)
-                if case .beginning = target, !(call.access?.isNode() ?? true) { target = nil }
-                let epoch = ofAnyReplica ? nil : LeaderEpoch(partition.currentLeaderEpoch)
+                let isDuplicate = duplicates.contains(TopicPartition(topic.name, partition.partitionIndex))
+                var target =
+                    isDuplicate ? nil : target(partition.timestamp, version: allowsAnyReplica ? .max : call.version)
+                if case .initialState = target, !(call.access?.isNode() ?? true) { target = nil }
+                let epoch = allowsAnyReplica ? nil : LeaderEpoch(partition.currentLeaderEpoch)
                 // Add invalid targets too, so that partition errors take precedence over UNSUPPORTED_VERSION.
-                search.add(target ?? .nothing, in: partition.partitionIndex, of: view, epoch: epoch, context: context)
+                search.add(
+                    target ?? .validateOnly, in: partition.partitionIndex, of: view, epoch: epoch, context: context)
             }
         }
         let timeout = request.timeoutMs > 0 ? Int(request.timeoutMs) : context.replicas.setting(timeoutKey)
@@ -44,12 +45,12 @@ enum ListOffsetsHandler {
                 ListOffsetsResponse.ListOffsetsTopicResponse {
                     $0.name = topic.name
                     $0.partitions = topic.partitions.map { partition in
-                        var responded = responded(
-                            partition, result: results.removeFirst(), version: ofAnyReplica ? nil : call.version)
-                        if repeated.contains(TopicPartition(topic.name, partition.partitionIndex)) {
-                            responded.errorCode = .invalidRequest
+                        var response = partitionResponse(
+                            partition, result: results.removeFirst(), version: allowsAnyReplica ? nil : call.version)
+                        if duplicates.contains(TopicPartition(topic.name, partition.partitionIndex)) {
+                            response.errorCode = .invalidRequest
                         }
-                        return responded
+                        return response
                     }
                 }
             }
@@ -68,15 +69,15 @@ enum ListOffsetsHandler {
         case (-5, 9...): .lastUploaded
         case (-6, 11...): .firstPending
         case (LogEdge.flushToBucket.rawValue, 9...): .flushToBucket
-        case (LogEdge.firstBeginning.rawValue, 9...): .beginning(skipsUploaded: false)
-        case (LogEdge.lastBeginning.rawValue, 9...): .beginning(skipsUploaded: true)
+        case (LogEdge.firstBeginning.rawValue, 9...): .initialState(skipsUploaded: false)
+        case (LogEdge.lastBeginning.rawValue, 9...): .initialState(skipsUploaded: true)
         default: nil
         }
     }
 
     /// `version` is nil for a client that is exempt from version checks.
-    private static func responded(
-        _ requested: Requested, result: Result<OffsetSearch.Found, PartitionError>, version: Int16?
+    private static func partitionResponse(
+        _ requested: Requested, result: Result<OffsetSearch.FoundOffset, PartitionError>, version: Int16?
     ) -> PartitionResponse {
         PartitionResponse {
             $0.partitionIndex = requested.partitionIndex
@@ -90,20 +91,20 @@ enum ListOffsetsHandler {
                 $0.timestamp = found.time.milliseconds
                 $0.offset = found.offset.rawValue
                 $0.leaderEpoch = found.epoch.rawValue
-                $0.beginning = found.beginning
+                $0.beginning = found.initialState
             }
         }
     }
 
-    private static func repeatedPartitions(_ request: ListOffsetsRequest) -> Set<TopicPartition> {
+    private static func duplicatePartitions(_ request: ListOffsetsRequest) -> Set<TopicPartition> {
         var seen: Set<TopicPartition> = []
-        var repeated: Set<TopicPartition> = []
+        var duplicates: Set<TopicPartition> = []
         for topic in request.topics {
             for partition in topic.partitions {
                 let id = TopicPartition(topic.name, partition.partitionIndex)
-                if !seen.insert(id).inserted { repeated.insert(id) }
+                if !seen.insert(id).inserted { duplicates.insert(id) }
             }
         }
-        return repeated
+        return duplicates
     }
 }

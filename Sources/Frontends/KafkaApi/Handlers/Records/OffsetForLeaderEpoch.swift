@@ -1,5 +1,5 @@
-// OffsetForLeaderEpoch (KIP-320): the end offset of an epoch in the leader's log. A consumer learns by it whether the
-// log was truncated below its position.
+// OffsetForLeaderEpoch (KIP-320): returns an epoch's end offset in the leader's log. Consumers use it to detect log
+// truncation below their position.
 
 import Basics
 import DataPath
@@ -28,7 +28,7 @@ enum OffsetForLeaderEpochHandler {
         var result = OffsetForLeaderEpochResponse.EpochEndOffset { $0.partition = requested.partition }
         do throws(PartitionError) {
             let replica = try shard.context.replica(requested.partition, of: topic)
-            _ = try replica.leader(knownIn: LeaderEpoch(requested.currentLeaderEpoch))
+            _ = try replica.leader(expectedEpoch: LeaderEpoch(requested.currentLeaderEpoch))
             if let found = replica.log.end(of: LeaderEpoch(requested.leaderEpoch)) {
                 result.leaderEpoch = found.epoch.rawValue
                 result.endOffset = found.end.rawValue
@@ -41,8 +41,8 @@ enum OffsetForLeaderEpochHandler {
 }
 
 extension PartitionLog {
-    /// Returns the end offset of `epoch`, or of the latest epoch before it that has records. An epoch above the latest
-    /// one of this log has none.
+    /// Returns the end offset of `epoch`, or of the latest earlier epoch with records. Returns nil if `epoch` is newer
+    /// than the log's latest.
     fileprivate func end(of epoch: LeaderEpoch) -> (epoch: LeaderEpoch, end: Offset)? {
         let epochs = epochs
         guard let latest = epochs.latest, epoch <= latest, epoch.rawValue >= 0 else { return nil }

@@ -48,10 +48,11 @@ enum ProduceHandler {
         }
         AppendOperation(
             context, for: call, count: 1, acks: request.acks, timeoutMs: request.timeoutMs, allowsZstd: allowsZstd,
-            checkTransaction: TransactionVerifier.refuseAll
+            checkTransaction: TransactionVerifier.rejectAll
         ) {
             respond(
-                [named(topic, call: call)], parts: $0.parts, acks: $0.acks, throttleTime: $0.throttleTime, call: call)
+                [topicEntry(topic, call: call)], parts: $0.parts, acks: $0.acks, throttleTime: $0.throttleTime,
+                call: call)
         }
         .append(checked, to: index, of: topic)
         return true
@@ -60,22 +61,26 @@ enum ProduceHandler {
     /// Does not retain the request data, because the wait for followers may be long.
     static func handle(_ request: ProduceRequest, call: Call) {
         let context = call.shard.context
-        let data = mergeRepeated(request.topicData)
-        // Spans, since an iterator copies each element.
+        let data = removingDuplicatePartitions(request.topicData)
+        // Use spans, because an iterator would copy each element.
         let topics = data.span
-        var named: [NamedTopic] = []
+        var topicEntries: [ProducedTopic] = []
         var count = 0
         for index in topics.indices {
-            named.append((topics[index].name, topics[index].topicId, topics[index].partitionData.count))
+            topicEntries.append((topics[index].name, topics[index].topicId, topics[index].partitionData.count))
             count += topics[index].partitionData.count
         }
-        guard count > 0 else { return respond(named, parts: [], acks: request.acks, throttleTime: .zero, call: call) }
+        guard count > 0 else {
+            return respond(topicEntries, parts: [], acks: request.acks, throttleTime: .zero, call: call)
+        }
         let verifier = request.transactionalId.map { TransactionVerifier($0, call: call) }
         let operation = AppendOperation(
             context, for: call, count: count, acks: request.acks, timeoutMs: request.timeoutMs,
             allowsZstd: call.version >= firstVersionWithZstd,
-            checkTransaction: verifier?.check ?? TransactionVerifier.refuseAll
-        ) { [named] in respond(named, parts: $0.parts, acks: $0.acks, throttleTime: $0.throttleTime, call: call) }
+            checkTransaction: verifier?.check ?? TransactionVerifier.rejectAll
+        ) { [topicEntries] in
+            respond(topicEntries, parts: $0.parts, acks: $0.acks, throttleTime: $0.throttleTime, call: call)
+        }
         for topic in topics.indices {
             let view = context.topic(
                 topics[topic].name, id: topics[topic].topicId, usesIds: call.version >= firstVersionWithTopicIds)
@@ -84,15 +89,17 @@ enum ProduceHandler {
                 if (-1...1).contains(request.acks) {
                     operation.append(partitions[index].records.slice, to: partitions[index].index, of: view)
                 } else {
-                    operation.refuse(
+                    operation.reject(
                         partitions[index].index, of: view, reason: ProduceError(code: .invalidRequiredAcks))
                 }
             }
         }
     }
 
-    /// Keeps only the last data of a partition that the request names twice, as Kafka does.
-    private static func mergeRepeated(_ data: [ProduceRequest.TopicProduceData]) -> [ProduceRequest.TopicProduceData] {
+    /// Keeps only the last entry for a partition that appears more than once, as Kafka does.
+    private static func removingDuplicatePartitions(_ data: [ProduceRequest.TopicProduceData]) -> [ProduceRequest
+        .TopicProduceData]
+    {
         guard data.count > 1 || data.first?.partitionData.count ?? 0 > 1 else { return data }
         var data = data
         var seen: Set<PartitionKey> = []
@@ -113,11 +120,11 @@ enum ProduceHandler {
 
     // MARK: Response
 
-    /// A topic as the request names it, with the number of its partitions there.
-    private typealias NamedTopic = (name: String, id: Uuid, count: Int)
+    /// A topic's name or ID from the request, and its number of partition entries.
+    private typealias ProducedTopic = (name: String, id: Uuid, count: Int)
 
-    /// `topic` with one partition.
-    private static func named(_ topic: TopicView, call: Call) -> NamedTopic {
+    /// Returns the topic entry for a single-partition request.
+    private static func topicEntry(_ topic: TopicView, call: Call) -> ProducedTopic {
         call.version >= firstVersionWithTopicIds ? ("", topic.id, 1) : (topic.name, .zero, 1)
     }
 
@@ -129,7 +136,7 @@ enum ProduceHandler {
         else {
             let part = AppendOperation.Part(topic: topic, partition: append.partition, result: outcome)
             return respond(
-                [named(topic, call: call)], parts: [part], acks: append.acks, throttleTime: append.throttleTime,
+                [topicEntry(topic, call: call)], parts: [part], acks: append.acks, throttleTime: append.throttleTime,
                 call: call)
         }
         var response = SingleProduceResponse()
@@ -143,7 +150,7 @@ enum ProduceHandler {
     }
 
     private static func respond(
-        _ topics: [NamedTopic], parts: [AppendOperation.Part], acks: Int16, throttleTime: Duration, call: Call
+        _ topics: [ProducedTopic], parts: [AppendOperation.Part], acks: Int16, throttleTime: Duration, call: Call
     ) {
         let throttleTime = max(throttleTime, call.recordProduce())
         for index in parts.indices {
@@ -157,13 +164,13 @@ enum ProduceHandler {
         var next = 0
         var leaders: [Int32] = []
         for topic in topics {
-            var responded = ProduceResponse.TopicProduceResponse()
-            responded.name = topic.name
-            responded.topicId = topic.id
-            responded.partitionResponses = (next..<next + topic.count).map {
+            var topicResponse = ProduceResponse.TopicProduceResponse()
+            topicResponse.name = topic.name
+            topicResponse.topicId = topic.id
+            topicResponse.partitionResponses = (next..<next + topic.count).map {
                 partitionResponse(parts[$0], leaders: &leaders, call: call)
             }
-            response.responses.append(responded)
+            response.responses.append(topicResponse)
             next += topic.count
         }
         if !leaders.isEmpty { response.nodeEndpoints = call.endpoints(of: leaders) }
@@ -184,7 +191,7 @@ enum ProduceHandler {
         call.mute(for: throttleTime)
     }
 
-    /// Adds the leader to `leaders` if the response names it (KIP-951).
+    /// Builds one partition's response. If it includes a leader hint (KIP-951), adds that leader to `leaders`.
     private static func partitionResponse(
         _ part: AppendOperation.Part, leaders: inout [Int32], call: Call
     ) -> ProduceResponse.PartitionProduceResponse {

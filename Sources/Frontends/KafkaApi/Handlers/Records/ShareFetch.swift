@@ -10,16 +10,19 @@ import ShareGroups
 
 enum ShareFetchHandler {
     static func handle(_ request: ShareFetchRequest, call: Call) {
-        func refuse(_ code: ErrorCode) { call.respond(ShareFetchResponse { $0.errorCode = code }) }
-        guard call.shard.shares.isEnabled else { return refuse(.unsupportedVersion) }
+        func reject(_ code: ErrorCode) { call.respond(ShareFetchResponse { $0.errorCode = code }) }
+        guard call.shard.shares.isEnabled else { return reject(.unsupportedVersion) }
         guard let client = ShareClient(request.groupId, memberId: request.memberId, call: call),
             !request.isInvalidRenewal
         else {
-            return refuse(.invalidRequest)
+            return reject(.invalidRequest)
         }
-        let step = ShareRequest(client, epoch: request.shareSessionEpoch, acknowledgements: request.acknowledgements)
-        let demand = request.demand(byteLimit: call.shard.limits.maxFetchBytes)
-        client.submit(call) { call.shard.shares.fetch(step, demand: demand) { respond($0, call: call) } }
+        let shareRequest = ShareRequest(
+            client, epoch: request.shareSessionEpoch, acknowledgements: request.acknowledgements)
+        let fetchParameters = request.fetchParameters(byteLimit: call.shard.limits.maxFetchBytes)
+        client.submit(call) {
+            call.shard.shares.fetch(shareRequest, parameters: fetchParameters) { respond($0, call: call) }
+        }
     }
 
     private static func respond(_ outcome: ShareOutcome, call: Call) {
@@ -46,7 +49,7 @@ enum ShareFetchHandler {
             $0.currentLeader = part.currentLeader()
             $0.acknowledgeErrorCode = part.acknowledged?.code ?? .none
             $0.acknowledgeErrorMessage = part.acknowledged?.message
-            $0.records = part.chunks.isEmpty ? .bytes(.empty) : .pieces(part.chunks)
+            $0.records = part.chunks.isEmpty ? .bytes(.empty) : .chunks(part.chunks)
             $0.acquiredRecords = part.ranges.map { range in
                 ShareFetchResponse.AcquiredRecords {
                     $0.firstOffset = range.first
@@ -60,13 +63,14 @@ enum ShareFetchHandler {
 
 enum ShareAcknowledgeHandler {
     static func handle(_ request: ShareAcknowledgeRequest, call: Call) {
-        func refuse(_ code: ErrorCode) { call.respond(ShareAcknowledgeResponse { $0.errorCode = code }) }
-        guard call.shard.shares.isEnabled else { return refuse(.unsupportedVersion) }
+        func reject(_ code: ErrorCode) { call.respond(ShareAcknowledgeResponse { $0.errorCode = code }) }
+        guard call.shard.shares.isEnabled else { return reject(.unsupportedVersion) }
         guard let client = ShareClient(request.groupId, memberId: request.memberId, call: call) else {
-            return refuse(.invalidRequest)
+            return reject(.invalidRequest)
         }
-        let step = ShareRequest(client, epoch: request.shareSessionEpoch, acknowledgements: request.acknowledgements)
-        client.submit(call) { call.shard.shares.acknowledge(step) { respond($0, call: call) } }
+        let shareRequest = ShareRequest(
+            client, epoch: request.shareSessionEpoch, acknowledgements: request.acknowledgements)
+        client.submit(call) { call.shard.shares.acknowledge(shareRequest) { respond($0, call: call) } }
     }
 
     private static func respond(_ outcome: ShareOutcome, call: Call) {
@@ -92,7 +96,7 @@ enum ShareAcknowledgeHandler {
 }
 
 extension ShareClient {
-    /// Nil if the request does not name the member.
+    /// Returns nil if the group ID or member ID is missing.
     fileprivate init?(_ groupId: String?, memberId: String?, call: Call) {
         guard let groupId, !groupId.isEmpty, let memberId, !memberId.isEmpty else { return nil }
         self.init(
@@ -121,7 +125,7 @@ extension ShareOutcome.Part {
     }
 }
 
-/// A range of records with one acknowledgement for all, or one for each.
+/// An offset range with either a single acknowledgement type or one type per record.
 protocol AcknowledgementRange {
     var firstOffset: Int64 { get }
     var lastOffset: Int64 { get }
@@ -164,23 +168,23 @@ extension PartitionAcknowledgements {
 }
 
 extension ShareFetchRequest {
-    func demand(byteLimit: Int) -> ShareFetchParameters {
-        var demand = ShareFetchParameters()
-        demand.added = topics.flatMap { topic in
+    func fetchParameters(byteLimit: Int) -> ShareFetchParameters {
+        var fetchParameters = ShareFetchParameters()
+        fetchParameters.added = topics.flatMap { topic in
             topic.partitions.map { TopicIdPartition(topic.topicId, partition: $0.partitionIndex) }
         }
-        demand.removed = Set(
+        fetchParameters.removed = Set(
             forgottenTopicsData.flatMap { topic in
                 topic.partitions.map { TopicIdPartition(topic.topicId, partition: $0) }
             })
-        demand.isRenewal = isRenewAck
-        demand.wait = .milliseconds(Int64(max(0, maxWaitMs)))
-        demand.minBytes = Int(minBytes)
-        demand.maxBytes = min(Int(max(0, maxBytes)), byteLimit)
-        demand.maxRecords = Int(max(0, maxRecords))
-        demand.batchSize = max(1, Int(batchSize))
-        demand.isExact = shareAcquireMode == 1
-        return demand
+        fetchParameters.isRenewal = isRenewAck
+        fetchParameters.maxWait = .milliseconds(Int64(max(0, maxWaitMs)))
+        fetchParameters.minBytes = Int(minBytes)
+        fetchParameters.maxBytes = min(Int(max(0, maxBytes)), byteLimit)
+        fetchParameters.maxRecords = Int(max(0, maxRecords))
+        fetchParameters.batchSize = max(1, Int(batchSize))
+        fetchParameters.isExact = shareAcquireMode == 1
+        return fetchParameters
     }
 
     var acknowledgements: [PartitionAcknowledgements] {
@@ -192,7 +196,7 @@ extension ShareFetchRequest {
         }
     }
 
-    /// Whether a request that renews locks asks for records, too, which it must not.
+    /// Whether a lock renewal also requests records, which is not allowed.
     var isInvalidRenewal: Bool { isRenewAck && (maxBytes != 0 || minBytes != 0 || maxRecords != 0 || maxWaitMs != 0) }
 }
 

@@ -1,5 +1,5 @@
-// AddPartitionsToTxn and AddOffsetsToTxn. Older versions come from clients and have one transaction; newer ones come
-// from the leaders of partitions, which add them or ask whether they belong to a transaction (KIP-890).
+// AddPartitionsToTxn and AddOffsetsToTxn. Clients send the older AddPartitionsToTxn versions, with one transaction
+// each. Partition leaders send the newer ones to add or verify partitions (KIP-890).
 
 import Basics
 import ClusterImage
@@ -16,7 +16,7 @@ enum AddPartitionsHandler {
 
     /// The first version that nodes send to each other.
     static let firstInterBrokerVersion: Int16 = 4
-    /// The first version whose clients know PRODUCER_FENCED.
+    /// The first version that supports PRODUCER_FENCED.
     static let firstVersionWithFenced: Int16 = 2
 
     static func handle(_ request: AddPartitionsToTxnRequest, call: Call) {
@@ -44,15 +44,17 @@ enum AddPartitionsHandler {
     private static func handle(_ transaction: Transaction, call: Call, completion: @escaping (Result) -> Void) {
         let partitions = Set(
             transaction.topics.flatMap { topic in topic.partitions.map { TopicPartition(topic.name, $0) } })
-        let refused = refused(partitions, call: call)
-        // All or nothing.
-        guard refused.isEmpty else { return completion(result(transaction) { refused[$0] ?? .operationNotAttempted }) }
+        let partitionErrors = partitionErrors(partitions, call: call)
+        // If any partition is invalid, none is added.
+        guard partitionErrors.isEmpty else {
+            return completion(result(transaction) { partitionErrors[$0] ?? .operationNotAttempted })
+        }
         let producer = ProducerIdentity(id: transaction.producerId, epoch: transaction.producerEpoch)
         let id = transaction.transactionalId
         guard !id.isEmpty else { return completion(result(transaction) { _ in .invalidRequest }) }
         guard !transaction.verifyOnly else {
             return call.shard.transactions.addOrVerifyLocally(
-                partitions, in: id, producer: producer, isNewProtocol: false
+                partitions, in: id, producer: producer, isTransactionV2: false
             ) { codes in
                 completion(result(transaction) { codes[$0] ?? .unknownServerError })
             }
@@ -65,16 +67,16 @@ enum AddPartitionsHandler {
 
     /// Returns errors for partitions that cannot join a transaction. Clients may not add internal topics; they use
     /// AddOffsetsToTxn for offsets.
-    private static func refused(_ partitions: Set<TopicPartition>, call: Call) -> [TopicPartition: ErrorCode] {
-        var refused: [TopicPartition: ErrorCode] = [:]
+    private static func partitionErrors(_ partitions: Set<TopicPartition>, call: Call) -> [TopicPartition: ErrorCode] {
+        var partitionErrors: [TopicPartition: ErrorCode] = [:]
         for partition in partitions {
             if call.version < firstInterBrokerVersion, TopicName.isInternal(partition.topic) {
-                refused[partition] = .topicAuthorizationFailed
+                partitionErrors[partition] = .topicAuthorizationFailed
             } else if call.shard.view.topic(partition.topic)?.image.partitions[partition.partition] == nil {
-                refused[partition] = .unknownTopicOrPartition
+                partitionErrors[partition] = .unknownTopicOrPartition
             }
         }
-        return refused
+        return partitionErrors
     }
 
     private static func result(_ transaction: Transaction, code: (TopicPartition) -> ErrorCode) -> Result {
@@ -104,8 +106,8 @@ enum AddOffsetsHandler {
 
     private static func add(_ request: AddOffsetsToTxnRequest, call: Call) {
         func respond(_ code: ErrorCode) {
-            let known = call.version < AddPartitionsHandler.firstVersionWithFenced ? code.forOldProducers : code
-            call.respond(AddOffsetsToTxnResponse { $0.errorCode = known })
+            let clientCode = call.version < AddPartitionsHandler.firstVersionWithFenced ? code.forOldProducers : code
+            call.respond(AddOffsetsToTxnResponse { $0.errorCode = clientCode })
         }
         guard !request.transactionalId.isEmpty else { return respond(.invalidRequest) }
         guard let partition = CoordinatorTopic.groups.partition(of: request.groupId, in: call.shard.view) else {

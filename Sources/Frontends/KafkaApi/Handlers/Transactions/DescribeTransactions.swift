@@ -12,8 +12,8 @@ import Transactions
 enum ListTransactionsHandler {
     static func handle(_ request: ListTransactionsRequest, call: Call) {
         let pattern = request.transactionalIdPattern.flatMap { $0.isEmpty ? nil : $0 }
-        let expression = pattern.flatMap { try? NamePattern($0) }
-        guard pattern == nil || expression != nil else {
+        let regex = pattern.flatMap { try? NamePattern($0) }
+        guard pattern == nil || regex != nil else {
             return call.respond(ListTransactionsResponse { $0.errorCode = .invalidRegularExpression })
         }
         call.shard.transactions.submitToAll({ core, token, _ in core.list(token) }) { outcome in
@@ -27,7 +27,7 @@ enum ListTransactionsHandler {
             guard !response.errorCode.isError else { return call.respond(response) }
             let now = call.shard.node.wallClock
             // Filter on the thread pool, because a coordinator can have a million IDs.
-            call.runOnPool({ [found] in request.states(among: found, expression: expression, now: now) }) { states in
+            call.runOnPool({ [found] in request.states(among: found, regex: regex, now: now) }) { states in
                 response.transactionStates = states
                 call.respond(response)
             }
@@ -38,18 +38,18 @@ enum ListTransactionsHandler {
 extension ListTransactionsRequest {
     /// Returns the transactions that pass all filters, sorted by ID.
     fileprivate func states(
-        among found: [ListedTransaction], expression: NamePattern?, now: Timestamp
+        among found: [ListedTransaction], regex: NamePattern?, now: Timestamp
     ) -> [ListTransactionsResponse.TransactionState] {
         let states = Set(stateFilters)
         let producers = Set(producerIdFilters)
-        let wanted = found.filter { entry in
-            let (age, isTooOld) = now.milliseconds.subtractingReportingOverflow(entry.transaction.startMs)
+        let matching = found.filter { entry in
+            let (age, didOverflow) = now.milliseconds.subtractingReportingOverflow(entry.transaction.startMs)
             return (states.isEmpty || states.contains(entry.transaction.state.name))
                 && (producers.isEmpty || producers.contains(entry.transaction.producerId))
-                && (durationFilter < 0 || isTooOld || age > durationFilter)
-                && expression?.matches(entry.transactionalId) ?? true
+                && (durationFilter < 0 || didOverflow || age > durationFilter)
+                && regex?.matches(entry.transactionalId) ?? true
         }
-        return wanted.sorted { $0.transactionalId < $1.transactionalId }.map { entry in
+        return matching.sorted { $0.transactionalId < $1.transactionalId }.map { entry in
             ListTransactionsResponse.TransactionState {
                 $0.transactionalId = entry.transactionalId
                 $0.producerId = entry.transaction.producerId
@@ -71,7 +71,7 @@ enum DescribeTransactionsHandler {
             } completion: { outcome in
                 add(outcome.reply { State(refusing: id, $0) })
             }
-        } done: { states in
+        } completion: { states in
             call.respond(DescribeTransactionsResponse { $0.transactionStates = states })
         }
     }

@@ -5,9 +5,9 @@ import KafkaProtocol
 import Transactions
 
 enum EndTransactionHandler {
-    /// The first version of the newer protocol (KIP-890).
-    private static let firstVersionWithNewProtocol: Int16 = 5
-    /// The first version whose clients know PRODUCER_FENCED.
+    /// The first API version that uses transaction version 2 (KIP-890).
+    private static let firstVersionWithTransactionV2: Int16 = 5
+    /// The first version that supports PRODUCER_FENCED.
     private static let firstVersionWithFenced: Int16 = 2
 
     static func handle(_ request: EndTxnRequest, call: Call) {
@@ -19,10 +19,11 @@ enum EndTransactionHandler {
         guard !request.transactionalId.isEmpty else {
             return respond(EndTxnResponse { $0.errorCode = .invalidRequest })
         }
-        let isNewProtocol = call.version >= firstVersionWithNewProtocol
+        let isTransactionV2 = call.version >= firstVersionWithTransactionV2
         call.markWaiting()
-        call.shard.transactions.submitWithProducerId(request.transactionalId) { core, freshId, token, moment in
-            core.endTransaction(request, isNewProtocol: isNewProtocol, freshId: freshId, token: token, moment: moment)
+        call.shard.transactions.submitWithProducerId(request.transactionalId) { core, newProducerId, token, moment in
+            core.endTransaction(
+                request, isTransactionV2: isTransactionV2, newProducerId: newProducerId, token: token, moment: moment)
         } completion: { outcome in
             respond(outcome.reply { code in EndTxnResponse { $0.errorCode = code } })
         }

@@ -13,9 +13,10 @@ import Transactions
 
 /// Owner: the loop of the request's connection.
 final class TransactionVerifier {
-    /// The first version of Produce of the newer protocol, whose clients add no partitions (KIP-890).
-    private static let firstVersionWithNewProtocol: Int16 = 12
-    /// The first version whose clients know TRANSACTION_ABORTABLE.
+    /// The first Produce version that uses transaction version 2, in which the broker adds partitions implicitly
+    /// (KIP-890).
+    private static let firstVersionWithTransactionV2: Int16 = 12
+    /// The first version that supports TRANSACTION_ABORTABLE.
     private static let firstVersionWithAbortable: Int16 = 11
 
     private let transactionalId: String
@@ -30,10 +31,10 @@ final class TransactionVerifier {
     }
 
     private var version: Int16 { call.version }
-    private var isNewProtocol: Bool { version >= TransactionVerifier.firstVersionWithNewProtocol }
+    private var isTransactionV2: Bool { version >= TransactionVerifier.firstVersionWithTransactionV2 }
 
-    /// The check for a request without a transactional ID.
-    static func refuseAll(
+    /// Rejects every transactional batch. Used for requests without a transactional ID.
+    static func rejectAll(
         _: AppendOperation, _: BatchHeader, _: Partition,
         completion: @escaping (Result<AppendOrigin, any Error>) -> Void
     ) {
@@ -51,10 +52,12 @@ final class TransactionVerifier {
         guard first.id == header.producerId else {
             return completion(.failure(ProduceError(code: .invalidProducerIdMapping)))
         }
-        guard call.shard.transactions.verifiesPartitions || isNewProtocol else { return completion(.success(.trusted)) }
+        guard call.shard.transactions.verifiesPartitions || isTransactionV2 else {
+            return completion(.success(.trusted))
+        }
         let admission = replica.log.admitTransaction(
             of: header.producerId, epoch: header.producerEpoch, sequence: header.baseSequence,
-            isTransactionV2: isNewProtocol)
+            isTransactionV2: isTransactionV2)
         switch admission {
         case .fenced: completion(.failure(ProduceError(code: .invalidProducerEpoch)))
         case .known: completion(.success(.producer()))
@@ -81,7 +84,7 @@ final class TransactionVerifier {
             self.waiting = []
             call.shard.transactions.addOrVerify(
                 Set(pending.map(\.partition)), in: self.transactionalId, producer: producer,
-                isNewProtocol: self.isNewProtocol
+                isTransactionV2: self.isTransactionV2
             ) { codes in
                 for (partition, completion) in pending { completion(codes[partition] ?? .unknownServerError) }
                 call.resumeConnection()
@@ -94,14 +97,14 @@ final class TransactionVerifier {
     private func clientError(for code: ErrorCode) -> ErrorCode {
         switch code {
         case .coordinatorLoadInProgress, .coordinatorNotAvailable, .notCoordinator: .notEnoughReplicas
-        case .concurrentTransactions: isNewProtocol ? code : .notEnoughReplicas
+        case .concurrentTransactions: isTransactionV2 ? code : .notEnoughReplicas
         case .transactionAbortable: version < TransactionVerifier.firstVersionWithAbortable ? .invalidTxnState : code
         case .producerFenced: .invalidProducerEpoch
         default: code
         }
     }
 
-    /// Returns a message with the coordinator's error; nil if the client gets this error itself.
+    /// Describes the coordinator's original error if it was mapped to a different code; otherwise nil.
     private func reason(_ code: ErrorCode) -> String? {
         clientError(for: code) == code ? nil : "The coordinator of the transaction responded: \(code.message)"
     }

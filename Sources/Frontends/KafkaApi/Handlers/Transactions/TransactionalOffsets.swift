@@ -11,49 +11,48 @@ import ReplicaManagement
 import Transactions
 
 enum TransactionalOffsetsHandler {
-    /// The first version of the newer protocol, whose clients add no partitions (KIP-890).
-    private static let firstVersionWithNewProtocol: Int16 = 5
+    /// The first API version that uses transaction version 2, in which the broker adds partitions implicitly (KIP-890).
+    private static let firstVersionWithTransactionV2: Int16 = 5
     /// The first version that names topics by ID.
     fileprivate static let firstVersionWithTopicIds: Int16 = 6
 
     static func handle(_ request: TxnOffsetCommitRequest, call: Call) {
-        let parts = ResolvedOffsetCommit(
+        let resolved = ResolvedOffsetCommit(
             OffsetCommit(request), usesIds: call.version >= firstVersionWithTopicIds, view: call.shard.view)
         func respond(_ result: [OffsetCommit.Topic]) {
             call.respond(TxnOffsetCommitResponse(result, version: call.version))
         }
-        func refuse(_ code: ErrorCode) { respond(parts.refused(code)) }
-        // If no partition exists, all of them already have their errors.
-        guard !parts.isEmpty else { return refuse(.unknownTopicOrPartition) }
-        guard !request.groupId.isEmpty else { return refuse(.invalidGroupId) }
+        func reject(_ code: ErrorCode) { respond(resolved.errorResult(code)) }
+        // None of the partitions exists, so each already has its own error.
+        guard !resolved.isEmpty else { return reject(.unknownTopicOrPartition) }
+        guard !request.groupId.isEmpty else { return reject(.invalidGroupId) }
         guard let partition = CoordinatorTopic.groups.partition(of: request.groupId, in: call.shard.view) else {
-            return refuse(.notCoordinator)
+            return reject(.notCoordinator)
         }
         let write = { (permit: UInt64?) in
             let transaction = OffsetTransaction(
                 producerId: request.producerId, epoch: request.producerEpoch, permit: permit)
             var client = call.groupClient()
-            // The version of OffsetCommit whose errors the client knows. Since version 9 they include those of KIP-848
-            // groups.
+            // Use the OffsetCommit version with equivalent error codes. Version 9 added the KIP-848 errors.
             client.version = call.version >= firstVersionWithTopicIds ? 9 : 8
-            call.shard.groups.commit(parts, in: transaction, by: client, within: call.postDelay, completion: respond)
+            call.shard.groups.commit(resolved, in: transaction, by: client, within: call.postDelay, completion: respond)
         }
         call.markWaiting()
         let producer = ProducerIdentity(id: request.producerId, epoch: request.producerEpoch)
-        let isNew = call.version >= firstVersionWithNewProtocol
-        call.shard.groups.admitTransaction(of: producer, in: partition, isNewProtocol: isNew) { admission in
+        let isTransactionV2 = call.version >= firstVersionWithTransactionV2
+        call.shard.groups.admitTransaction(of: producer, in: partition, isTransactionV2: isTransactionV2) { admission in
             switch admission {
-            case .failure(let error): refuse(error.code)
-            case .success(.fenced): refuse(.invalidProducerEpoch)
+            case .failure(let error): reject(error.code)
+            case .success(.fenced): reject(.invalidProducerEpoch)
             case .success(.known): write(nil)
             case .success(.needsCoordinator(let permit)):
                 let offsets = TopicPartition(CoordinatorTopic.groups.name, partition)
-                guard isNew || call.shard.transactions.verifiesPartitions else { return write(permit) }
+                guard isTransactionV2 || call.shard.transactions.verifiesPartitions else { return write(permit) }
                 call.shard.transactions.addOrVerify(
-                    [offsets], in: request.transactionalId, producer: producer, isNewProtocol: isNew
+                    [offsets], in: request.transactionalId, producer: producer, isTransactionV2: isTransactionV2
                 ) { codes in
                     let code = codes[offsets] ?? .unknownServerError
-                    if code == .none { write(permit) } else { refuse(code) }
+                    if code == .none { write(permit) } else { reject(code) }
                 }
             }
         }
@@ -61,14 +60,14 @@ enum TransactionalOffsetsHandler {
 }
 
 extension ErrorCode {
-    /// The error of a commit as the clients of `version` understand it.
+    /// Maps this error to one that the given TxnOffsetCommit version supports.
     fileprivate func forVersion(_ version: Int16) -> ErrorCode {
         switch self {
         case .producerFenced: .invalidProducerEpoch
         // Old clients treat COORDINATOR_LOAD_IN_PROGRESS as fatal (KAFKA-7296).
         case .coordinatorLoadInProgress: version < 2 ? .coordinatorNotAvailable : self
         case .transactionAbortable: version < 4 ? .invalidTxnState : self
-        // Clients of the older versions know members with a generation only (KIP-1319).
+        // Older versions know only generation IDs, not member epochs (KIP-1319).
         case .staleMemberEpoch:
             version < TransactionalOffsetsHandler.firstVersionWithTopicIds ? .illegalGeneration : self
         default: self
@@ -94,17 +93,17 @@ extension OffsetCommit {
 }
 
 extension TxnOffsetCommitResponse {
-    /// `version` is that of the request, whose clients do not know all errors.
+    /// Maps error codes to those that the request's `version` supports.
     fileprivate init(_ result: [OffsetCommit.Topic], version: Int16) {
         self.init {
             $0.topics = result.map { topic in
                 .init {
                     $0.name = topic.name
                     $0.topicId = topic.id
-                    $0.partitions = topic.partitions.map { done in
+                    $0.partitions = topic.partitions.map { partition in
                         .init {
-                            $0.partitionIndex = done.index
-                            $0.errorCode = done.error.forVersion(version)
+                            $0.partitionIndex = partition.index
+                            $0.errorCode = partition.error.forVersion(version)
                         }
                     }
                 }

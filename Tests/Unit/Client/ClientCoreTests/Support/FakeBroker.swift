@@ -93,7 +93,7 @@ final class FakeConnection: Transport {
     let loop: any EventLoop
     let remoteAddress: SocketAddress
     var localAddress: SocketAddress { SocketAddress(host: "client", port: 1) }
-    var unsentCount: Int { 0 }
+    var unsentBytes: Int { 0 }
     /// The number of bytes that arrive at once.
     var chunkSize = Int.max
     private let broker: FakeBroker

@@ -13,14 +13,14 @@ struct ControllerTranscript {
     init(_ title: String, brokers: Int, replicas: [Int32], _ settings: [String: String] = [:]) throws {
         text = Transcript(title)
         cluster = try ReplicatedCluster(brokers: brokers)
-        let shown = settings.sorted { $0.key < $1.key }.map { ", \($0.key)=\($0.value)" }.joined()
-        try step("brokers 1 to \(brokers); CreateTopics t with replicas \(list(replicas))\(shown)") { cluster in
+        let suffix = settings.sorted { $0.key < $1.key }.map { ", \($0.key)=\($0.value)" }.joined()
+        try step("brokers 1 to \(brokers); CreateTopics t with replicas \(list(replicas))\(suffix)") { cluster in
             try cluster.create([replicas], settings)
             return nil
         }
     }
 
-    /// Makes a request, and writes down its records, its response, and the partition.
+    /// Runs a request and logs its records, its response and the resulting partition state.
     private mutating func step(_ request: String, _ body: (inout ReplicatedCluster) throws -> String?) throws {
         text.step(request)
         let count = cluster.records.count
@@ -36,17 +36,17 @@ struct ControllerTranscript {
         try step("AlterPartitionReassignments t-0 to \(list(replicas))") { "\($0.reassign(replicas))" }
     }
 
-    /// The leader asks for another ISR.
-    mutating func alter(_ inSync: [Int32]) throws {
+    /// Sends an AlterPartition request with a new ISR from the leader.
+    mutating func alterIsr(_ inSync: [Int32]) throws {
         let leader = try cluster.partition().leader
-        try step("broker \(leader): AlterPartition t-0, ISR \(list(inSync))") { "\(try $0.alter(inSync).errorCode)" }
+        try step("broker \(leader): AlterPartition t-0, ISR \(list(inSync))") { "\(try $0.alterIsr(inSync).errorCode)" }
     }
 
     mutating func electPreferred() throws {
         try step("ElectLeaders t-0, preferred") { "\($0.elect(0))" }
     }
 
-    mutating func endSession(of broker: Int32) throws {
+    mutating func expireSession(of broker: Int32) throws {
         try step("broker \(broker): session timeout") { cluster in
             cluster.commit(cluster.controller.fenceWithoutShutdown(NodeId(broker)))
             return nil
@@ -60,12 +60,12 @@ struct ControllerTranscript {
         }
     }
 
-    /// A heartbeat of a broker that has seen all metadata. `othersHaveSeen`: so have all others, as far as its leaders
-    /// have moved.
-    mutating func heartbeat(_ broker: Int32, wantsShutdown: Bool = false, othersHaveSeen: Bool = false) throws {
+    /// Sends a heartbeat from a broker that has applied all metadata. `othersCaughtUp` indicates whether all other
+    /// brokers have applied its leadership handover.
+    mutating func heartbeat(_ broker: Int32, wantsShutdown: Bool = false, othersCaughtUp: Bool = false) throws {
         let others =
             wantsShutdown
-            ? ", wants to shut down; the others have \(othersHaveSeen ? "" : "not ")seen the new leaders" : ""
+            ? ", wants to shut down; the others have \(othersCaughtUp ? "" : "not ")seen the new leaders" : ""
         try step("broker \(broker): BrokerHeartbeat\(others)") { cluster in
             let request = BrokerHeartbeatRequest {
                 $0.brokerId = broker
@@ -73,7 +73,7 @@ struct ControllerTranscript {
                 $0.currentMetadataOffset = cluster.controller.image.endOffset.rawValue - 1
                 $0.wantShutDown = wantsShutdown
             }
-            let decision = cluster.controller.processHeartbeat(request, mayShutDown: othersHaveSeen)
+            let decision = cluster.controller.processHeartbeat(request, mayShutDown: othersCaughtUp)
             cluster.commit(decision.records)
             let reply = decision.response
             return "\(reply.isFenced ? "fenced" : "not fenced")\(reply.shouldShutDown ? ", shut down" : "")"
@@ -96,7 +96,7 @@ extension PartitionImage {
 }
 
 extension MetadataRecord {
-    /// The record with the fields that it sets; nil for those that the scenarios are not about.
+    /// The record's type and the fields that it sets, or nil if the record is irrelevant to the scenarios.
     fileprivate var summary: String? {
         switch self {
         case .registerBroker(let record): "RegisterBroker \(record.brokerId)\(record.fenced ? ", fenced" : "")"

@@ -15,7 +15,7 @@ struct ReplicatedCluster {
 
     /// `racks` holds the racks of brokers 1, 2, 3 and so on, with nil for no rack. All brokers are alive.
     init(
-        brokers: Int = 3, racks: [String?]? = nil, eligible: Int16 = 1, _ settings: [String: String] = [:]
+        brokers: Int = 3, racks: [String?]? = nil, elrVersion: Int16 = 1, _ settings: [String: String] = [:]
     ) throws {
         let values = settings.sorted { $0.key < $1.key }.map {
             ConfiguredValue(key: $0.key, value: $0.value, origin: .flag)
@@ -25,7 +25,7 @@ struct ReplicatedCluster {
         commit(SupportedFeatures.bootstrapRecords)
         let level = FeatureLevelRecord {
             $0.name = "eligible.leader.replicas.version"
-            $0.featureLevel = eligible
+            $0.featureLevel = elrVersion
         }
         commit([VersionedRecord(.featureLevel(level), version: 0)])
         for id in 1...brokers { start(Int32(id), rack: racks?[id - 1]) }
@@ -36,7 +36,7 @@ struct ReplicatedCluster {
         for record in records { controller.replay(record.record, at: controller.image.endOffset) }
     }
 
-    /// Registers a new incarnation and lets it lead.
+    /// Registers a new broker incarnation and, by default, unfences it.
     mutating func start(_ id: Int32, rack: String? = nil, hadCleanShutdown: Bool = true, unfenced: Bool = true) {
         let broker = BrokerDescription(
             id: NodeId(id), incarnation: Uuid(high: 9, low: UInt64(controller.image.endOffset.rawValue)), endpoints: [],
@@ -45,7 +45,7 @@ struct ReplicatedCluster {
         if unfenced { commit(controller.unfence(NodeId(id))) }
     }
 
-    /// Fences a broker, as when its session has ended.
+    /// Fences a broker, as when its session expires.
     mutating func fence(_ id: Int32) {
         let broker = NodeId(id)
         let change = BrokerRegistrationChangeRecord {
@@ -72,7 +72,7 @@ struct ReplicatedCluster {
                 + controller.partitionChangesOnShutdown(broker))
     }
 
-    /// Makes a topic with these replicas, which tests look at from then on.
+    /// Creates a topic with the given replica assignment and makes it the topic under test.
     mutating func create(_ replicas: [[Int32]], _ settings: [String: String] = [:], named name: String = "t") throws {
         let decision = controller.createTopics(
             CreateTopicsRequest {
@@ -106,12 +106,12 @@ struct ReplicatedCluster {
     }
 
     /// Sends an AlterPartition request as the leader.
-    mutating func alter(
+    mutating func alterIsr(
         _ inSync: [Int32], by broker: Int32? = nil, leaderEpoch: Int32? = nil, partitionEpoch: Int32? = nil,
-        epochs: [Int32: Int64] = [:], recovers: Bool = false
+        brokerEpochs: [Int32: Int64] = [:], isRecovering: Bool = false
     ) throws -> AlterPartitionResponse.PartitionData {
-        let known = try partition()
-        let leader = broker ?? known.leader.rawValue
+        let current = try partition()
+        let leader = broker ?? current.leader.rawValue
         let brokers = controller.image.brokers
         let decision = controller.alterPartition(
             AlterPartitionRequest {
@@ -122,13 +122,13 @@ struct ReplicatedCluster {
                         $0.topicId = topic
                         $0.partitions = [
                             AlterPartitionRequest.PartitionData {
-                                $0.leaderEpoch = leaderEpoch ?? known.leaderEpoch.rawValue
-                                $0.partitionEpoch = partitionEpoch ?? known.partitionEpoch
-                                $0.leaderRecoveryState = recovers ? 1 : 0
+                                $0.leaderEpoch = leaderEpoch ?? current.leaderEpoch.rawValue
+                                $0.partitionEpoch = partitionEpoch ?? current.partitionEpoch
+                                $0.leaderRecoveryState = isRecovering ? 1 : 0
                                 $0.newIsrWithEpochs = inSync.map { id in
                                     AlterPartitionRequest.BrokerState {
                                         $0.brokerId = id
-                                        $0.brokerEpoch = epochs[id] ?? brokers[NodeId(id)]?.epoch ?? -1
+                                        $0.brokerEpoch = brokerEpochs[id] ?? brokers[NodeId(id)]?.epoch ?? -1
                                     }
                                 }
                             }

@@ -1,4 +1,5 @@
-// Streams groups against a real Kafka 4.4: its responses to Kafka Streams programs, and its records.
+// Compares streams groups with recordings of Kafka 4.4: its responses to Kafka Streams applications and the records
+// that it wrote.
 
 import Basics
 import Bytes
@@ -10,7 +11,7 @@ import Records
 import Testing
 
 @Suite struct GoldenStreamsTests {
-    @Test func `every recorded frame is encoded again to the same bytes`() throws {
+    @Test func `every recorded frame re-encodes to the same bytes`() throws {
         func check<Request: RequestMessage>(_ type: Request.Type, _ exchange: RecordedStreams.Exchange) throws {
             let version = try exchange.header.requestApiVersion
             let (request, response) = try exchange.decoded(type)
@@ -34,24 +35,24 @@ import Testing
         #expect(replay.count == 497)
         for kind in StreamsDifference.allCases { #expect(replay.differences[kind] ?? [] == kind.exchanges, "\(kind)") }
 
-        let found = Self.byGroup(replay.coordinator.log)
+        let actual = Self.byGroup(replay.coordinator.log)
         let recorded = Self.byGroup(try RecordedStreams.log.map { try $0.record })
-        // The log ends before the last two scenarios, and the conversation of `late` was not kept.
+        // The recorded log ends before the last two scenarios, and the traffic of the group "late" was not saved.
         let groups = recorded.keys.filter { $0 != "late" }.sorted()
         #expect(groups.count == 25)
         for group in groups {
-            var ours = found[group] ?? []
+            var ours = actual[group] ?? []
             let theirs = recorded[group] ?? []
-            // The first four records are those of the join.
+            // The join writes the first four records.
             if StreamsDifference.earlyTargets.contains(group) { ours.removeSubrange(4..<6) }
-            // The members of these groups were still there when the log ended.
+            // These groups still had members at the end of the recorded log.
             #expect(["half", "away2"].contains(group) || ours.count == theirs.count, "\(group)")
             #expect(ours.count >= theirs.count, "\(group)")
-            // The sessions of its last two members ended in the same moment, after a restart: either may be removed
-            // first.
+            // The sessions of this group's last two members expired simultaneously after a restart, so either may be
+            // removed first.
             if group == "alive" { ours = Array(ours.prefix { $0 != .memberCurrent("b", nil) }) }
             if let (one, other) = zip(ours, theirs).first(where: { $0 != $1 }) {
-                Issue.record("\(group): \(contrast(one, other))")
+                Issue.record("\(group): \(describeDifference(one, other))")
             }
         }
     }
@@ -66,7 +67,7 @@ import Testing
             case .group(var value?):
                 guard epochs.updateValue(value.epoch, forKey: group) != value.epoch else { continue }
                 value.storedDescriptionTopologyEpoch = -1
-                // Its internal topics were gone when the ids of topics were recorded.
+                // This group's internal topics had been deleted by the time the topic IDs were recorded.
                 if group == "counts" { value.metadataHash = 0 }
                 record = .group(value)
             case .target(var value?):
@@ -75,12 +76,12 @@ import Testing
             default: break
             }
             var records = groups[group, default: []]
-            var place = records.count
-            while case .memberTarget(let member, .some) = record, place > 0,
-                case .memberTarget(let former, .some) = records[place - 1],
-                former > member
-            { place -= 1 }
-            records.insert(record, at: place)
+            var position = records.count
+            while case .memberTarget(let member, .some) = record, position > 0,
+                case .memberTarget(let previous, .some) = records[position - 1],
+                previous > member
+            { position -= 1 }
+            records.insert(record, at: position)
             groups[group] = records
         }
         return groups
@@ -100,35 +101,35 @@ import Testing
     @Test(arguments: [false, true]) func `a rebalance started by Kafka resumes, even after compaction`(
         isCompacted: Bool
     ) throws {
-        let former = TestCoordinator(topics: [])
+        let previous = TestCoordinator(topics: [])
         let description = try RecordedStreams.description
-        for (name, topic) in description.topics { former.createTopic(name, topic.partitions, id: Uuid(topic.id)) }
+        for (name, topic) in description.topics { previous.createTopic(name, topic.partitions, id: Uuid(topic.id)) }
         let lines = try RecordedStreams.log
         let last = Dictionary(lines.enumerated().map { ($1.key, $0) }) { _, later in later }
-        former.log = try lines.enumerated().filter { !isCompacted || last[$1.key] == $0 && $1.value != nil }.map {
+        previous.log = try lines.enumerated().filter { !isCompacted || last[$1.key] == $0 && $1.value != nil }.map {
             try $1.record
         }
-        let coordinator = former.reloaded()
-        let listed: ListGroupsResponse = try coordinator.ask {
+        let coordinator = previous.reloaded()
+        let listed: ListGroupsResponse = try coordinator.perform {
             $0.listGroups(ListGroupsRequest(), token: $1, moment: $2)
         }
         #expect(
             listed.groups.map { [$0.groupId, $0.groupType, $0.groupState] }
                 == description.groups.map { [$0.groupId, $0.groupType, $0.groupState] })
 
-        func beat(_ member: String, _ epoch: Int32, owned: Tasks? = nil) throws -> String {
+        func heartbeat(_ member: String, _ epoch: Int32, owned: Tasks? = nil) throws -> String {
             var request = Heartbeat(member, epoch, owned: owned)
             request.groupId = "half"
             let response = try coordinator.send(request, by: coordinator.client(1, "crafted")).response
             return "\(response.errorCode.rawValue) \(response.memberEpoch) \(response.tasks?.text ?? "-")"
         }
-        // The hash of the topics is Kafka's, so that the epoch stays.
-        #expect(try beat("c", 5) == "0 5 -")
+        // The topic metadata hash matches Kafka's, so the epoch does not change.
+        #expect(try heartbeat("c", 5) == "0 5 -")
         #expect(
-            try beat("a", 3, owned: [TaskId("0", partition: 0): .active, TaskId("1", partition: 0): .active])
+            try heartbeat("a", 3, owned: [TaskId("0", partition: 0): .active, TaskId("1", partition: 0): .active])
                 == "0 5 0_0 1_0")
-        #expect(try beat("b", 4) == "0 5 0_2 1_2")
-        #expect(try beat("c", 5) == "0 5 0_1 1_1")
+        #expect(try heartbeat("b", 4) == "0 5 0_2 1_2")
+        #expect(try heartbeat("c", 5) == "0 5 0_1 1_1")
         #expect(try coordinator.describeStreams("half").groupState == "Stable")
         coordinator.advance(.seconds(46))
         #expect(try coordinator.describeStreams("away2").groupState == "Empty")

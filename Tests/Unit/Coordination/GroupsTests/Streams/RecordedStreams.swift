@@ -10,9 +10,9 @@ import RecordedData
 enum RecordedStreams {
     struct Exchange: Decodable {
         var scenario: String
-        /// API, version and number, such as `88v1-06`.
+        /// The API key, version and sequence number, such as `88v1-06`.
         var name: String
-        /// Since the scenario began.
+        /// Milliseconds since the start of the scenario.
         var ms: Int64
         var request: Data
         var response: Data
@@ -28,13 +28,13 @@ enum RecordedStreams {
         func decoded<Request: RequestMessage>(_ type: Request.Type) throws -> (
             request: Request, response: Request.Response
         ) {
-            var asked = ByteReader(ByteSlice(Array(request)))
-            var answered = ByteReader(ByteSlice(Array(response)))
-            let version = try RequestHeader(checking: &asked, version: 2).requestApiVersion
-            _ = try ResponseHeader(checking: &answered, version: 1)
+            var requestReader = ByteReader(ByteSlice(Array(request)))
+            var responseReader = ByteReader(ByteSlice(Array(response)))
+            let version = try RequestHeader(checking: &requestReader, version: 2).requestApiVersion
+            _ = try ResponseHeader(checking: &responseReader, version: 1)
             return (
-                try Request(checking: &asked, version: version),
-                try Request.Response(checking: &answered, version: version)
+                try Request(checking: &requestReader, version: version),
+                try Request.Response(checking: &responseReader, version: version)
             )
         }
     }

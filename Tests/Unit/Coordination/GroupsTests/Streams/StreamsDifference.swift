@@ -3,26 +3,27 @@
 import KafkaProtocol
 
 enum StreamsDifference: CaseIterable {
-    /// A member that reports other tasks than it should have gets them again. Kafka sends tasks only once: a member
-    /// whose response was lost does not run them until the next rebalance. Java's client ignores an assignment that it
-    /// knows.
+    /// Martlet resends the assignment to a member whose reported tasks differ from it. Kafka sends tasks only once, so
+    /// a member whose response was lost does not run them until the next rebalance. The Java client ignores a repeated
+    /// assignment.
     case tasksAgain
-    /// The names of missing topics are sorted. Kafka has them in the order of a hash table.
+    /// Martlet sorts the names of missing topics. Kafka lists them in hash table order.
     case orderOfNames
-    /// Kafka asks for the same topics with each heartbeat, and reports that they exist already. That is no failure.
+    /// Kafka tries to create the same topics on every heartbeat and reports that they already exist. Martlet does not
+    /// treat that as a failure.
     case existingTopics
-    /// A subtopology that comes twice makes the topology invalid. Kafka fails with UNKNOWN_SERVER_ERROR.
+    /// Martlet rejects a duplicate subtopology as an invalid topology. Kafka fails with UNKNOWN_SERVER_ERROR.
     case subtopologyTwice
-    /// In these scenarios Kafka had a plug-in that keeps descriptions of topologies. Martlet responds as Kafka does
-    /// without one.
+    /// In these scenarios, Kafka had a plug-in that stores topology descriptions. Martlet responds as Kafka does
+    /// without the plug-in.
     case plugIn
     /// After a restart Kafka describes internal topics without their partitions for a while.
     case partitionsAfterLoad
-    /// The refusal of a new topology also says how to replace it.
+    /// When Martlet rejects a changed topology, the error message also explains how to replace the topology.
     case topologyAdvice
 
-    /// Groups whose log has one more target assignment: at the end of the initial delay Kafka makes none if the group
-    /// has had only the heartbeat that created it. No response differs by that.
+    /// Groups for which Martlet writes one extra target assignment. When the initial delay ends, Kafka computes none if
+    /// the group has received only the heartbeat that created it. This does not affect any response.
     static let earlyTargets: Set = ["alive", "c-bad", "c-none", "fixed", "half", "mismatch"]
 
     /// The exchanges with this difference.
@@ -38,10 +39,10 @@ enum StreamsDifference: CaseIterable {
         }
     }
 
-    /// Changes Kafka's response by this difference.
+    /// Applies a known difference to Kafka's recorded response, so that it can be compared with Martlet's.
     static func normalize(
         _ kind: StreamsDifference, _ recorded: inout StreamsGroupHeartbeatResponse,
-        _ found: StreamsGroupHeartbeatResponse
+        _ actual: StreamsGroupHeartbeatResponse
     ) {
         func change(_ detail: (String) -> String) {
             for (index, status) in (recorded.status ?? []).enumerated() where status.statusCode == 3 {
@@ -50,9 +51,9 @@ enum StreamsDifference: CaseIterable {
         }
         switch kind {
         case .tasksAgain where recorded.activeTasks == nil:
-            recorded.activeTasks = found.activeTasks
-            recorded.standbyTasks = found.standbyTasks
-            recorded.warmupTasks = found.warmupTasks
+            recorded.activeTasks = actual.activeTasks
+            recorded.standbyTasks = actual.standbyTasks
+            recorded.warmupTasks = actual.warmupTasks
         case .orderOfNames:
             change { detail in
                 let parts = detail.split(separator: ": ")
@@ -64,7 +65,7 @@ enum StreamsDifference: CaseIterable {
             recorded.errorCode = .streamsInvalidTopology
             recorded.errorMessage = "Subtopology 0 comes twice in the topology."
         case .topologyAdvice:
-            guard let kafka = recorded.errorMessage, let ours = found.errorMessage else { break }
+            guard let kafka = recorded.errorMessage, let ours = actual.errorMessage else { break }
             if ours.hasPrefix(kafka), ours.contains("martlet group delete") { recorded.errorMessage = ours }
         case .plugIn: recorded.topologyDescriptionRequired = false
         default: break
@@ -73,16 +74,20 @@ enum StreamsDifference: CaseIterable {
 
     static func normalize(
         _ kind: StreamsDifference, _ recorded: inout StreamsGroupDescribeResponse.DescribedGroup,
-        _ found: StreamsGroupDescribeResponse.DescribedGroup
+        _ actual: StreamsGroupDescribeResponse.DescribedGroup
     ) {
-        if kind == .partitionsAfterLoad, var topology = found.topology {
+        if kind == .partitionsAfterLoad, var topology = actual.topology {
             for index in (topology.subtopologies ?? []).indices {
-                var part = topology.subtopologies?[index] ?? .init()
-                for place in part.stateChangelogTopics.indices { part.stateChangelogTopics[place].partitions = 0 }
-                for place in part.repartitionSourceTopics.indices { part.repartitionSourceTopics[place].partitions = 0 }
-                topology.subtopologies?[index] = part
+                var subtopology = topology.subtopologies?[index] ?? .init()
+                for topicIndex in subtopology.stateChangelogTopics.indices {
+                    subtopology.stateChangelogTopics[topicIndex].partitions = 0
+                }
+                for topicIndex in subtopology.repartitionSourceTopics.indices {
+                    subtopology.repartitionSourceTopics[topicIndex].partitions = 0
+                }
+                topology.subtopologies?[index] = subtopology
             }
-            if recorded.topology == topology { recorded.topology = found.topology }
+            if recorded.topology == topology { recorded.topology = actual.topology }
         }
         guard kind == .plugIn, recorded.topologyDescription != nil else { return }
         recorded.topologyDescription = nil

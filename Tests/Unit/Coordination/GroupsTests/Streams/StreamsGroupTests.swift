@@ -9,27 +9,27 @@ import KafkaProtocol
 import Testing
 
 @Suite struct StreamsGroupTests {
-    private func join(_ coordinator: TestCoordinator, _ parts: [Heartbeat.Subtopology]) throws -> StreamsHeartbeatReply
+    private func join(_ coordinator: TestCoordinator, _ subtopologies: [Heartbeat.Subtopology]) throws
+        -> StreamsHeartbeatReply
     {
-        try coordinator.send(Heartbeat("a", 0, topology: .init { $0.subtopologies = parts }))
+        try coordinator.send(Heartbeat("a", 0, topology: .init { $0.subtopologies = subtopologies }))
     }
 
     private func explain(_ coordinator: TestCoordinator) throws -> GroupExplanation? {
-        try coordinator.ask { $0.explain("g", token: $1, moment: $2) }
+        try coordinator.perform { $0.explain("g", token: $1, moment: $2) }
     }
 
     // MARK: Topologies
 
-    @Test func `internal topics get their partitions from sources, from copartition groups and from each other`() throws
-    {
+    @Test func `internal topic partition counts derive from upstream and copartitioned topics`() throws {
         let coordinator = TestCoordinator.streams(["t": 4, "u": 2])
         let reply = try join(
             coordinator,
             [
-                .part("3", repartitions: ["second": 0, "fixed": 7], changelogs: ["wide"]),
-                .part("2", repartitions: ["first": 0], writes: ["second", "fixed"], changelogs: ["wide"]),
-                .part("1", reads: ["u"], repartitions: ["joined": 0], changelogs: ["narrow"], isJoin: true),
-                .part("0", reads: ["t", "u"], writes: ["first", "joined"]),
+                .subtopology("3", repartitions: ["second": 0, "fixed": 7], changelogs: ["wide"]),
+                .subtopology("2", repartitions: ["first": 0], writes: ["second", "fixed"], changelogs: ["wide"]),
+                .subtopology("1", reads: ["u"], repartitions: ["joined": 0], changelogs: ["narrow"], isJoin: true),
+                .subtopology("0", reads: ["t", "u"], writes: ["first", "joined"]),
             ])
         let created = reply.topicsToCreate.map { "\($0.name) \($0.numPartitions) \($0.replicationFactor)" }
         #expect(created == ["first 4 -1", "fixed 7 -1", "joined 2 -1", "narrow 2 -1", "second 4 -1", "wide 7 -1"])
@@ -38,12 +38,13 @@ import Testing
         #expect(try coordinator.send(Heartbeat("a", 2)).response.tasks?.count == 4 + 2 + 4 + 7)
     }
 
-    @Test func `repartition topics that are joined take the fixed number, else the largest`() throws {
+    @Test func `copartitioned repartition topics use the fixed count, or else the largest`() throws {
         let writers: [Heartbeat.Subtopology] = [
-            .part("0", reads: ["t"], writes: ["x"]), .part("1", reads: ["u"], writes: ["y"]),
+            .subtopology("0", reads: ["t"], writes: ["x"]), .subtopology("1", reads: ["u"], writes: ["y"]),
         ]
         func outcome(_ x: Int32, _ y: Int32) throws -> StreamsHeartbeatReply {
-            try join(.streams(["t": 4, "u": 2]), writers + [.part("2", repartitions: ["x": x, "y": y], isJoin: true)])
+            try join(
+                .streams(["t": 4, "u": 2]), writers + [.subtopology("2", repartitions: ["x": x, "y": y], isJoin: true)])
         }
         #expect(try outcome(0, 0).topicsToCreate.map(\.numPartitions) == [4, 4])
         #expect(try outcome(0, 3).topicsToCreate.map(\.numPartitions) == [3, 3])
@@ -53,24 +54,26 @@ import Testing
             ])
     }
 
-    @Test func `a topology that can never work is not stored`() throws {
-        var outside = Heartbeat.Subtopology.part("0", reads: ["t"], isJoin: true)
-        outside.copartitionGroups[0].sourceTopics = [-1, 1]
+    @Test func `an invalid topology is not stored`() throws {
+        var outOfRange = Heartbeat.Subtopology.subtopology("0", reads: ["t"], isJoin: true)
+        outOfRange.copartitionGroups[0].sourceTopics = [-1, 1]
         let topologies: [[Heartbeat.Subtopology]] = [
-            [outside], [.part("0", changelogs: ["c"])],
-            [.part("0", reads: ["t"], repartitions: ["r": -2], writes: ["r"])],
-            [.part("0", reads: ["absent"], repartitions: ["r": 0])], (0...1000).map { .part("\($0)", reads: ["t"]) },
+            [outOfRange], [.subtopology("0", changelogs: ["c"])],
+            [.subtopology("0", reads: ["t"], repartitions: ["r": -2], writes: ["r"])],
+            [.subtopology("0", reads: ["absent"], repartitions: ["r": 0])],
+            (0...1000).map { .subtopology("\($0)", reads: ["t"]) },
         ]
-        for parts in topologies {
+        for subtopologies in topologies {
             let coordinator = TestCoordinator.streams(["t": 1])
-            #expect(try join(coordinator, parts).response.errorCode == .streamsInvalidTopology)
+            #expect(try join(coordinator, subtopologies).response.errorCode == .streamsInvalidTopology)
             #expect(coordinator.log.isEmpty)
         }
     }
 
-    @Test func `tasks, members and their records have limits`() throws {
+    @Test func `task count, group size and member record size are limited`() throws {
         let huge = try join(
-            .streams(["t": 1]), [.part("0", reads: ["t"], writes: ["r"]), .part("1", repartitions: ["r": .max])])
+            .streams(["t": 1]),
+            [.subtopology("0", reads: ["t"], writes: ["r"]), .subtopology("1", repartitions: ["r": .max])])
         #expect(huge.topicsToCreate.isEmpty && huge.response.details.first?.contains("At most 50000") == true)
 
         let coordinator = TestCoordinator.streams(["t": 1]) {
@@ -85,9 +88,9 @@ import Testing
         #expect(try coordinator.send(Heartbeat("a", 0)).response.errorCode == .none)
     }
 
-    @Test func `long ids, too many tasks and a negative epoch of the topology are refused`() throws {
+    @Test func `long ids, too many tasks and a negative topology epoch are rejected`() throws {
         let coordinator = TestCoordinator.streams(["t": 1])
-        let long = try join(coordinator, [.part(String(repeating: "s", count: 256), reads: ["t"])])
+        let long = try join(coordinator, [.subtopology(String(repeating: "s", count: 256), reads: ["t"])])
         #expect(long.response.errorMessage?.contains("at most 255 bytes") == true)
         #expect(try coordinator.send(Heartbeat("a", 0)).response.errorCode == .none)
         #expect(
@@ -103,9 +106,9 @@ import Testing
         #expect(try coordinator.send(many).response.errorMessage?.contains("at most 50000 tasks") == true)
     }
 
-    @Test func `a source that grows stops the group until the internal topics have grown`() throws {
+    @Test func `adding source partitions revokes all tasks until the internal topics match`() throws {
         let coordinator = TestCoordinator.streams(["t": 1, "r": 1, "c": 1])
-        let tasks = try coordinator.send(Heartbeat("a", 0, topology: .counts)).response.tasks
+        let tasks = try coordinator.send(Heartbeat("a", 0, topology: .wordCount)).response.tasks
         func grow(_ name: String) {
             coordinator.changeImage { ConsumerHarness.addPartition($0.topicIds[name] ?? .zero, 1, to: &$0) }
         }
@@ -122,9 +125,9 @@ import Testing
 
     @Test func `a failed topic creation is reported and retried after two heartbeat intervals`() throws {
         let coordinator = TestCoordinator.streams(["t": 6000])
-        // One request of the controller has room for only one of these topics.
-        #expect(try coordinator.send(Heartbeat("a", 0, topology: .counts)).topicsToCreate.map(\.name) == ["c"])
-        let _: Void = try coordinator.ask { core, token, _ in
+        // Only one of these topics fits in a single request to the controller.
+        #expect(try coordinator.send(Heartbeat("a", 0, topology: .wordCount)).topicsToCreate.map(\.name) == ["c"])
+        let _: Void = try coordinator.perform { core, token, _ in
             core.endTopicCreation(of: "g", failures: [("c", "no room")], token: token)
         }
         coordinator.advance(.seconds(9))
@@ -139,7 +142,7 @@ import Testing
 
     // MARK: Members
 
-    @Test func `a static member whose first response was lost joins again`() throws {
+    @Test func `a static member can rejoin after its first response is lost`() throws {
         let coordinator = TestCoordinator.streams(["t": 1])
         for _ in 0..<2 { #expect(try coordinator.send(Heartbeat("a", 0, instance: "i")).response.tasks?.text == "0_0") }
         #expect(coordinator.leave(("", "j"), ("", "i")) == [.unknownMemberId, .none])
@@ -167,8 +170,8 @@ import Testing
         let coordinator = TestCoordinator.streams(["t": 1, "r": 1, "c": 1])
         coordinator.configure("g", "streams.heartbeat.interval.ms", "7000")
         coordinator.configure("g", "streams.session.timeout.ms", "50000")
-        try coordinator.send(Heartbeat("a", 0, topology: .counts))
-        #expect(try coordinator.send(Heartbeat("b", 0, topology: .counts)).response.heartbeatIntervalMs == 7000)
+        try coordinator.send(Heartbeat("a", 0, topology: .wordCount))
+        #expect(try coordinator.send(Heartbeat("b", 0, topology: .wordCount)).response.heartbeatIntervalMs == 7000)
         coordinator.configure("g", "streams.num.standby.replicas", "2")
         coordinator.advance(.seconds(49))
         #expect(try coordinator.send(Heartbeat("b", 3)).response.memberEpoch == 4)
@@ -190,9 +193,9 @@ import Testing
             endpoints?.map { "\($0.userEndpoint.host) \($0.activePartitions.map(\.partitions))" } == ["one [[0, 1]]"])
     }
 
-    // MARK: Offsets and other groups
+    // MARK: Offsets and other group types
 
-    @Test func `a paused group has no tasks, so that a tool may set its offsets`() throws {
+    @Test func `a paused group has no tasks and accepts admin offset commits`() throws {
         let coordinator = TestCoordinator.streams(["t": 1])
         try coordinator.send(Heartbeat("a", 0))
         coordinator.configure("g", GroupSettings.pauseKey, "\(coordinator.wallClock.milliseconds + 20_000)")
@@ -206,7 +209,7 @@ import Testing
         #expect(try coordinator.reloaded().send(Heartbeat("a", 3)).response.tasks?.text == "0_0")
     }
 
-    @Test func `offsets of source topics stay while there are members, and an empty group ends with its last offset`()
+    @Test func `source offsets are kept while members remain, then expire with the empty group`()
         throws
     {
         let coordinator = TestCoordinator.streams(["t": 1, "u": 1]) {
@@ -236,9 +239,10 @@ import Testing
         }
         let client = coordinator.client(1)
         #expect(
-            try coordinator.ask { $0.consumerGroupHeartbeat(request, client: client, token: $1, moment: $2) }.errorCode
+            try coordinator.perform { $0.consumerGroupHeartbeat(request, client: client, token: $1, moment: $2) }
+                .errorCode
                 == .groupIdNotFound)
-        _ = coordinator.stable()
+        _ = coordinator.makeStableGroup()
         #expect(coordinator.fetch() == "5" && coordinator.reloaded().state == "Stable")
         #expect(try coordinator.send(Heartbeat("a", 0)).response.errorCode == .groupIdNotFound)
     }
@@ -246,7 +250,7 @@ import Testing
     @Test func `describe returns only committed state`() throws {
         let coordinator = TestCoordinator.streams(["t": 1])
         try coordinator.send(Heartbeat("a", 0))
-        coordinator.commits = false
+        coordinator.commitsImmediately = false
         try coordinator.send(Heartbeat("b", 0))
         #expect(try coordinator.describeStreams().members.map(\.memberId) == ["a"])
     }

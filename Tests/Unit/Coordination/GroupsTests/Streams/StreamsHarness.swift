@@ -9,20 +9,21 @@ import KafkaProtocol
 typealias Heartbeat = StreamsGroupHeartbeatRequest
 
 extension Heartbeat.Topology {
-    /// One subtopology without state that reads `t`.
-    static let plain = Heartbeat.Topology { $0.subtopologies = [.part("0", reads: ["t"])] }
+    /// A single stateless subtopology that reads `t`.
+    static let stateless = Heartbeat.Topology { $0.subtopologies = [.subtopology("0", reads: ["t"])] }
 
-    /// A word count: `t` is repartitioned into `r`, whose consumer keeps its state in `c`.
-    static let counts = Heartbeat.Topology {
+    /// A word count topology with the source topic `t`, the repartition topic `r` and the changelog topic `c`.
+    static let wordCount = Heartbeat.Topology {
         $0.subtopologies = [
-            .part("0", reads: ["t"], writes: ["r"]), .part("1", repartitions: ["r": 0], changelogs: ["c"]),
+            .subtopology("0", reads: ["t"], writes: ["r"]),
+            .subtopology("1", repartitions: ["r": 0], changelogs: ["c"]),
         ]
     }
 }
 
 extension Heartbeat.Subtopology {
-    /// With `isJoin` all topics that it reads are one copartition group.
-    static func part(
+    /// Builds a subtopology. If `isJoin` is set, all its input topics form one copartition group.
+    static func subtopology(
         _ id: String, reads: [String] = [], repartitions: KeyValuePairs<String, Int32> = [:], writes: [String] = [],
         changelogs: [String] = [], isJoin: Bool = false
     ) -> Heartbeat.Subtopology {
@@ -49,8 +50,10 @@ extension Heartbeat.Subtopology {
 }
 
 extension Heartbeat {
-    /// A heartbeat to the group `g`. A member that joins is a process of its own.
-    init(_ member: String, _ epoch: Int32, owned: Tasks? = nil, topology: Topology = .plain, instance: String? = nil) {
+    /// Creates a heartbeat for the group `g`. Each joining member gets its own process ID.
+    init(
+        _ member: String, _ epoch: Int32, owned: Tasks? = nil, topology: Topology = .stateless, instance: String? = nil
+    ) {
         self.init()
         groupId = "g"
         memberId = member
@@ -62,9 +65,9 @@ extension Heartbeat {
             processId = "process-\(member)"
         }
         guard let owned = epoch == 0 ? [:] : owned else { return }
-        activeTasks = owned.listed(.active)
-        standbyTasks = owned.listed(.standby)
-        warmupTasks = owned.listed(.warmup)
+        activeTasks = owned.taskList(.active)
+        standbyTasks = owned.taskList(.standby)
+        warmupTasks = owned.taskList(.warmup)
     }
 }
 
@@ -74,7 +77,7 @@ extension StreamsGroupHeartbeatResponse {
 }
 
 extension Tasks {
-    /// Such as `0_0 1_2, standby 1_0`.
+    /// The tasks formatted as text, such as `0_0 1_2, standby 1_0`.
     var text: String {
         let parts = TaskRole.allCases.compactMap { role -> String? in
             let names = filter { $0.value == role }.keys.sorted().map { "\($0.subtopology)_\($0.partition)" }
@@ -85,7 +88,7 @@ extension Tasks {
 }
 
 extension TestCoordinator {
-    /// A coordinator that assigns at once, with these topics and their numbers of partitions.
+    /// Creates a coordinator with no assignment delays. `topics` maps topic names to partition counts.
     static func streams(_ topics: KeyValuePairs<String, Int32>, _ change: (inout GroupSettings) -> Void = { _ in })
         -> TestCoordinator
     {
@@ -98,10 +101,11 @@ extension TestCoordinator {
         return coordinator
     }
 
-    /// Lets the core decide, and returns its reply.
-    func ask<Reply>(_ decide: (inout GroupCoordinator, ReplyToken<Reply>, Moment) -> GroupResult) throws -> Reply {
+    /// Runs an operation on the coordinator, applies its result and returns the reply.
+    func perform<Reply>(_ operation: (inout GroupCoordinator, ReplyToken<Reply>, Moment) -> GroupResult) throws -> Reply
+    {
         let token = ReplyToken<Reply>(token())
-        let result = decide(&core, token, moment)
+        let result = operation(&core, token, moment)
         apply(result)
         guard let reply = result.reply(to: token) else { throw MissingResponse() }
         return reply
@@ -112,13 +116,14 @@ extension TestCoordinator {
     @discardableResult
     func send(_ request: Heartbeat, by client: GroupClient? = nil) throws -> StreamsHeartbeatReply {
         let client = client ?? self.client(1)
-        return try ask { $0.streamsGroupHeartbeat(request, client: client, token: $1, moment: $2) }
+        return try perform { $0.streamsGroupHeartbeat(request, client: client, token: $1, moment: $2) }
     }
 
-    func describeStreams(_ groupId: String = "g", inWords: Bool = false) throws
+    func describeStreams(_ groupId: String = "g", includeTopologyDescription: Bool = false) throws
         -> StreamsGroupDescribeResponse.DescribedGroup
     {
-        try ask { core, token, _ in core.describeStreamsGroup(groupId, wantsTopologyDescription: inWords, token: token)
+        try perform { core, token, _ in
+            core.describeStreamsGroup(groupId, wantsTopologyDescription: includeTopologyDescription, token: token)
         }
     }
 

@@ -13,17 +13,19 @@ import KafkaProtocol
 final class StreamsReplay {
     typealias Exchange = RecordedStreams.Exchange
 
-    /// The scenarios were recorded side by side, and Kafka never ran long enough to look for groups that have expired.
+    /// Group expiry is deferred, because the scenarios were recorded concurrently and Kafka never ran long enough to
+    /// check for expired groups.
     private(set) var coordinator = TestCoordinator(topics: []) { $0.offsetsRetentionCheckInterval = .seconds(86_400) }
-    /// The exchanges that were compared, and those that differ with the kinds of their differences.
+    /// The number of exchanges compared.
     private(set) var count = 0
+    /// The names of the exchanges that show each known difference.
     private(set) var differences: [StreamsDifference: [String]] = [:]
     private(set) var unexplained: [String] = []
     private let topics: [String: RecordedStreams.Description.Topic]
-    /// The topics that each group has asked for.
+    /// Pending topic creations by group ID.
     private var creations: [String: [CreateTopicsRequest.CreatableTopic]] = [:]
-    /// The heartbeat that each member would repeat, and when it sent its last one.
-    private var idle: [String: (request: Heartbeat, client: GroupClient, at: Instant)] = [:]
+    /// Each member's next periodic heartbeat, and the time of its last heartbeat.
+    private var periodicHeartbeats: [String: (request: Heartbeat, client: GroupClient, at: Instant)] = [:]
 
     init() throws {
         topics = try RecordedStreams.description.topics
@@ -47,21 +49,21 @@ final class StreamsReplay {
         coordinator.createTopic(name, count, id: topics[name].flatMap { Uuid($0.id) })
     }
 
-    /// Lets the time pass. Members that Kafka still knows later have sent heartbeats meanwhile.
+    /// Advances the clock. Sends the omitted heartbeats of members that later exchanges show to be still in the group.
     private func wait(until end: Instant, before rest: ArraySlice<Exchange>) throws {
-        while let (key, next) = idle.min(by: { ($0.value.at, $0.key) < ($1.value.at, $1.key) }),
+        while let (key, next) = periodicHeartbeats.min(by: { ($0.value.at, $0.key) < ($1.value.at, $1.key) }),
             next.at + .seconds(40) < end
         {
             coordinator.advance(max(.zero, next.at + .seconds(40) - coordinator.now))
             let later = try rest.filter { $0.name.hasPrefix("88") }.map { try $0.decoded(Heartbeat.self) }.first {
                 ($0.request.groupId, $0.request.memberId) == (next.request.groupId, next.request.memberId)
             }
-            idle[key] = nil
+            periodicHeartbeats[key] = nil
             guard let later, later.request.memberEpoch != 0, later.response.errorCode != .unknownMemberId else {
                 continue
             }
             try coordinator.send(next.request, by: next.client)
-            idle[key] = (next.request, next.client, coordinator.now)
+            periodicHeartbeats[key] = (next.request, next.client, coordinator.now)
         }
         coordinator.advance(max(.zero, end - coordinator.now))
     }
@@ -80,18 +82,20 @@ final class StreamsReplay {
             for (groupId, recorded) in zip(
                 request.groupIds.sorted(), response.groups.sorted { $0.groupId < $1.groupId })
             {
-                var found = try coordinator.describeStreams(groupId, inWords: request.includeTopologyDescription)
+                var actual = try coordinator.describeStreams(
+                    groupId, includeTopologyDescription: request.includeTopologyDescription)
                 // Version 0 has no such field.
-                if client.version == 0 { found.assignorName = nil }
-                compare(exchange, found, recorded.ordered, StreamsDifference.normalize)
+                if client.version == 0 { actual.assignorName = nil }
+                compare(exchange, actual, recorded.ordered, StreamsDifference.normalize)
             }
-        case .offsetCommit, .offsetFetch, .offsetDelete, .deleteGroups: try offsets(exchange, header.apiKey, client)
+        case .offsetCommit, .offsetFetch, .offsetDelete, .deleteGroups:
+            try replayOffsetRequest(exchange, header.apiKey, client)
         case .joinGroup:
             let (request, response) = try exchange.decoded(JoinGroupRequest.self)
-            let found: JoinGroupResponse = try coordinator.ask {
+            let actual: JoinGroupResponse = try coordinator.perform {
                 $0.joinGroup(request, client: client, token: $1, moment: $2)
             }
-            compare(exchange, found.errorCode, response.errorCode)
+            compare(exchange, actual.errorCode, response.errorCode)
         case .describeGroups:
             let (request, response) = try exchange.decoded(DescribeGroupsRequest.self)
             compare(exchange, request.groups.map { coordinator.describe($0) }, response.groups)
@@ -100,7 +104,7 @@ final class StreamsReplay {
             compare(
                 exchange,
                 try request.groupIds.map { id in
-                    try coordinator.ask { $0.describeConsumerGroup(id, token: $1, moment: $2) }
+                    try coordinator.perform { $0.describeConsumerGroup(id, token: $1, moment: $2) }
                 },
                 response.groups)
         default: break
@@ -109,7 +113,8 @@ final class StreamsReplay {
 
     private func heartbeat(_ exchange: Exchange, _ client: GroupClient) throws {
         let (request, recorded) = try exchange.decoded(Heartbeat.self)
-        // The broker gave these responses without its coordinator, which was loading at the second kind.
+        // Kafka sent these errors without consulting the coordinator, which was still loading in the NOT_COORDINATOR
+        // case.
         if [.topicAuthorizationFailed, .notCoordinator].contains(recorded.errorCode) { return }
         if recorded.errorCode == .coordinatorLoadInProgress {
             coordinator = coordinator.reloaded()
@@ -122,7 +127,7 @@ final class StreamsReplay {
             }
         }
         if exchange.name == "88v1-350" { create("later-topic", 2) }
-        // A program with the classic protocol ran before and after those of this scenario.
+        // A classic-protocol application ran before and after the applications in this scenario.
         if exchange.name == "88v1-83" { _ = coordinator.join("upgrade", session: 6000, rebalance: 6000, version: 3) }
         defer {
             if exchange.name == "88v1-95" {
@@ -131,28 +136,30 @@ final class StreamsReplay {
         }
         let reply = try coordinator.send(request, by: client)
         if !reply.topicsToCreate.isEmpty { creations[request.groupId] = reply.topicsToCreate }
-        var found = reply.response
+        var actual = reply.response
         // Version 0 has no such field.
-        if client.version == 0 { found.acceptableRecoveryLag = -1 }
-        compare(exchange, found.ordered, recorded.ordered, StreamsDifference.normalize)
+        if client.version == 0 { actual.acceptableRecoveryLag = -1 }
+        compare(exchange, actual.ordered, recorded.ordered, StreamsDifference.normalize)
         guard recorded.errorCode == .none else { return }
         let next = Heartbeat {
             $0.groupId = request.groupId
             $0.memberId = request.memberId
             $0.instanceId = request.instanceId
-            $0.memberEpoch = found.memberEpoch
-            $0.endpointInformationEpoch = found.endpointInformationEpoch
+            $0.memberEpoch = actual.memberEpoch
+            $0.endpointInformationEpoch = actual.endpointInformationEpoch
         }
-        idle["\(request.groupId) \(request.memberId)"] = request.memberEpoch < 0 ? nil : (next, client, coordinator.now)
+        periodicHeartbeats["\(request.groupId) \(request.memberId)"] =
+            request.memberEpoch < 0 ? nil : (next, client, coordinator.now)
     }
 
-    /// Compares the errors: the offsets themselves came with commits that were not all kept.
-    private func offsets(_ exchange: Exchange, _ key: ApiKey?, _ client: GroupClient) throws {
+    /// Compares only error codes. Offsets cannot be compared, because the recording omits some commits.
+    private func replayOffsetRequest(_ exchange: Exchange, _ key: ApiKey?, _ client: GroupClient) throws {
         switch key {
         case .offsetCommit:
             let (request, response) = try exchange.decoded(OffsetCommitRequest.self)
             let topics = request.topics.map { topic in
-                // Only the repartition topic of `counts` was gone when the ids of topics were recorded.
+                // The only topic deleted before the topic IDs were recorded is the repartition topic of the group
+                // "counts".
                 let nameOfId = coordinator.core.image.topics[topic.topicId]?.name ?? "counts-by-word-repartition"
                 return OffsetCommit.Topic(
                     topic.name.isEmpty ? nameOfId : topic.name, id: topic.topicId,
@@ -165,64 +172,64 @@ final class StreamsReplay {
             let commit = OffsetCommit(
                 topics, of: request.groupId, by: request.memberId, instance: request.groupInstanceId,
                 epoch: request.generationIdOrMemberEpoch, retentionMs: request.retentionTimeMs)
-            let found: [OffsetCommit.Topic] = try coordinator.ask {
+            let actual: [OffsetCommit.Topic] = try coordinator.perform {
                 $0.commitOffsets(commit, client: client, token: $1, moment: $2)
             }
             compare(
-                exchange, found.flatMap(\.partitions).map(\.error),
+                exchange, actual.flatMap(\.partitions).map(\.error),
                 response.topics.flatMap(\.partitions).map(\.errorCode))
         case .offsetFetch:
             let (request, response) = try exchange.decoded(OffsetFetchRequest.self)
-            let found = try request.groups.map { group in
-                try coordinator.ask { $0.fetchOffsets(group, requiresStable: false, token: $1, moment: $2) }
+            let actual = try request.groups.map { group in
+                try coordinator.perform { $0.fetchOffsets(group, requiresStable: false, token: $1, moment: $2) }
             }
-            compare(exchange, found.map(\.errorCode), response.groups.map(\.errorCode))
+            compare(exchange, actual.map(\.errorCode), response.groups.map(\.errorCode))
         case .offsetDelete:
             // This request has no flexible version.
-            var asked = ByteReader(ByteSlice(Array(exchange.request)))
-            var answered = ByteReader(ByteSlice(Array(exchange.response)))
-            _ = try RequestHeader(from: &asked)
-            _ = try ResponseHeader(from: &answered, version: 0)
-            let request = try OffsetDeleteRequest(checking: &asked, version: 0)
-            let found: OffsetDeleteResponse = try coordinator.ask {
+            var requestReader = ByteReader(ByteSlice(Array(exchange.request)))
+            var responseReader = ByteReader(ByteSlice(Array(exchange.response)))
+            _ = try RequestHeader(from: &requestReader)
+            _ = try ResponseHeader(from: &responseReader, version: 0)
+            let request = try OffsetDeleteRequest(checking: &requestReader, version: 0)
+            let actual: OffsetDeleteResponse = try coordinator.perform {
                 $0.deleteOffsets(request, client: client, token: $1, moment: $2)
             }
-            compare(exchange, found, try OffsetDeleteResponse(checking: &answered, version: 0))
+            compare(exchange, actual, try OffsetDeleteResponse(checking: &responseReader, version: 0))
         default:
             let (request, response) = try exchange.decoded(DeleteGroupsRequest.self)
-            let found = try request.groupsNames.map { id in
-                try coordinator.ask { $0.deleteGroup(id, token: $1, moment: $2) }
+            let actual = try request.groupsNames.map { id in
+                try coordinator.perform { $0.deleteGroup(id, token: $1, moment: $2) }
             }
-            compare(exchange, found, response.results.map { .finished($0.errorCode) })
+            compare(exchange, actual, response.results.map { .finished($0.errorCode) })
         }
     }
 
     /// `normalize` removes one kind of difference from the recorded value.
     private func compare<Value: Equatable>(
-        _ exchange: Exchange, _ found: Value, _ recorded: Value,
+        _ exchange: Exchange, _ actual: Value, _ recorded: Value,
         _ normalize: (StreamsDifference, inout Value, Value) -> Void = { _, _, _ in }
     ) {
         count += 1
         var expected = recorded
-        for kind in StreamsDifference.allCases where expected != found {
+        for kind in StreamsDifference.allCases where expected != actual {
             let before = expected
-            normalize(kind, &expected, found)
+            normalize(kind, &expected, actual)
             if expected != before { differences[kind, default: []].append(exchange.name) }
         }
-        if expected != found { unexplained.append("\(exchange.name): \(contrast(found, expected))") }
+        if expected != actual { unexplained.append("\(exchange.name): \(describeDifference(actual, expected))") }
     }
 }
 
-/// The place at which the descriptions of two values begin to differ.
-func contrast(_ found: some Any, _ recorded: some Any) -> String {
-    let ours = "\(found)"
+/// Returns excerpts of two values' descriptions around their first difference.
+func describeDifference(_ actual: some Any, _ recorded: some Any) -> String {
+    let ours = "\(actual)"
     let theirs = "\(recorded)"
     let start = max(0, zip(ours, theirs).prefix { $0 == $1 }.count - 40)
     return "\(ours.dropFirst(start).prefix(150)), but Kafka: \(theirs.dropFirst(start).prefix(150))"
 }
 
 extension StreamsGroupHeartbeatResponse {
-    /// Kafka lists endpoints and their topics in the order of hash tables.
+    /// The response with sorted endpoints and topics, which Kafka lists in hash table order.
     fileprivate var ordered: StreamsGroupHeartbeatResponse {
         var response = self
         response.partitionsByUserEndpoint = partitionsByUserEndpoint?.map { endpoint in
@@ -236,7 +243,8 @@ extension StreamsGroupHeartbeatResponse {
 }
 
 extension StreamsGroupDescribeResponse.DescribedGroup {
-    /// Kafka lists members and offsets in the order of hash tables. The handler of the request sets the operations.
+    /// The group with sorted members and offsets, which Kafka lists in hash table order. Authorized operations are
+    /// cleared because the request handler sets them, not the coordinator.
     fileprivate var ordered: Self {
         var group = self
         group.authorizedOperations = .min

@@ -5,7 +5,7 @@ import Groups
 import KafkaProtocol
 import Testing
 
-/// A consumer group with a cluster and a clock, for tests.
+/// Drives a single `ConsumerGroup` with test cluster metadata and a manual clock.
 final class ConsumerHarness {
     var group = ConsumerGroup(id: "g")
     var image = ClusterImage(clusterId: "c")
@@ -19,7 +19,7 @@ final class ConsumerHarness {
     private var tokens: UInt64 = 0
     private var newIds: UInt64 = 0
 
-    /// The group assigns with every change, unless a test says otherwise.
+    /// By default, the group computes a new target assignment after every change.
     init(topics: [(String, Int32)] = [("a", 3), ("b", 3)], assignmentInterval: Duration = .zero) {
         settings.consumer.assignmentInterval = assignmentInterval
         for (index, topic) in topics.enumerated() {
@@ -52,18 +52,19 @@ final class ConsumerHarness {
     ) -> ConsumerGroupHeartbeatResponse {
         var request = ConsumerGroupHeartbeatRequest(fill)
         if request.groupId.isEmpty { request.groupId = "g" }
-        var step = GroupResult()
+        var result = GroupResult()
         let token = token()
         classic =
             group.heartbeat(
-                request, client: self.client(version, client), token: ReplyToken(token), context: context, result: &step
+                request, client: self.client(version, client), token: ReplyToken(token), context: context,
+                result: &result
             ) ?? classic
-        records += step.records
-        #expect(step.replies.map(\.request) == [token])
-        guard let response = step.replies.first?.content as? ConsumerGroupHeartbeatResponse else {
+        records += result.records
+        #expect(result.replies.map(\.request) == [token])
+        guard let response = result.replies.first?.content as? ConsumerGroupHeartbeatResponse else {
             return ConsumerGroupHeartbeatResponse { $0.errorCode = .unknownServerError }
         }
-        if response.errorCode.isError { #expect(step.records.isEmpty, "a refusal leaves no record") }
+        if response.errorCode.isError { #expect(result.records.isEmpty, "a refusal leaves no record") }
         return response
     }
 
@@ -90,11 +91,11 @@ final class ConsumerHarness {
             $0.memberId = memberId
             $0.memberEpoch = epoch
             $0.instanceId = instance
-            $0.topicPartitions = owned.map(ConsumerHarness.listed)
+            $0.topicPartitions = owned.map(ConsumerHarness.topicPartitions)
         }
     }
 
-    static func listed(_ owned: TopicAssignment) -> [ConsumerGroupHeartbeatRequest.TopicPartitions] {
+    static func topicPartitions(_ owned: TopicAssignment) -> [ConsumerGroupHeartbeatRequest.TopicPartitions] {
         owned.sorted { $0.key < $1.key }.map { id, partitions in
             ConsumerGroupHeartbeatRequest.TopicPartitions {
                 $0.topicId = id
@@ -114,9 +115,9 @@ final class ConsumerHarness {
     }
 
     func tick() {
-        var step = GroupResult()
-        classic = group.tick(context, result: &step) ?? classic
-        records += step.records
+        var result = GroupResult()
+        classic = group.tick(context, result: &result) ?? classic
+        records += result.records
     }
 
     private func move(to instant: Instant) {
@@ -124,7 +125,7 @@ final class ConsumerHarness {
         now = instant
     }
 
-    /// Changes the cluster, and tells the group.
+    /// Changes the cluster metadata and notifies the group.
     func change(_ change: (inout ClusterImage) -> Void) {
         let before = image
         change(&image)
@@ -132,7 +133,7 @@ final class ConsumerHarness {
             TopicChanges(from: before, to: image, changes: ImageChanges(from: before, to: image)), image: image)
     }
 
-    /// A group to which all records were replayed.
+    /// A new group rebuilt by replaying all emitted records.
     var replayed: ConsumerGroup {
         var group = ConsumerGroup(id: "g")
         for record in records { group.replay(record) }
@@ -161,8 +162,8 @@ final class ConsumerHarness {
                 }), at: image.endOffset)
     }
 
-    /// Brokers 0, 1, … are in these racks.
-    static func place(_ racks: [String], in image: inout ClusterImage) {
+    /// Registers brokers 0, 1 and so on in the given racks.
+    static func setBrokerRacks(_ racks: [String], in image: inout ClusterImage) {
         for (index, rack) in racks.enumerated() {
             image.replay(
                 .registerBroker(
@@ -185,7 +186,7 @@ extension ConsumerGroupHeartbeatResponse {
 
 extension GroupRecord {
     /// The record's type and subject, prefixed with a minus for a tombstone.
-    var brief: String {
+    var summary: String {
         switch self {
         case .consumerGroup(_, let value): value.map { "epoch \($0.epoch)" } ?? "-epoch"
         case .partitionMetadata(_, let value): value == nil ? "-topics" : "topics"

@@ -1,5 +1,5 @@
-// A group coordinator whose requests, records and responses are written to a transcript. Members have short names
-// there: the ids of classic members are random.
+// A group coordinator whose requests, records and responses are written to a transcript. The transcript uses short
+// member names, because classic member IDs are random.
 
 import Basics
 import Bytes
@@ -12,13 +12,13 @@ import TestKit
 final class GroupTranscript {
     private(set) var text: Transcript
     let coordinator: TestCoordinator
-    /// Names of members by their ids.
+    /// Member names by member ID.
     private var names: [String: String] = [:]
     private var ids: [String: String] = [:]
-    /// The tasks that each member of a streams group was last told.
+    /// The tasks last sent to each streams group member.
     private var tasks: [String: Tasks] = [:]
     /// Requests without a response, by token.
-    private var open: [UInt64: String] = [:]
+    private var pendingRequests: [UInt64: String] = [:]
 
     /// The topic `t` has four partitions.
     init(_ title: String) {
@@ -31,21 +31,22 @@ final class GroupTranscript {
 
     private static let topic = Uuid(high: 1, low: 1)
 
-    /// Sends a request, and writes down the records and the responses that it led to, also those to requests that
-    /// waited.
+    /// Sends a request and logs the resulting records and responses, including responses to earlier pending requests.
     private func step(_ request: String, _ body: () -> Void) {
         text.step(request)
         let count = coordinator.log.count
         let last = coordinator.lastToken
         body()
-        // "A: JoinGroup, generation 1" gets the "JoinGroup response to A".
-        let words = request.split(separator: ":", maxSplits: 1)
-        let api = words.last?.split { $0 == " " || $0 == "," }.first ?? ""
-        if coordinator.lastToken > last { open[coordinator.lastToken] = "\(api) response to \(words[0])" }
+        // The response to "A: JoinGroup, generation 1" is labeled "JoinGroup response to A".
+        let components = request.split(separator: ":", maxSplits: 1)
+        let api = components.last?.split { $0 == " " || $0 == "," }.first ?? ""
+        if coordinator.lastToken > last {
+            pendingRequests[coordinator.lastToken] = "\(api) response to \(components[0])"
+        }
         for record in coordinator.log[count...] { if let summary = summary(of: record) { text.output(summary) } }
-        for (token, request) in open.sorted(by: { $0.key < $1.key }) {
+        for (token, request) in pendingRequests.sorted(by: { $0.key < $1.key }) {
             guard let reply = coordinator.replies[token] else { continue }
-            open[token] = nil
+            pendingRequests[token] = nil
             text.output("\(request): \(summary(of: reply))")
         }
     }
@@ -54,38 +55,38 @@ final class GroupTranscript {
 
     // MARK: Classic members
 
-    func join(_ name: String, instance: String? = nil, isBack: Bool = false) {
-        let id = isBack ? "" : ids[name] ?? ""
+    func join(_ name: String, instance: String? = nil, isRestart: Bool = false) {
+        let id = isRestart ? "" : ids[name] ?? ""
         step(
             "\(name): JoinGroup" + (instance.map { ", group.instance.id \($0)" } ?? "")
                 + (id.isEmpty ? ", no member id" : "")
         ) {
             let token = coordinator.join("g", id, instance: instance)
             guard let response = coordinator.replies[token] as? JoinGroupResponse, ids[name] != response.memberId else {
-                return known(name, instance)
+                return registerStaticMember(name, instance)
             }
-            learn(response.memberId, name)
+            registerMember(response.memberId, name)
         }
     }
 
-    /// A static member that waits has its id in the group already.
-    private func known(_ name: String, _ instance: String?) {
+    /// Looks up a static member's ID in the group, which has it even while the JoinGroup response is pending.
+    private func registerStaticMember(_ name: String, _ instance: String?) {
         guard let instance,
             let member = coordinator.describe()?.members.first(where: { $0.groupInstanceId == instance })
         else {
             return
         }
-        learn(member.memberId, name)
+        registerMember(member.memberId, name)
     }
 
-    private func learn(_ id: String, _ name: String) {
+    private func registerMember(_ id: String, _ name: String) {
         names[id] = name
         ids[name] = id
     }
 
     func sync(_ name: String, _ generation: Int32, _ assignments: [String: String] = [:]) {
-        let shown = assignments.sorted { $0.key < $1.key }.map { ", \($0.key) gets \($0.value)" }.joined()
-        step("\(name): SyncGroup, generation \(generation)\(shown)") {
+        let suffix = assignments.sorted { $0.key < $1.key }.map { ", \($0.key) gets \($0.value)" }.joined()
+        step("\(name): SyncGroup, generation \(generation)\(suffix)") {
             let byId = Dictionary(uniqueKeysWithValues: assignments.map { (ids[$0.key] ?? "", $0.value) })
             _ = coordinator.sync(ids[name] ?? "", generation, byId)
         }
@@ -99,12 +100,12 @@ final class GroupTranscript {
 
     func leave(_ name: String) { step("\(name): LeaveGroup") { _ = coordinator.leave((ids[name] ?? "", nil)) } }
 
-    // MARK: Members of the consumer protocol
+    // MARK: Consumer-protocol members
 
-    /// A ConsumerGroupHeartbeat; `owned` are the partitions of `t` that the member reports.
+    /// Sends a ConsumerGroupHeartbeat. `owned` lists the partitions of `t` that the member reports.
     func consumerHeartbeat(_ name: String, _ epoch: Int32, owned: [Int32]? = nil) {
-        let shown = owned.map { ", owns \(list($0))" } ?? ""
-        step("\(name): ConsumerGroupHeartbeat, member epoch \(epoch)\(shown)") {
+        let suffix = owned.map { ", owns \(list($0))" } ?? ""
+        step("\(name): ConsumerGroupHeartbeat, member epoch \(epoch)\(suffix)") {
             let request = ConsumerGroupHeartbeatRequest {
                 $0.groupId = "g"
                 $0.memberId = name
@@ -114,7 +115,8 @@ final class GroupTranscript {
                     $0.subscribedTopicNames = ["t"]
                     $0.topicPartitions = []
                 } else if let owned {
-                    $0.topicPartitions = ConsumerHarness.listed(owned.isEmpty ? [:] : [GroupTranscript.topic: owned])
+                    $0.topicPartitions = ConsumerHarness.topicPartitions(
+                        owned.isEmpty ? [:] : [GroupTranscript.topic: owned])
                 }
             }
             let token = coordinator.token()
@@ -130,16 +132,16 @@ final class GroupTranscript {
         }
     }
 
-    // MARK: Members of streams groups
+    // MARK: Streams group members
 
-    /// A StreamsGroupHeartbeat of a program that counts words. With `reports` the member has done what the last
-    /// response said.
-    func streamsHeartbeat(_ name: String, _ epoch: Int32, reports: Bool = false, process: String? = nil) {
-        let owned = reports ? tasks[name] ?? [:] : nil
-        var request = Heartbeat(name, epoch, owned: owned, topology: .counts)
+    /// Sends a StreamsGroupHeartbeat for a word count application. If `reportsTasks` is set, the member reports that it
+    /// owns the tasks last sent to it.
+    func streamsHeartbeat(_ name: String, _ epoch: Int32, reportsTasks: Bool = false, process: String? = nil) {
+        let owned = reportsTasks ? tasks[name] ?? [:] : nil
+        var request = Heartbeat(name, epoch, owned: owned, topology: .wordCount)
         request.processId = process ?? request.processId
         step("\(name): StreamsGroupHeartbeat, member epoch \(epoch)" + (owned.map { ", owns \($0.text)" } ?? "")) {
-            if let told = (try? coordinator.send(request))?.response.tasks { tasks[name] = told }
+            if let assigned = (try? coordinator.send(request))?.response.tasks { tasks[name] = assigned }
         }
     }
 

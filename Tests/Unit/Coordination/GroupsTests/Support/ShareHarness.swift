@@ -1,4 +1,4 @@
-// The members of a share group, with a share coordinator that answers at once.
+// Test helpers that simulate share group members and a share coordinator that responds immediately.
 
 import Basics
 import ClusterImage
@@ -7,8 +7,8 @@ import Groups
 import KafkaProtocol
 
 extension TestCoordinator {
-    /// Sends a heartbeat of a share member.
-    func shareBeat(
+    /// Sends a ShareGroupHeartbeat.
+    func shareHeartbeat(
         _ member: String, _ epoch: Int32, _ topics: [String]? = nil, group: String = "s"
     ) -> (response: ShareGroupHeartbeatResponse, initialization: ShareInitialization?) {
         let request = ShareGroupHeartbeatRequest {
@@ -29,13 +29,15 @@ extension TestCoordinator {
         return (response, initialization)
     }
 
-    /// Reports that the share coordinator has initialized these states.
-    func begin(_ initialization: ShareInitialization?, former: Int32? = nil) {
+    /// Reports that the share coordinator has initialized the share state, or has rejected it because of the given
+    /// conflicting epoch.
+    func completeInitialization(_ initialization: ShareInitialization?, conflictingEpoch: Int32? = nil) {
         guard let initialization else { return }
-        let done = former == nil ? initialization.starts.mapValues { Set($0.keys) } : [:]
+        let done = conflictingEpoch == nil ? initialization.startOffsets.mapValues { Set($0.keys) } : [:]
         apply(
             core.endShareInitialization(
-                initialization, done: done, conflictingEpoch: former, token: ReplyToken(token()), moment: moment))
+                initialization, succeeded: done, conflictingEpoch: conflictingEpoch, token: ReplyToken(token()),
+                moment: moment))
     }
 
     /// Sends heartbeats until the group is stable. Returns each member's assignment.
@@ -44,11 +46,11 @@ extension TestCoordinator {
         var owned: [String: [String: [Int32]]] = [:]
         for round in 0..<6 {
             for member in members {
-                let beat = shareBeat(member, epochs[member] ?? 0, round == 0 ? topics : nil)
-                precondition(beat.response.errorCode == .none, "\(beat.response)")
-                epochs[member] = beat.response.memberEpoch
-                if let assignment = beat.response.assignment { owned[member] = byName(assignment.topicPartitions) }
-                begin(beat.initialization)
+                let reply = shareHeartbeat(member, epochs[member] ?? 0, round == 0 ? topics : nil)
+                precondition(reply.response.errorCode == .none, "\(reply.response)")
+                epochs[member] = reply.response.memberEpoch
+                if let assignment = reply.response.assignment { owned[member] = byName(assignment.topicPartitions) }
+                completeInitialization(reply.initialization)
             }
             advance(.seconds(5))
         }
@@ -59,7 +61,7 @@ extension TestCoordinator {
         Dictionary(uniqueKeysWithValues: topics.map { (core.image.topics[$0.topicId]?.name ?? "?", $0.partitions) })
     }
 
-    /// Gives `topic` this many partitions.
+    /// Expands `topic` to `count` partitions.
     func grow(_ topic: String, to count: Int32) {
         var image = core.image
         guard let id = image.topicIds[topic] else { preconditionFailure("the topic exists") }

@@ -1,4 +1,4 @@
-// A group coordinator without a broker around it: the test gives it requests and time, and keeps its records.
+// Runs a group coordinator without a broker. The test supplies requests and time, and records are kept in memory.
 
 import Basics
 import Bytes
@@ -10,7 +10,7 @@ import Records
 
 func bytes(_ text: String) -> ByteSlice { ByteSlice(Array(text.utf8)) }
 
-/// A subscription as consumers write it.
+/// Encodes a subscription in the consumer protocol format.
 func subscription(_ topics: [String]) -> ByteSlice {
     var writer = ByteWriter(capacity: 64)
     writer.writeInteger(Int16(0))
@@ -24,16 +24,16 @@ final class TestCoordinator {
     var wallClock = Timestamp(milliseconds: 1_000_000)
     /// The time used for expiry when the wall clock is not trusted.
     var expiryClock: Timestamp?
-    /// Records are committed as soon as they are written.
-    var commits = true
+    /// Whether records are committed as soon as they are written.
+    var commitsImmediately = true
     /// Whether new records join the last batch, as within one event-loop iteration.
     var joinsBatch = false
     private(set) var batch: UInt64 = 0
     /// All written records, in order.
     var log: [GroupRecord] = []
-    /// Replies by the number of their request.
+    /// Replies by request number.
     private(set) var replies: [UInt64: any Sendable] = [:]
-    /// Requests whose replies wait for no commit.
+    /// Requests whose replies do not wait for a commit.
     private(set) var immediate: Set<UInt64> = []
     private var tokens: UInt64 = 0
     private var ids: UInt64 = 0
@@ -59,21 +59,21 @@ final class TestCoordinator {
     }
 
     /// The placeholder error code for a missing response.
-    static let unanswered = ErrorCode(rawValue: -99)
+    static let noResponse = ErrorCode(rawValue: -99)
 
     var moment: Moment { Moment(now: now, wallClock: wallClock, expiryClock: expiryClock) }
 
-    func apply(_ step: GroupResult) {
-        log += step.records
-        if !step.records.isEmpty {
+    func apply(_ result: GroupResult) {
+        log += result.records
+        if !result.records.isEmpty {
             if !joinsBatch { batch += 1 }
             core.recorded(in: batch)
         }
-        if commits { core.committed(upTo: batch) }
-        if step.isImmediate { immediate.formUnion(step.replies.map(\.request.number)) }
-        for answer in step.replies {
-            precondition(replies[answer.request.number] == nil, "a request is answered once")
-            replies[answer.request.number] = answer.content
+        if commitsImmediately { core.committed(upTo: batch) }
+        if result.isImmediate { immediate.formUnion(result.replies.map(\.request.number)) }
+        for reply in result.replies {
+            precondition(replies[reply.request.number] == nil, "a request is answered once")
+            replies[reply.request.number] = reply.content
         }
     }
 
@@ -111,9 +111,9 @@ final class TestCoordinator {
         for record in log {
             let plain = record.plain
             guard let key = plain.key,
-                let read = try? GroupRecord(key: ByteSlice(key), value: plain.value.map { ByteSlice($0) })
+                let decoded = try? GroupRecord(key: ByteSlice(key), value: plain.value.map { ByteSlice($0) })
             else { preconditionFailure("what was written can be read") }
-            other.core.replay(read, moment: moment)
+            other.core.replay(decoded, moment: moment)
         }
         other.apply(other.core.loaded(moment))
         return other
@@ -191,7 +191,7 @@ final class TestCoordinator {
         }
         let token = token()
         apply(core.heartbeat(request, token: ReplyToken(token), moment: moment))
-        guard let response = replies[token.number] as? HeartbeatResponse else { return TestCoordinator.unanswered }
+        guard let response = replies[token.number] as? HeartbeatResponse else { return TestCoordinator.noResponse }
         return response.errorCode
     }
 
@@ -212,7 +212,7 @@ final class TestCoordinator {
     }
 
     /// Creates a stable group with one member and returns the member ID.
-    func stable(instance: String? = nil, topics: [String] = ["t"]) -> String {
+    func makeStableGroup(instance: String? = nil, topics: [String] = ["t"]) -> String {
         let first = join(instance: instance, topics: topics, version: instance == nil ? 3 : 9)
         let id = joinResponse(first)?.memberId ?? ""
         _ = sync(id, 1, [id: "all"])
@@ -238,8 +238,8 @@ final class TestCoordinator {
         let commit = OffsetCommit([offsets], of: group, by: member, epoch: generation, retentionMs: retention)
         let token = token()
         apply(core.commitOffsets(commit, client: client(version), token: ReplyToken(token), moment: moment))
-        guard let topics = replies[token.number] as? [OffsetCommit.Topic] else { return TestCoordinator.unanswered }
-        return topics.first?.partitions.first?.error ?? TestCoordinator.unanswered
+        guard let topics = replies[token.number] as? [OffsetCommit.Topic] else { return TestCoordinator.noResponse }
+        return topics.first?.partitions.first?.error ?? TestCoordinator.noResponse
     }
 
     /// Returns a partition's committed offset, or the error code, as text.

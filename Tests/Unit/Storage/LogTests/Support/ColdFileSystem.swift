@@ -76,20 +76,20 @@ private final class ColdFile: File {
     func sync() throws(FileError) { try real.sync() }
     func truncate(to size: Int) throws(FileError) { try real.truncate(to: size) }
 
-    func window(count: Int) throws(FileError) -> any ReadWindow {
-        ColdWindow(try real.window(count: count), path, cache)
+    func mapping(count: Int) throws(FileError) -> any FileMapping {
+        ColdWindow(try real.mapping(count: count), path, cache)
     }
 
     func willNeed(_ range: Range<Int>) { cache.state.withLock { $0.readAhead.append(range) } }
     func isCached(_ range: Range<Int>) -> Bool? { cache.state.withLock { $0.isCached } }
 }
 
-private final class ColdWindow: ReadWindow {
-    private let real: any ReadWindow
+private final class ColdWindow: FileMapping {
+    private let real: any FileMapping
     private let path: String
     private let cache: ColdFileSystem.Cache
 
-    init(_ real: any ReadWindow, _ path: String, _ cache: ColdFileSystem.Cache) {
+    init(_ real: any FileMapping, _ path: String, _ cache: ColdFileSystem.Cache) {
         self.real = real
         self.path = path
         self.cache = cache

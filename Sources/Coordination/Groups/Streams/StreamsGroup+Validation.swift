@@ -8,24 +8,24 @@ extension StreamsGroup {
     private static let recordOverhead = 1024
     private static let maxIdBytes = 255
 
-    /// Throws if the request is invalid for any group.
+    /// Runs the checks that do not depend on group state.
     static func check(_ request: StreamsGroupHeartbeatRequest, client: GroupClient, settings: GroupSettings)
         throws(GroupError)
     {
         try checkLimits(request)
         let topology = request.topology.map { Topology($0) }
         try topology?.checkNames()
-        let texts: [(String?, String)] = [
+        let fields: [(String?, String)] = [
             (request.memberId, "MemberId"), (request.groupId, "GroupId"), (request.instanceId, "InstanceId"),
             (request.rackId, "RackId"),
         ]
-        if let error = GroupError.firstEmpty(texts) { throw error }
+        if let error = GroupError.firstEmpty(fields) { throw error }
         if let message = epochError(request) { throw GroupError(.invalidRequest, message: message) }
         let lists = [request.activeTasks, request.standbyTasks, request.warmupTasks].count { $0 != nil }
         guard lists == 0 || lists == 3 else {
             throw GroupError(.invalidRequest, message: "If one task-type is non-null, all must be non-null.")
         }
-        guard topology == nil || request.memberEpoch == ConsumerGroupMember.joining else {
+        guard topology == nil || request.memberEpoch == ConsumerGroupMember.joinEpoch else {
             throw GroupError(.invalidRequest, message: "Topology can only be provided when (re-)joining.")
         }
         try topology?.validateSubtopologies()
@@ -41,9 +41,9 @@ extension StreamsGroup {
                 .invalidRequest,
                 message: "The id of a subtopology is too long: at most \(maxIdBytes) bytes are possible.")
         }
-        guard tasks.reduce(0, { $0 + $1.partitions.count }) <= ConfiguredTopology.maxReadPartitions else {
+        guard tasks.reduce(0, { $0 + $1.partitions.count }) <= ConfiguredTopology.maxInputPartitions else {
             throw GroupError(
-                .invalidRequest, message: "A member can report at most \(ConfiguredTopology.maxReadPartitions) tasks.")
+                .invalidRequest, message: "A member can report at most \(ConfiguredTopology.maxInputPartitions) tasks.")
         }
         // A topology with an older epoch is not compared with the group's, and only its own topics are checked against
         // ACLs.
@@ -54,7 +54,7 @@ extension StreamsGroup {
 
     private static func epochError(_ request: StreamsGroupHeartbeatRequest) -> String? {
         switch request.memberEpoch {
-        case ConsumerGroupMember.joining:
+        case ConsumerGroupMember.joinEpoch:
             if request.rebalanceTimeoutMs == -1 { return "RebalanceTimeoutMs must be provided in first request." }
             let lists = [
                 (request.activeTasks, "Active"), (request.standbyTasks, "Standby"), (request.warmupTasks, "Warmup"),
@@ -63,9 +63,9 @@ extension StreamsGroup {
                 return "\(role)Tasks must be empty when (re-)joining."
             }
             return request.topology == nil ? "Topology must be non-null when (re-)joining." : nil
-        case ConsumerGroupMember.leavingTemporarily:
+        case ConsumerGroupMember.staticLeaveEpoch:
             return request.instanceId == nil ? "InstanceId can't be null." : nil
-        case ..<ConsumerGroupMember.leavingTemporarily:
+        case ..<ConsumerGroupMember.staticLeaveEpoch:
             return "MemberEpoch is \(request.memberEpoch), but must be greater than or equal to -2."
         default: return nil
         }
@@ -84,42 +84,43 @@ extension StreamsGroup {
         }
     }
 
-    // MARK: The member
+    // MARK: Member validation
 
-    /// Returns the member before the request, and the static member that it replaces.
+    /// Looks up or creates the member. Returns its state before this request, and the static member it replaces, if
+    /// any.
     func member(
         for request: StreamsGroupHeartbeatRequest, owned: Tasks?, settings: GroupSettings
     ) throws(GroupError) -> (before: StreamsMember, replaced: StreamsMember?) {
         let memberId = request.memberId
-        guard request.memberEpoch == ConsumerGroupMember.joining else {
+        guard request.memberEpoch == ConsumerGroupMember.joinEpoch else {
             let known = try knownMember(memberId, instance: request.instanceId)
             try StreamsGroup.checkEpoch(request.memberEpoch, of: known, owned: owned)
             return (known, nil)
         }
-        guard let instance = request.instanceId, let former = staticMembers[instance].flatMap({ members[$0] }) else {
+        guard let instance = request.instanceId, let existing = staticMembers[instance].flatMap({ members[$0] }) else {
             guard members[memberId] != nil || members.count < settings.streams.maxSize else {
                 throw .full("streams", maxSize: settings.streams.maxSize)
             }
             return (members[memberId] ?? StreamsMember(id: memberId), nil)
         }
-        // The response to its join was lost, or it was fenced.
-        if former.id == memberId, former.epoch != ConsumerGroupMember.leavingTemporarily { return (former, nil) }
-        guard former.epoch == ConsumerGroupMember.leavingTemporarily else {
-            throw .unreleasedInstance(memberId, instance: instance, owner: former.id)
+        // The same member is rejoining, because it missed the join response or was fenced.
+        if existing.id == memberId, existing.epoch != ConsumerGroupMember.staticLeaveEpoch { return (existing, nil) }
+        guard existing.epoch == ConsumerGroupMember.staticLeaveEpoch else {
+            throw .unreleasedInstance(memberId, instance: instance, owner: existing.id)
         }
-        guard former.id == memberId || members[memberId] == nil else {
+        guard existing.id == memberId || members[memberId] == nil else {
             throw GroupError(
                 .invalidRequest,
                 message: "Member \(memberId) cannot take the instance id \(instance): it is a member already.")
         }
-        var successor = former
+        var successor = existing
         successor.id = memberId
         successor.epoch = 0
         successor.previousEpoch = 0
-        return (successor, former)
+        return (successor, existing)
     }
 
-    /// Returns a member that has joined before. Throws if its instance ID belongs to another one.
+    /// Returns an existing member. Throws if it is unknown or the instance ID belongs to another member.
     func knownMember(_ memberId: String, instance: String?) throws(GroupError) -> StreamsMember {
         if let instance {
             guard let owner = staticMembers[instance] else { throw .unknownInstance(instance) }
@@ -129,8 +130,9 @@ extension StreamsGroup {
         return member
     }
 
-    /// Checks the member epoch of a request. A member that has lost the last response sends its previous epoch, and
-    /// owns only tasks that it has been assigned. It may not have heard yet that one of its standbys has become active.
+    /// Validates a request's member epoch. The previous epoch is accepted, because the member may have missed the last
+    /// response, but only if it owns a subset of its assignment. It may still report a newly promoted active task as a
+    /// standby.
     private static func checkEpoch(_ epoch: Int32, of member: StreamsMember, owned: Tasks?) throws(GroupError) {
         guard member.state != .unknown || owned?.isEmpty == true else {
             throw GroupError(
@@ -146,7 +148,7 @@ extension StreamsGroup {
         }
     }
 
-    // MARK: The topology
+    // MARK: Topology validation
 
     /// Returns the topology in effect after the request, resolved against the current topics.
     func topology(
@@ -167,7 +169,7 @@ extension StreamsGroup {
                         + " the group: martlet group delete \(id)")
             }
         }
-        if let configured, !hasNewTopics { return (effective, configured) }
+        if let configured, !hasTopicChanges { return (effective, configured) }
         return (effective, try ConfiguredTopology(effective, image: context.image))
     }
 

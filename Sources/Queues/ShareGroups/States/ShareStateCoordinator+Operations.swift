@@ -18,13 +18,13 @@ extension ShareStateCoordinator {
         var result = ShareStateResult()
         let existing = states[key]
         if stateEpoch < 0 {
-            result.refuse(token, code: .invalidRequest, reason: "A state epoch is never negative.")
+            result.reject(token, code: .invalidRequest, reason: "A state epoch is never negative.")
         } else if let existing, existing.stateEpoch > stateEpoch {
-            result.refuse(token, code: .fencedStateEpoch)
+            result.reject(token, code: .fencedStateEpoch)
         } else if !topicExists {
-            result.refuse(token, code: .unknownTopicOrPartition)
+            result.reject(token, code: .unknownTopicOrPartition)
         } else if existing == nil, states.count >= ShareStateCoordinator.maxStates {
-            result.refuse(
+            result.reject(
                 token, code: .coordinatorNotAvailable, reason: "The coordinator has as many states as it can hold.")
         } else {
             result.respond(token, reply: .done)
@@ -71,8 +71,8 @@ extension ShareStateCoordinator {
         _ change: ShareStateChange, key: SharePartitionKey, topicExists: Bool, token: ShareStateToken, moment: Moment
     ) -> ShareStateResult {
         var result = ShareStateResult()
-        // `decide` drops its reference to the state first, so that `emit` mutates it without a copy.
-        if let record = decide(
+        // `prepareWrite` drops its reference to the state first, so that `emit` mutates it without a copy.
+        if let record = prepareWrite(
             change, key: key, topicExists: topicExists, token: token, result: &result, moment: moment)
         {
             emit(record, result: &result, moment: moment)
@@ -80,7 +80,7 @@ extension ShareStateCoordinator {
         return result
     }
 
-    private func decide(
+    private func prepareWrite(
         _ change: ShareStateChange, key: SharePartitionKey, topicExists: Bool, token: ShareStateToken,
         result: inout ShareStateResult, moment: Moment
     ) -> ShareStateRecord? {
@@ -90,7 +90,7 @@ extension ShareStateCoordinator {
                 token: token, result: &result)
         else { return nil }
         guard hasCapacity(for: change, in: existing) else {
-            result.refuse(
+            result.reject(
                 token, code: .recordListTooLarge,
                 reason: "The log has no room for a state with so many ranges of records.")
             return nil
@@ -103,9 +103,9 @@ extension ShareStateCoordinator {
     private func hasCapacity(for change: ShareStateChange, in existing: StoredShareState) -> Bool {
         guard existing.maxBatchCount + change.batches.count > settings.maxBatches else { return true }
         let update = existing.update(with: change)
-        var whole = existing
-        whole.apply(update)
-        return max(update.stateBatches.count, whole.state.batches.count) <= settings.maxBatches
+        var updated = existing
+        updated.apply(update)
+        return max(update.stateBatches.count, updated.state.batches.count) <= settings.maxBatches
     }
 
     private func record(
@@ -119,10 +119,10 @@ extension ShareStateCoordinator {
         guard truncation != nil || existing.needsSnapshot(after: settings.updatesPerSnapshot) else {
             return .update(key, update)
         }
-        var whole = existing
-        whole.apply(update)
-        if let truncation { whole.truncate(to: truncation) }
-        return .snapshot(key, whole.nextSnapshot(at: moment.wallClock))
+        var updated = existing
+        updated.apply(update)
+        if let truncation { updated.truncate(to: truncation) }
+        return .snapshot(key, updated.nextSnapshot(at: moment.wallClock))
     }
 
     /// Deleting a missing state succeeds.
@@ -131,7 +131,7 @@ extension ShareStateCoordinator {
     ) -> ShareStateResult {
         var result = ShareStateResult()
         guard topicExists else {
-            result.refuse(token, code: .unknownTopicOrPartition)
+            result.reject(token, code: .unknownTopicOrPartition)
             return result
         }
         result.respond(token, reply: .done)
@@ -144,7 +144,7 @@ extension ShareStateCoordinator {
         if topicExists {
             result.respond(token, reply: .summary(states[key]))
         } else {
-            result.refuse(token, code: .unknownTopicOrPartition)
+            result.reject(token, code: .unknownTopicOrPartition)
         }
         return result
     }
@@ -155,11 +155,11 @@ extension ShareStateCoordinator {
         result: inout ShareStateResult
     ) -> StoredShareState? {
         guard leaderEpoch >= 0, stateEpoch ?? 0 >= 0 else {
-            result.refuse(token, code: .invalidRequest, reason: "An epoch is never negative.")
+            result.reject(token, code: .invalidRequest, reason: "An epoch is never negative.")
             return nil
         }
         guard let existing = states[key] else {
-            result.refuse(
+            result.reject(
                 token, code: .invalidRequest,
                 reason: "The share partition has no state: its group must initialize it first.")
             return nil
@@ -173,7 +173,7 @@ extension ShareStateCoordinator {
                 topicExists ? .none : .unknownTopicOrPartition
             }
         guard code == .none else {
-            result.refuse(token, code: code)
+            result.reject(token, code: code)
             return nil
         }
         return existing
@@ -181,7 +181,7 @@ extension ShareStateCoordinator {
 }
 
 extension ShareStateResult {
-    fileprivate mutating func refuse(_ token: ShareStateToken, code: ErrorCode, reason: String? = nil) {
+    fileprivate mutating func reject(_ token: ShareStateToken, code: ErrorCode, reason: String? = nil) {
         respond(token, reply: .refused(code, reason: reason ?? code.message))
     }
 }

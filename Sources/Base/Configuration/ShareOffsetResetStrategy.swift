@@ -1,6 +1,6 @@
-// Where a share group begins in a partition that it has not read yet: the values of `share.auto.offset.reset`.
+// The values of `share.auto.offset.reset`: where a share group starts reading a partition for the first time.
 
-package enum ShareStart: Hashable, Sendable {
+package enum ShareOffsetResetStrategy: Hashable, Sendable {
     case earliest
     case latest
     /// The first record no older than the duration.
@@ -23,23 +23,23 @@ package enum ShareStart: Hashable, Sendable {
 }
 
 extension Duration {
-    /// Parses what Java's `Duration.parse` takes, such as `P1DT2H30M` or `PT0.5S`.
+    /// Parses the ISO 8601 format accepted by Java's `Duration.parse`, such as `P1DT2H30M` or `PT0.5S`.
     fileprivate init?(iso8601 text: Substring) {
         var rest = text.uppercased()[...]
         let isNegative = rest.first == "-"
         if isNegative || rest.first == "+" { rest.removeFirst() }
         guard rest.first == "P" else { return nil }
-        let halves = rest.dropFirst().split(separator: "T", maxSplits: 1, omittingEmptySubsequences: false)
-        guard halves.count == 2 ? !halves[1].isEmpty : !halves[0].isEmpty,
-            let days = Duration.seconds(halves[0], units: [("D", 86400)]),
-            let time = halves.count == 2 ? Duration.seconds(halves[1], units: [("H", 3600), ("M", 60), ("S", 1)]) : 0
+        let parts = rest.dropFirst().split(separator: "T", maxSplits: 1, omittingEmptySubsequences: false)
+        guard parts.count == 2 ? !parts[1].isEmpty : !parts[0].isEmpty,
+            let days = Duration.seconds(parts[0], units: [("D", 86400)]),
+            let time = parts.count == 2 ? Duration.seconds(parts[1], units: [("H", 3600), ("M", 60), ("S", 1)]) : 0
         else { return nil }
         // Clamp to about 30,000 years to avoid overflow.
         let seconds = min(max(isNegative ? -(days + time) : days + time, -1e12), 1e12)
         self = .milliseconds(Int64(seconds * 1000))
     }
 
-    /// Adds numbers that have units, in the order of `units`. Only seconds may have a fraction.
+    /// Sums number-and-unit components, which must appear in `units` order. Only seconds may be fractional.
     private static func seconds(_ text: Substring, units: [(name: Character, seconds: Double)]) -> Double? {
         var rest = text
         var sum = 0.0

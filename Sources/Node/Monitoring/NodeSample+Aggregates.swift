@@ -40,7 +40,7 @@ extension NodeSample {
 
     var traffic: [(topic: String, counts: TopicTraffic.Counts)] { replicas.local.traffic.all }
 
-    /// Requests by the name of their API.
+    /// Request counts by API name.
     var requests: [(name: String, count: Int)] {
         counters.requests.enumerated().filter { $0.element > 0 }.map { number, count in
             (ApiKey(rawValue: Int16(clamping: number))?.description ?? "\(number)", count)
@@ -68,14 +68,14 @@ extension NodeSample {
         return sizes.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }
 
-    /// Groups by state, of all coordinators on this node.
+    /// Group counts by state, across this node's coordinators.
     var groupStates: [(key: String, value: Int)] {
         var states = ["Stable": 0, "Empty": 0]
         for sample in loops.flatMap(\.groups) { states.merge(sample.states, uniquingKeysWith: +) }
         return states.sorted { $0.key < $1.key }
     }
 
-    /// Transactional ids by state, of all coordinators on this node.
+    /// Transactional ID counts by state, across this node's coordinators.
     var transactionStates: [(key: String, value: Int)] {
         loops.reduce(into: ["Ongoing": 0]) { $0.merge($1.transactions, uniquingKeysWith: +) }.sorted { $0.key < $1.key }
     }

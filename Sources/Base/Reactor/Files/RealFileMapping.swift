@@ -1,36 +1,36 @@
-// A read-only mapping of the first bytes of a file.
+// A read-only memory mapping of the start of a file.
 //
-// Every access copies bytes by `martlet_copy_mapped`, which turns a SIGBUS into an error: the disk has failed, or the
-// file has become shorter. The mapping ends with the last reference, also after the file was closed.
+// Every access copies through `martlet_copy_mapped`, which converts SIGBUS (disk failure or truncation) into an error.
+// The mapping remains valid until deallocation, even after the file is closed.
 //
-// A page fault also maps the pages around it (64 KiB). These would count as resident memory of the process, up to the
-// size of the log, though they belong to the page cache. So a window releases its pages after a number of such groups.
-// A window that is not larger than these keeps them.
+// Each page fault maps the surrounding 64 KiB (fault-around). Those pages belong to the page cache but count toward the
+// process's RSS, which could grow to the size of the log. The mapping therefore releases its pages after `maxRegions`
+// such regions have been touched. Smaller mappings keep their pages.
 
 package import Bytes
 import CLinux
 package import Environment
 import Synchronization
 
-/// A window of the real file system.
+/// The production `FileMapping`.
 ///
 /// Proof of `@unchecked Sendable`: the address is constant and the mapping is only read.
 @safe
-package final class MappedWindow: ReadWindow, @unchecked Sendable {
+package final class RealFileMapping: FileMapping, @unchecked Sendable {
     package let count: Int
     private let path: String
-    // Safety: the start of a mapping of `count` bytes from init to deinit; nil if that is none.
+    // Safety: points to a mapping of `count` bytes from init to deinit; nil if `count` is 0.
     private let base: UnsafeMutableRawPointer?
-    private let lastGroup = Atomic<Int>(-1)
-    private let groupsTouched = Atomic<Int>(0)
-    /// The number of mapped groups of 64 KiB after which the window releases all of them.
-    private static let maxGroups = 16
+    private let lastRegion = Atomic<Int>(-1)
+    private let regionsTouched = Atomic<Int>(0)
+    /// The number of 64 KiB regions touched before all pages are released.
+    private static let maxRegions = 16
     /// Installs the handler for SIGBUS, once, before the first mapping of the process.
-    private static let catchesFaults = martlet_install_fault_handler() == 0
+    private static let isFaultHandlerInstalled = martlet_install_fault_handler() == 0
 
     init(_ descriptor: Int32, count: Int, path: String) throws(FileError) {
         precondition(count >= 0, "a count of bytes")
-        precondition(MappedWindow.catchesFaults, "a signal handler can be set")
+        precondition(RealFileMapping.isFaultHandlerInstalled, "a signal handler can be set")
         self.count = count
         self.path = path
         guard count > 0 else {
@@ -50,23 +50,23 @@ package final class MappedWindow: ReadWindow, @unchecked Sendable {
         guard length > 0, let base = unsafe base, let target = unsafe target else { return }
         let result = unsafe martlet_copy_mapped(target, base + position, length)
         guard result == 0 else { throw FileError(.inputOutput, operation: "read mapping", path: path, errno: -result) }
-        release(after: position >> 16)
+        releasePagesIfNeeded(after: position >> 16)
     }
 
-    /// Counts mapped groups. Another thread may change the count at the same time, which only changes when the pages
-    /// are released.
-    private func release(after group: Int) {
-        guard count > MappedWindow.maxGroups << 16 else { return }
-        guard lastGroup.exchange(group, ordering: .relaxed) != group else { return }
-        guard groupsTouched.add(1, ordering: .relaxed).newValue >= MappedWindow.maxGroups else { return }
-        groupsTouched.store(0, ordering: .relaxed)
-        // Safety: the whole mapping; pages that are given back are read from the file again.
+    /// Counts touched regions and releases the pages at the limit. A race on the count affects only when pages are
+    /// released.
+    private func releasePagesIfNeeded(after region: Int) {
+        guard count > RealFileMapping.maxRegions << 16 else { return }
+        guard lastRegion.exchange(region, ordering: .relaxed) != region else { return }
+        guard regionsTouched.add(1, ordering: .relaxed).newValue >= RealFileMapping.maxRegions else { return }
+        regionsTouched.store(0, ordering: .relaxed)
+        // Safety: the range is exactly the mapping. Released pages fault back in from the file.
         if let base = unsafe base { unsafe martlet_give_back(base, count) }
     }
 
     package func copy(at position: Int, count: Int, into memory: Memory) throws(FileError) {
         precondition(position >= 0 && count >= 0 && count <= self.count - position, "a range inside the window")
-        // Safety: the range was checked just above, the block checks its own.
+        // Safety: the source range was checked above, and `Memory` checks the destination range.
         try unsafe memory.withMutableBytes(in: 0..<count) { target throws(FileError) in
             try unsafe copyOut(position, length: count, target: target.baseAddress)
         }
@@ -78,7 +78,7 @@ package final class MappedWindow: ReadWindow, @unchecked Sendable {
         let size = MemoryLayout<Value>.size
         precondition(position >= 0 && size <= count - position, "a range inside the window")
         var value: Value = 0
-        // Safety: the variable has `size` bytes, and any bits are a value of an integer type.
+        // Safety: `value` is `size` bytes long, and every bit pattern is a valid integer.
         try unsafe withUnsafeMutableBytes(of: &value) { target throws(FileError) in
             try unsafe copyOut(position, length: size, target: target.baseAddress)
         }

@@ -2,7 +2,7 @@
 
 import Patterns
 
-struct Selection {
+struct ApiListOptions {
     private static let maxPageSize = 500
     private static let maxColumns = 200
 
@@ -20,13 +20,13 @@ struct Selection {
         let all = value.items.compactMap(\.table)
         let rows = sorted(try filteredByName(all))
         guard query["page"] != nil else { return .list(rows.map(columns)) }
-        let given = FieldTable(
+        let parameters = FieldTable(
             ["page", "page_size"].compactMap { key in
                 query[key].map { .init(name: ShortString(key.utf8), value: .text($0)) }
             })
-        let size = try given.number("page_size", else: 100, in: 1...Selection.maxPageSize)
+        let size = try parameters.number("page_size", else: 100, in: 1...ApiListOptions.maxPageSize)
         let pageCount = (rows.count + size - 1) / size
-        let page = try given.number("page", else: 1, in: 1...max(1, pageCount))
+        let page = try parameters.number("page", else: 1, in: 1...max(1, pageCount))
         let items = rows.dropFirst((page - 1) * size).prefix(size).map(columns)
         return .table([
             "filtered_count": .long(rows.count), "item_count": .long(items.count), "items": .list(items),
@@ -36,19 +36,19 @@ struct Selection {
     }
 
     private func filteredByName(_ rows: [FieldTable]) throws -> [FieldTable] {
-        guard let wanted = query["name"], !wanted.isEmpty else { return rows }
+        guard let nameFilter = query["name"], !nameFilter.isEmpty else { return rows }
         guard query["use_regex"] == "true" else {
-            return rows.filter { $0["name"]?.string?.lowercased().contains(wanted.lowercased()) ?? false }
+            return rows.filter { $0["name"]?.string?.lowercased().contains(nameFilter.lowercased()) ?? false }
         }
-        do throws(NamePatternProblem) {
-            let pattern = try JavaPattern("(?i)" + wanted, rejectsSetOperations: false)
+        do throws(PatternError) {
+            let pattern = try JavaPattern("(?i)" + nameFilter, rejectsSetOperations: false)
             var found: [FieldTable] = []
             for row in rows where try pattern.match(Array((row["name"]?.string ?? "").utf8)) != nil {
                 found.append(row)
             }
             return found
         } catch {
-            throw ManagementError.invalid(error.reason)
+            throw ManagementError.badRequest(error.reason)
         }
     }
 
@@ -56,7 +56,7 @@ struct Selection {
         let paths =
             ((query["sort"].map { [$0] } ?? []) + ["vhost", "name", "source", "destination", "routing_key", "user"])
             .map(
-                Selection.path)
+                ApiListOptions.path)
         let keyed = rows.map { row in
             let values = paths.map { $0.reduce(FieldValue.table(row)) { $0.table?[$1] ?? .void } }
             return (
@@ -76,17 +76,18 @@ struct Selection {
 
     private func columns(of row: FieldTable) -> FieldTable {
         guard let text = query["columns"], !text.isEmpty else { return row }
-        return Selection.keep(
-            text.split(separator: ",", maxSplits: Selection.maxColumns).map { Selection.path($0)[...] }, of: row)
+        return ApiListOptions.project(
+            text.split(separator: ",", maxSplits: ApiListOptions.maxColumns).map { ApiListOptions.path($0)[...] },
+            of: row)
     }
 
-    private static func keep(_ paths: [ArraySlice<ShortString>], of table: FieldTable) -> FieldTable {
+    private static func project(_ paths: [ArraySlice<ShortString>], of table: FieldTable) -> FieldTable {
         FieldTable(
             table.fields.compactMap { field in
                 let inner = paths.filter { $0.first == field.name }.map { $0.dropFirst() }
                 guard !inner.isEmpty else { return nil }
                 guard let object = field.value.table, !inner.contains(where: \.isEmpty) else { return field }
-                return FieldTable.Field(name: field.name, value: .table(keep(inner, of: object)))
+                return FieldTable.Field(name: field.name, value: .table(project(inner, of: object)))
             })
     }
 }

@@ -4,7 +4,7 @@ import Basics
 import KafkaProtocol
 
 extension Admin {
-    /// Waits until `group` has a coordinator. The error at the deadline contains the reason, if it is known.
+    /// Waits until `group` has a coordinator. On timeout, the error includes the cause if it is known.
     package func findCoordinator(of group: String, completion: @escaping ResultHandler<Void>) {
         let request = FindCoordinatorRequest {
             $0.key = group

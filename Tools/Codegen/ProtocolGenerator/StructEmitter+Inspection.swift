@@ -13,7 +13,7 @@ extension StructEmitter {
                 let condition = from > structure.versions.lower ? "version < \(from) ? 0 : " : ""
                 text.line("let present = \(condition)presentTags(version)")
             }
-            // In the order of the schema, as Kafka's JSON form has them.
+            // Keep schema order, to match Kafka's JSON representation.
             var rest = structure.fields[...]
             while let first = rest.first {
                 let run = Array(rest.prefix { ($0.tag == nil) == (first.tag == nil) })

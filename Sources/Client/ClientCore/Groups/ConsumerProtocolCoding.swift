@@ -1,13 +1,12 @@
-// The subscriptions and assignments that members of classic groups exchange through the coordinator, which does not
-// read them. Each begins with its version. A member reads an unknown version as the newest version that it knows
-// (KIP-429).
+// Encodes the subscriptions and assignments that classic group members exchange through the coordinator as opaque
+// bytes. Each has a version prefix. An unknown version is decoded as the newest known version (KIP-429).
 
 package import Basics
 package import Bytes
 import KafkaProtocol
 
 extension Message {
-    /// Encodes the message after its version.
+    /// Encodes the message with a version prefix.
     func prefixed(version: Int16) -> ByteSlice {
         var writer = ByteWriter(capacity: 2 + encodedSize(version: version))
         writer.writeInteger(version)
@@ -15,7 +14,7 @@ extension Message {
         return writer.finishSlice()
     }
 
-    /// Decodes a message that follows its version.
+    /// Decodes a version-prefixed message.
     package init(prefixed bytes: ByteSlice) throws(DecodeError) {
         var reader = ByteReader(bytes)
         let version = try reader.readInteger(Int16.self, "Version")
@@ -34,7 +33,7 @@ extension ConsumerProtocolAssignment {
         }
     }
 
-    package var flat: [Basics.TopicPartition] {
+    package var flattened: [Basics.TopicPartition] {
         assignedPartitions.flatMap { topic in topic.partitions.map { Basics.TopicPartition(topic.topic, $0) } }
     }
 }

@@ -7,9 +7,9 @@ package import Environment
 import Synchronization
 
 /// Thread-safe.
-package final class ClientLimits: Sendable {
+package final class PerAddressConnectionLimits: Sendable {
     static let settingName = BrokerKeys.maxConnectionsPerIpOverrides.name
-    /// The time after which the addresses of the host names are looked up again.
+    /// How often host names are re-resolved.
     private static let refreshInterval: Duration = .seconds(60)
 
     private struct State: Sendable {
@@ -37,7 +37,7 @@ package final class ClientLimits: Sendable {
         self.logger = logger
     }
 
-    /// Returns the limit that `setting` has for the client at `host`; nil if it has none.
+    /// Returns the override in `setting` for the client at `host`, if any.
     package func limit(of host: String, setting: String) -> Int? {
         guard !setting.isEmpty else { return nil }
         update(setting)
@@ -60,7 +60,7 @@ package final class ClientLimits: Sendable {
             guard let names = state.overrides?.byName.map(\.name), !names.isEmpty, !state.isResolving,
                 state.refreshesAt.map({ $0 <= now }) ?? true
             else { return [] }
-            state.refreshesAt = now + ClientLimits.refreshInterval
+            state.refreshesAt = now + PerAddressConnectionLimits.refreshInterval
             state.isResolving = true
             state.addresses = state.addresses.filter { names.contains($0.key) }
             return names
@@ -78,14 +78,15 @@ package final class ClientLimits: Sendable {
                 logger.warning(
                     "connection",
                     message:
-                        "\(ClientLimits.settingName) names a host that cannot be found; the limit for others counts",
+                        "\(PerAddressConnectionLimits.settingName) names a host that cannot be found; the limit for others counts",
                     fields: [("host", name), ("reason", "\(error)")])
             }
         }
-        let next = clock.now + ClientLimits.refreshInterval
+        let next = clock.now + PerAddressConnectionLimits.refreshInterval
         state.withLock { state in
             state.isResolving = false
-            // It is nil if the setting has changed meanwhile.
+            // `refreshesAt` is nil if the setting changed during the lookup; keep it so that the new names are resolved
+            // at once.
             if state.refreshesAt != nil { state.refreshesAt = next }
         }
     }

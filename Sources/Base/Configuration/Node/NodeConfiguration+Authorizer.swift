@@ -1,4 +1,4 @@
-// The settings of the authorizer.
+// Authorizer settings.
 
 package import Basics
 
@@ -10,13 +10,13 @@ extension NodeConfiguration {
     package var hasAuthorizer: Bool { !trimmed(self[BrokerKeys.authorizerClassName]).isEmpty }
 
     /// Principals that bypass ACLs. Semicolon-separated because certificate names contain commas.
-    package var superUsers: [Principal] { superUserTexts.compactMap { Principal($0) } }
+    package var superUsers: [Principal] { superUserNames.compactMap { Principal($0) } }
 
-    private var superUserTexts: [String] {
+    private var superUserNames: [String] {
         self[BrokerKeys.superUsers].split(separator: ";").map { trimmed($0) }.filter { !$0.isEmpty }
     }
 
-    func accessProblems() -> [ConfigurationProblem] {
+    func authorizerProblems() -> [ConfigurationProblem] {
         var problems: [ConfigurationProblem] = []
         let name = trimmed(self[BrokerKeys.authorizerClassName])
         if !name.isEmpty, name != NodeConfiguration.authorizer {
@@ -27,7 +27,7 @@ extension NodeConfiguration {
                         "names '\(name)', which Martlet does not have; expected \(NodeConfiguration.authorizer), whose rules it follows"
                 ))
         }
-        for text in superUserTexts where Principal(text)?.name.isEmpty ?? true {
+        for text in superUserNames where Principal(text)?.name.isEmpty ?? true {
             problems.append(
                 ConfigurationProblem(
                     key: "super.users",

@@ -1,4 +1,4 @@
-// Groups partitions by their topics, as most requests have them.
+// Groups partitions by topic, the layout that most Kafka requests use.
 
 package import Basics
 
@@ -7,8 +7,7 @@ package func byTopic(_ partitions: [TopicPartition]) -> [(topic: String, numbers
     byTopic(partitions.sorted().map { ($0, ()) }).map { ($0.name, $0.items.map(\.number)) }
 }
 
-/// Returns the items of each topic with their partition numbers, in the order of `items`. Topics follow their first
-/// items.
+/// Groups items by topic, preserving their order. Topics are in order of first appearance.
 package func byTopic<Item>(_ items: [(TopicPartition, Item)]) -> [(name: String, items: [(number: Int32, item: Item)])]
 {
     var positions: [String: Int] = [:]

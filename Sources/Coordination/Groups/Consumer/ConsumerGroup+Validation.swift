@@ -5,17 +5,17 @@ package import KafkaProtocol
 import Patterns
 
 extension ConsumerGroup {
-    /// Returns the error of a request that is invalid for any group; nil if it is valid.
+    /// Runs the checks that do not depend on group state. Returns nil if the request is valid.
     package static func requestError(
         for request: ConsumerGroupHeartbeatRequest, version: Int16, settings: GroupSettings
     ) -> GroupError? {
         // Since version 1, the client generates the member ID (KIP-1082).
-        let needsId = version >= 1 || request.memberEpoch > 0 || request.memberEpoch == ConsumerGroupMember.leaving
-        let texts: [(String?, String)] = [
+        let needsId = version >= 1 || request.memberEpoch > 0 || request.memberEpoch == ConsumerGroupMember.leaveEpoch
+        let fields: [(String?, String)] = [
             (needsId ? request.memberId : nil, "MemberId"), (request.groupId, "GroupId"),
             (request.instanceId, "InstanceId"), (request.rackId, "RackId"),
         ]
-        if let error = GroupError.firstEmpty(texts) { return error }
+        if let error = GroupError.firstEmpty(fields) { return error }
         if let message = epochError(request) { return GroupError(.invalidRequest, message: message) }
         if let name = request.serverAssignor, !settings.consumerAssignors.contains(name) {
             let names = settings.consumerAssignors.joined(separator: ", ")
@@ -28,16 +28,16 @@ extension ConsumerGroup {
 
     private static func epochError(_ request: ConsumerGroupHeartbeatRequest) -> String? {
         switch request.memberEpoch {
-        case ConsumerGroupMember.joining:
+        case ConsumerGroupMember.joinEpoch:
             if request.rebalanceTimeoutMs == -1 { return "RebalanceTimeoutMs must be provided in first request." }
             if request.topicPartitions?.isEmpty != true { return "TopicPartitions must be empty when (re-)joining." }
             if request.subscribedTopicNames == nil && request.subscribedTopicRegex == nil {
                 return "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining."
             }
             return nil
-        case ConsumerGroupMember.leavingTemporarily:
+        case ConsumerGroupMember.staticLeaveEpoch:
             return request.instanceId == nil ? "InstanceId can't be null." : nil
-        case ..<ConsumerGroupMember.leavingTemporarily: return "MemberEpoch is invalid."
+        case ..<ConsumerGroupMember.staticLeaveEpoch: return "MemberEpoch is invalid."
         default: return nil
         }
     }
@@ -47,21 +47,21 @@ extension ConsumerGroup {
         _ request: ConsumerGroupHeartbeatRequest, settings: GroupSettings
     ) -> GroupError? {
         let ids = 2 * (request.groupId.utf8.count + request.memberId.utf8.count)
-        let texts = [request.instanceId, request.rackId, request.subscribedTopicRegex].compactMap { $0 }
+        let fields = [request.instanceId, request.rackId, request.subscribedTopicRegex].compactMap { $0 }
         let names = (request.subscribedTopicNames ?? []).reduce(0) { $0 + $1.utf8.count + 4 }
-        let size = texts.reduce(ids + names + recordOverhead) { $0 + $1.utf8.count }
+        let size = fields.reduce(ids + names + recordOverhead) { $0 + $1.utf8.count }
         return size <= settings.maxRecordBytes ? nil : .subscriptionTooLarge(settings)
     }
 
     /// The maximum size of a member record, excluding the strings from the request.
     private static let recordOverhead = 1024
 
-    /// Checks the member epoch of a request. A member that has lost the last response sends its previous epoch, and
-    /// owns only partitions that it has been assigned.
+    /// Validates a request's member epoch. The previous epoch is accepted, because the member may have missed the last
+    /// response, but only if it owns a subset of its assignment.
     static func checkEpoch(
         _ epoch: Int32, of member: ConsumerGroupMember, owned: [Uuid: Set<Int32>]?
     ) throws(GroupError) {
-        if epoch == ConsumerGroupMember.joining || epoch == member.epoch { return }
+        if epoch == ConsumerGroupMember.joinEpoch || epoch == member.epoch { return }
         let hasLostResponse = epoch < member.epoch && epoch == member.previousEpoch
         guard hasLostResponse, let owned else { throw .fencedEpoch(epoch, known: member.epoch) }
         for (topic, partitions) in owned {
@@ -69,13 +69,13 @@ extension ConsumerGroup {
                 throw .fencedEpoch(epoch, known: member.epoch)
             }
         }
-        // A topic with an empty list must belong to the member, too.
+        // Even a topic reported with no partitions must be in the member's assignment.
         guard owned.keys.allSatisfy({ member.assigned[$0] != nil }) else {
             throw .fencedEpoch(epoch, known: member.epoch)
         }
     }
 
-    /// Throws if the group is full, unless it has the member already, by member ID or instance ID.
+    /// Throws if the group is full, unless the member ID or instance ID already belongs to it.
     func checkCapacity(for memberId: String, instance: String?, settings: GroupSettings) throws(GroupError) {
         if let instance, staticMembers[instance] != nil { return }
         guard members.count >= settings.consumer.maxSize, members[memberId] == nil else { return }

@@ -3,23 +3,23 @@
 import Bytes
 import CLinux
 
-/// The receive block of a loop, for handlers without memory of their own.
+/// A loop's shared receive buffer, used for handlers that do not supply their own.
 ///
-/// Received bytes are slices of the block. If no slice is in use, the loop fills the block from its start again.
-/// Otherwise the next bytes follow after the used ones, so that many small requests share one block.
-struct ReceiveBlock {
+/// Received bytes are slices of the buffer. When no slice is still referenced, the buffer is reused from the start.
+/// Otherwise new bytes are appended, so many small requests share one allocation.
+struct SharedReceiveBuffer {
     static let capacity = 128 * 1024
-    /// With less free space than this after the used slices, a new block is allocated.
+    /// A new buffer is allocated when free space drops below this.
     static let minFreeBytes = 16 * 1024
 
     private var block: Memory?
     private var used = 0
 
-    /// Returns the block and the position of its free space.
+    /// Returns the buffer and the offset of its free space.
     mutating func freeSpace(from buffers: BufferPool) -> (memory: Memory, offset: Int) {
         if block != nil, isKnownUniquelyReferenced(&block) { used = 0 }
-        if let block, block.capacity - used >= ReceiveBlock.minFreeBytes { return (block, used) }
-        let fresh = buffers.allocate(capacity: ReceiveBlock.capacity)
+        if let block, block.capacity - used >= SharedReceiveBuffer.minFreeBytes { return (block, used) }
+        let fresh = buffers.allocate(capacity: SharedReceiveBuffer.capacity)
         block = fresh
         used = 0
         return (fresh, 0)
@@ -31,25 +31,25 @@ struct ReceiveBlock {
 
 /// The iovec array for one vectored send. Used only on the loop's thread.
 @safe
-final class GatherScratch {
+final class IoVectorList {
     static let capacity = 64
     // Safety: `capacity` entries from init to deinit.
     private let chunks: UnsafeMutablePointer<martlet_piece>
     private var count = 0
     private(set) var byteCount = 0
 
-    init() { unsafe chunks = .allocate(capacity: GatherScratch.capacity) }
+    init() { unsafe chunks = .allocate(capacity: IoVectorList.capacity) }
 
     deinit { unsafe chunks.deallocate() }
 
-    var isFull: Bool { count == GatherScratch.capacity }
+    var isFull: Bool { count == IoVectorList.capacity }
 
     func clear() {
         count = 0
         byteCount = 0
     }
 
-    /// Appends the address of `slice`. The caller keeps the slice until it was sent.
+    /// Appends an iovec for `slice`. The caller must keep the slice alive until it has been sent.
     func append(_ slice: ByteSlice) {
         precondition(!isFull, "room for one more piece")
         unsafe chunks[count] = unsafe slice.ioVector
@@ -62,8 +62,8 @@ final class GatherScratch {
 }
 
 extension ByteSlice {
-    /// Address and length for a gathered call.
-    /// Safety: blocks do not move; the caller keeps the slice, and so the block, alive until the call is over.
+    /// The slice as an iovec.
+    /// Safety: buffers never move, and the caller keeps the slice alive until the system call returns.
     var ioVector: martlet_piece {
         unsafe withUnsafeBytes { bytes in
             unsafe martlet_piece(base: bytes.baseAddress, count: bytes.count)
