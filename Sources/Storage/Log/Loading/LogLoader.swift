@@ -396,11 +396,8 @@ package struct LogLoader {
         recovery.cause = cause
         recovery.truncatedBytes += size - position
         let backups = DamageBackups(directory, fileSystem: fileSystem)
-        if let copy = try ignoringFullDisk({ () throws(StorageError) in try backups.copy(position..<size, of: file.path)
-            })
-        {
-            recovery.backupPaths.append(copy)
-        }
+        let copy = try ignoringFullDisk { () throws(StorageError) in try backups.copy(position..<size, of: file.path) }
+        if let copy { recovery.backupPaths.append(copy) }
         try file.storage.truncate(to: position)
         try file.storage.sync()
     }

@@ -49,7 +49,7 @@ import Testing
                     let apiCases = ApiPermissions.all.filter {
                         $0.key == key && $0.listener ?? listener.kind == listener.kind
                     }
-                    #expect(!apiCases.isEmpty, "\(key) is served, but ApiPermissions does not say which rights it needs")
+                    #expect(!apiCases.isEmpty, "\(key) is served, but ApiPermissions does not list its permissions")
                     for apiCase in apiCases { try check(apiCase, listener, apiCase.version ?? version) }
                 }
             }
