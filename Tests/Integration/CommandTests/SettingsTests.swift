@@ -153,6 +153,8 @@ import Testing
         #expect(try startOffsets("t", broker) == ["30", "0"])
         let saved = broker.directory.url.appendingPathComponent("offsets.csv")
         try Data("readers,t,0,50\n".utf8).write(to: saved)
+        let narrowed = try broker.martlet("topic", "delete-records", "--from-file", saved.path, "-p", "1", "--execute")
+        #expect(narrowed.code == 2 && narrowed.errors.contains("--partitions"), "\(narrowed.errors)")
         let groupOffsets = try broker.martlet("topic", "delete-records", "--from-file", saved.path, "--execute")
         #expect(
             groupOffsets.code == 2 && groupOffsets.errors.contains("offsets of groups, such as 'readers'"),

@@ -283,5 +283,7 @@ def test_cli_creates_lists_explains_and_deletes_acls(auth_broker):
 
     acl("remove", "--allow", "alice", "--producer", "--topic", "orders")
     acl("remove", "--allow", "alice", "--producer", "--topic", "orders", code=3)
+    acl("add", "--allow", "bob", "--operation", "read", "--group", "kept")
+    acl("remove", "--allow", "bob", "--producer", "--topic", "other", "--group", "kept", code=3)
     acl("remove", "--principal", "bob")
     assert acl("list", "--no-headers").split() == ["deny", "User:*", "delete", "topic", "*", "*"]

@@ -109,7 +109,8 @@ extension AclCommand {
             }
             for resourcePattern in patterns {
                 let operations = try operations(arguments, for: resourcePattern.resource.type)
-                if operations.isEmpty {
+                // A role without operations on this resource type selects nothing, rather than every operation.
+                if operations.isEmpty, !arguments.has("--producer"), !arguments.has("--consumer") {
                     add(resourcePattern, nil)
                 } else {
                     for operation in operations { add(resourcePattern, operation) }

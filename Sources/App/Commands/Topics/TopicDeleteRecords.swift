@@ -58,8 +58,8 @@ enum TopicDeleteRecords {
         guard (before == nil) != (table == nil) else {
             throw UsageError(description: "expected either --before or --from-file")
         }
-        guard table == nil || arguments.positional.isEmpty else {
-            throw UsageError(description: "--from-file cannot be combined with topics")
+        guard table == nil || (arguments.positional.isEmpty && !arguments.has("--partitions")) else {
+            throw UsageError(description: "--from-file cannot be combined with topics or --partitions")
         }
         let scope = try TopicScope(arguments.positional, partitions: arguments.value("--partitions"))
         guard table != nil || !scope.isEmpty else { throw UsageError(description: "TOPIC is missing") }
