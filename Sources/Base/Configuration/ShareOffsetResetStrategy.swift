@@ -32,7 +32,8 @@ extension Duration {
         let parts = rest.dropFirst().split(separator: "T", maxSplits: 1, omittingEmptySubsequences: false)
         guard parts.count == 2 ? !parts[1].isEmpty : !parts[0].isEmpty,
             let days = Duration.seconds(parts[0], units: [("D", 86400)]),
-            let time = parts.count == 2 ? Duration.seconds(parts[1], units: [("H", 3600), ("M", 60), ("S", 1)]) : 0
+            let time = parts.count == 2 ? Duration.seconds(parts[1], units: [("H", 3600), ("M", 60), ("S", 1)]) : 0,
+            !(days + time).isNaN
         else { return nil }
         // Clamp to about 30,000 years to avoid overflow.
         let seconds = min(max(isNegative ? -(days + time) : days + time, -1e12), 1e12)

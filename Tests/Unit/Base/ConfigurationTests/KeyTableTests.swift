@@ -78,8 +78,10 @@ import Testing
         }
         for text in ["earliest", "latest"] { #expect(key.validationError(for: text) == nil) }
         let wrong = ["", "earlist", "Earliest", "none", "by_duration", "by_duration:"]
+        let huge = String(repeating: "9", count: 400)
         let wrongAges = [
             "1h", "P", "PT", "P1DT", "PT-1H", "-PT1H", "PT1M1H", "PT1.5H", "PT1E3S", "PT1H2", "P1H", "PT1D",
+            "P\(huge)DT-\(huge)H",
         ]
         for text in wrong + wrongAges.map({ "by_duration:" + $0 }) {
             #expect(key.validationError(for: text)?.contains("by_duration:PT1H") ?? false, "\(text)")
