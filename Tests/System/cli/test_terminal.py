@@ -90,6 +90,9 @@ def test_control_characters_in_records_are_escaped_on_a_terminal(broker):
         shown = Terminal(broker, "consume", "t", "-e", *options).read_until("end")
         assert "\x1b" not in shown and "\x9b" not in shown and "title" in shown
     assert "\x1b]0;title" in Terminal(broker, "consume", "t", "-e", "--raw").read_until("end")
+    segment = next(broker.directory.glob("t-0/*.log"))
+    shown = Terminal(broker, "offsets", "--segment", segment, "--records").read_until("tend")
+    assert "\x1b" not in shown and "\x9b" not in shown and "title" in shown
 
 
 def test_interrupted_produce_flushes_records_and_reports_where_to_resume(broker):

@@ -24,6 +24,7 @@ package struct SegmentDump {
     let json: Bool
     let output = Output()
     private let fileSystem = RealFileSystem()
+    private let isForTerminal = StandardStream.output.isTerminal
     private var problemCount = 0
 
     package init(path: String, showsRecords: Bool, json: Bool) {
@@ -71,14 +72,16 @@ package struct SegmentDump {
 
     /// Writes one line, as kafka-dump-log name/value pairs or as a JSON object.
     func write(_ fields: [(String, Json)], indent: String = "") throws {
-        if json { return try output.write(Json.object(fields).encoded + "\n") }
+        if json { return try write(line: Json.object(fields).encoded) }
         let pairs = fields.map { name, value in
             let colon = RecordDecoder.namesWithoutColon.contains(name) ? "" : ":"
             if case .string(let text) = value { return "\(name)\(colon) \(text)" }
             return "\(name)\(colon) \(value.encoded)"
         }
-        try output.write(indent + pairs.joined(separator: " ") + "\n")
+        try write(line: indent + pairs.joined(separator: " "))
     }
+
+    private func write(line: String) throws { try output.write((isForTerminal ? line.printable : line) + "\n") }
 
     /// Formats an optional value. Text output uses Java's `OptionalLong` notation, as kafka-dump-log does.
     func optional(_ value: Int64?) -> Json {
