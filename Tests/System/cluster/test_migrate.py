@@ -1,4 +1,4 @@
-"""Replaces every node of a running cluster under load, using the commands in Docs/migrate.md."""
+"""Replaces every node of a running cluster under load, using the commands in Docs/guides/migrate-from-kafka.md."""
 import subprocess
 
 from harness import BINARY, free_port
@@ -56,7 +56,7 @@ def test_new_nodes_take_over_a_running_cluster(tmp_path):
             process = subprocess.Popen([str(BINARY), "broker", str(file)], stderr=open(directory / "log", "wb"))
             (directory / "pid").write_text(f"{process.pid}\n")
             processes.append(process)
-        result = run("migrate", tmp_path, brokers, tmp_path, page="Docs/migrate.md", before=BEFORE.format(controllers=controllers),
+        result = run("migrate", tmp_path, brokers, tmp_path, page="Docs/guides/migrate-from-kafka.md", before=BEFORE.format(controllers=controllers),
                    after=AFTER)
         assert "readers" in result.stdout
         assert [process.wait(timeout=60) for process in processes] == [0, 0, 0]

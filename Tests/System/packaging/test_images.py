@@ -158,7 +158,7 @@ def test_documented_compose_file_starts_a_three_node_cluster(tmp_path):
     """An extra service creates a topic once the nodes are healthy. With the documented settings, creating the topic needs all three
     nodes, and producing to it needs two.
     """
-    content = yaml.safe_load(re.search(r"```yaml\n(.*?)```", (ROOT / "Docs/install.md").read_text(), re.S)[1])
+    content = yaml.safe_load(re.search(r"```yaml\n(.*?)```", (ROOT / "Docs/getting-started/installation.md").read_text(), re.S)[1])
     nodes = list(content["services"])
     content["services"]["init"] = {
         "image": "martlet", "command": "topic create orders -b node1:19092",

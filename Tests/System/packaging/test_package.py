@@ -12,7 +12,7 @@ import pytest
 from debian import package, with_dependencies
 from harness import BINARY, ROOT, free_port, until
 from service_fixtures import ServiceManager
-from tour_fixtures import WAITS, commands
+from tour_fixtures import commands
 
 pytestmark = pytest.mark.production_build
 
@@ -32,10 +32,10 @@ def test_lintian_finds_no_error():
 
 
 def test_portable_binary_depends_only_on_glibc():
-    """The binary must not require a newer glibc than `Docs/install.md` states."""
+    """The binary must not require a newer glibc than `Docs/getting-started/installation.md` states."""
     needs = subprocess.run(["objdump", "-p", BINARY], capture_output=True, text=True, check=True).stdout
     assert set(re.findall(r"NEEDED +(\S+)", needs)) <= {"libc.so.6", "libm.so.6", "ld-linux-x86-64.so.2"}
-    documented = re.search(r"glibc 2\.(\d+) or later", (ROOT / "Docs/install.md").read_text())[1]
+    documented = re.search(r"glibc 2\.(\d+) or later", (ROOT / "Docs/getting-started/installation.md").read_text())[1]
     assert max(int(minor) for minor in re.findall(r"GLIBC_2\.(\d+)", needs)) <= int(documented)
 
 
@@ -69,7 +69,7 @@ def test_packaged_service_passes_the_readme_tour(system):
             "-euo",
             "pipefail",
             "-c",
-            commands("tour", address, first=WAITS),
+            commands("tour", address, "Docs/getting-started/quick-start.md"),
             directory="/root",
             timeout=600,
             variables={"MARTLET_BROKERS": address},

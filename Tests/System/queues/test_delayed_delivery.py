@@ -256,5 +256,5 @@ def test_leader_failures_cause_no_early_duplicate_or_lost_delayed_records(tmp_pa
 
 
 def test_documented_delay_commands_run(broker, tmp_path):
-    printed = run("delays", tmp_path, broker.address, tmp_path, page="Docs/delays.md")
+    printed = run("delays", tmp_path, broker.address, tmp_path, page="Docs/guides/delayed-delivery.md")
     assert printed.stdout.count("12 euros") == 1 and [row["key"] for row in waiting(broker, "timeouts")] == ["order-18"]

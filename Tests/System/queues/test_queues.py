@@ -163,7 +163,7 @@ def test_skipped_and_discarded_records_are_reported(node):
 
 
 def test_documented_python_worker_consumes_from_a_queue(node):
-    program = (ROOT / "Docs/queues.md").read_text().split("```python\n")[1].split("```")[0].replace("localhost:9092", node.address)
+    program = (ROOT / "Docs/guides/work-queues.md").read_text().split("```python\n")[1].split("```")[0].replace("localhost:9092", node.address)
     martlet(node, "queue", "create", "jobs")
     martlet(node, "queue", "publish", "jobs", input="first\n")
     with subprocess.Popen([sys.executable, "-u", "-c", program], stdout=subprocess.PIPE, text=True) as worker:

@@ -106,5 +106,5 @@ def test_missing_command_stops_the_worker_without_losing_records(queue):
 
 def test_documented_queue_examples_run(make_broker, tmp_path):
     broker = make_broker(*SETTINGS)
-    result = run("queues", tmp_path, broker.address, ROOT, page="Docs/queues.md")
+    result = run("queues", tmp_path, broker.address, ROOT, page="Docs/guides/work-queues.md")
     assert "9 done, 3 released" in result.stderr

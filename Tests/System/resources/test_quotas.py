@@ -250,5 +250,5 @@ def test_quotas_survive_a_restart(make_broker):
 
 
 def test_every_command_in_the_quota_docs_runs(broker, tmp_path):
-    result = run("quotas", tmp_path, broker.address, tmp_path, page="Docs/quotas.md")
+    result = run("quotas", tmp_path, broker.address, tmp_path, page="Docs/operations/quotas.md")
     assert "alice" in result.stdout

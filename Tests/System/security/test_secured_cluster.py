@@ -1,4 +1,4 @@
-"""Follows Docs/security.md to add TLS, and then authentication and ACLs, to a plaintext cluster under client load."""
+"""Follows Docs/operations/security.md to add TLS, and then authentication and ACLs, to a plaintext cluster under client load."""
 import os
 import re
 import signal
@@ -18,7 +18,7 @@ NODES = (1, 2, 3)
 def steps():
     """Returns each documented step's settings and the commands that follow them."""
     found = []
-    for kind, block in re.findall(r"^ *```(properties|sh) cluster\n(.*?)```", (ROOT / "Docs/security.md").read_text(), re.S | re.M):
+    for kind, block in re.findall(r"^ *```(properties|sh) cluster\n(.*?)```", (ROOT / "Docs/operations/security.md").read_text(), re.S | re.M):
         if kind == "sh":
             found[-1][1] = block
         else:

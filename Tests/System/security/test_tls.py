@@ -151,14 +151,14 @@ min.insync.replicas=2
 
 
 def test_every_command_in_the_security_docs_runs(tmp_path):
-    result = run("security", tmp_path, "localhost:30993", tmp_path, page="Docs/security.md",
+    result = run("security", tmp_path, "localhost:30993", tmp_path, page="Docs/operations/security.md",
                before="unset MARTLET_BROKERS; export XDG_CONFIG_HOME=$PWD/config\n"
                       "trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT")
     assert result.stdout.count("hello") == 2
 
 
 def test_every_command_for_a_secured_cluster_runs(tmp_path):
-    result = run("nodes", tmp_path, "", tmp_path, page="Docs/security.md",
+    result = run("nodes", tmp_path, "", tmp_path, page="Docs/operations/security.md",
                before="unset MARTLET_BROKERS MARTLET_CONFIG; export XDG_CONFIG_HOME=$PWD/config\n"
                       "trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT")
     assert "two pears" in result.stdout and "not allowed" in result.stdout

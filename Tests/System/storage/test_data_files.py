@@ -1,4 +1,4 @@
-"""Reads every file in a log directory with both `martlet` and a reference reader based only on Docs/data-files.md."""
+"""Reads every file in a log directory with both `martlet` and a reference reader based only on Docs/reference/storage-format.md."""
 import base64
 import concurrent.futures
 import json

@@ -1,19 +1,25 @@
-"""Fixtures and helpers that test_readme_examples.py shares with other tests."""
+"""Runs the shell examples of the manual."""
+import contextlib
 import os
-import re
 import subprocess
 
-from harness import BINARY, ROOT
+from harness import BINARY, free_port, until
+from manual import code_blocks
+from quorum_fixtures import live
 
-MEMBERS = "until [ $(martlet group members workers --no-headers 2>/dev/null | grep -c jobs:) = {} ]; do sleep 0.2; done"
-RECORDS = "until [ $(cat one.txt two.txt | sort -nu | wc -l) = 2000 ]; do sleep 0.2; done"
-# Waits to insert before these lines of the tour. A person typing the commands is slow enough not to need them.
-WAITS = {
-    "martlet group members workers": MEMBERS.format(2),
-    "seq 1001 2000 | martlet produce jobs": MEMBERS.format(1),
-    "martlet offsets -g workers": RECORDS,
-    "martlet group reset workers --to-earliest": "wait",
-}
+
+@contextlib.contextmanager
+def trial_cluster(directory):
+    """Runs `martlet cluster try` on free ports, and yields its bootstrap addresses."""
+    ports = [free_port() for _ in range(3)]
+    addresses = [f"127.0.0.1:{port}" for port in ports]
+    cluster = subprocess.Popen([BINARY, "cluster", "try", "--ports", ",".join(map(str, ports))], cwd=directory)
+    try:
+        until(lambda: all(len(live(address)) == 3 for address in addresses))
+        yield ",".join(addresses)
+    finally:
+        cluster.terminate()
+        assert cluster.wait(timeout=90) == 0
 
 
 def commands(kind, brokers, page="README.md", before="", after="", first=()):
@@ -21,8 +27,8 @@ def commands(kind, brokers, page="README.md", before="", after="", first=()):
 
     `before` and `after` are prepended and appended. `first` maps individual lines to commands to run before them.
     """
-    blocks = re.findall(rf"```sh {kind}\n(.*?)```", (ROOT / page).read_text(), re.S)
-    assert blocks, f"{page} has a {kind}"
+    blocks = code_blocks(page, f"sh {kind}")
+    assert blocks, f"{page} has no block tagged {kind}"
     script = "\n".join([before, *blocks, after])
     for usual, own in zip(("127.0.0.1:9092", "127.0.0.1:9192", "127.0.0.1:9292"), brokers.split(",")):
         script = script.replace(usual, own)
@@ -32,9 +38,16 @@ def commands(kind, brokers, page="README.md", before="", after="", first=()):
     return script
 
 
-def run(kind, tmp_path, brokers, cwd, page="README.md", before="", after="", first=()):
-    """Runs a documentation page's commands in a single shell; see `commands`."""
+def run(kind, tmp_path, brokers, cwd, page="README.md", before="", after="", first=(), ports=()):
+    """Runs a page's commands in a single shell; see `commands`. `ports` maps other documented ports to actual ones."""
     script = commands(kind, brokers, page, before, after, first)
+    for documented, actual in dict(ports).items():
+        script = script.replace(f"127.0.0.1:{documented}", f"127.0.0.1:{actual}")
+    return run_script(script, tmp_path, brokers, cwd)
+
+
+def run_script(script, tmp_path, brokers, cwd):
+    """Runs a script with `martlet` on the PATH, and fails if any of its commands fails."""
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin/martlet").symlink_to(BINARY)
     environment = os.environ | {"MARTLET_BROKERS": brokers, "PATH": f"{tmp_path / 'bin'}:{os.environ['PATH']}"}
