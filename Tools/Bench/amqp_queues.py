@@ -143,7 +143,7 @@ def run_once(server_kind, count, rate):
                     Connection(port).socket.close()
                     break
                 except ConnectionError:
-                    assert process.poll() is None, f"{server_kind} has ended"
+                    assert process.poll() is None, f"{server_kind} exited"
                     time.sleep(0.1)
             broker = max(processes(directory), key=resident)
             load(port, names, rate, 1)
@@ -158,7 +158,7 @@ def run_once(server_kind, count, rate):
 
 def measure():
     server_kinds = ["RabbitMQ", "Martlet"] if RABBITMQ else ["Martlet"]
-    print("| | messages/s | CPU µs a message | MiB resident | MiB of these without files | p99 of confirms, ms |")
+    print("| | messages/s | CPU µs/message | MiB resident | MiB anonymous | confirm p99, ms |")
     print("| --- |" + " ---: |" * 5)
     for count, rate in CASES:
         rounds = [{server_kind: run_once(server_kind, count, rate) for server_kind in server_kinds} for _ in range(ROUNDS)]

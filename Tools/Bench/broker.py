@@ -96,8 +96,8 @@ def scale(kind):
     server.load("produce", 100, 1, 10, 100, 20000, 0)
     loaded = server.memory()[0]
     server.end()
-    return {"10,000 connections with a request each: KiB each": memory_mib * 1024 / 10000, "the same: CPU s": cpu_10k,
-            "the same: times the CPU of 1,000": cpu_10k / max(cpu_1k, 0.01),
+    return {"10,000 connections with a request each: KiB each": memory_mib * 1024 / 10000, "same run: CPU s": cpu_10k,
+            "same run: CPU relative to 1,000 connections": cpu_10k / max(cpu_1k, 0.01),
             "1,000 partitions and 100 connections under load: VmRSS MiB": loaded}
 
 
@@ -128,8 +128,8 @@ def cached_reads(kind):
     server = Server(kind, 65)
     server.load("produce", 4, 5, 65, 1000, 6600, 0)
     os.sync()
-    metrics = {"produce beside a reader at 200 MB/s: p99 us": p99_with_consumer(server, 200_000_000),
-             "produce beside a reader at full speed: p99 us": p99_with_consumer(server, 0)}
+    metrics = {"produce alongside a reader at 200 MB/s: p99 us": p99_with_consumer(server, 200_000_000),
+             "produce alongside a reader at full speed: p99 us": p99_with_consumer(server, 0)}
     server.end()
     return metrics
 
@@ -154,10 +154,10 @@ def cold_reads(kind):
     alive = reader.poll() is None
     result = json.loads(reader.communicate()[0])
     server.end()
-    metrics = {"cold reader: MB/s of the 200 asked for": result["bytes"] / result["seconds"] / 1e6}
+    metrics = {"cold reader: MB/s (target: 200)": result["bytes"] / result["seconds"] / 1e6}
     if alive:
-        metrics["produce beside a cold reader at 200 MB/s: p99 us"] = paced["p99"]
-        metrics["produce beside a cold reader at 200 MB/s: p99.9 us"] = paced["p999"]
+        metrics["produce alongside a cold reader at 200 MB/s: p99 us"] = paced["p99"]
+        metrics["produce alongside a cold reader at 200 MB/s: p99.9 us"] = paced["p999"]
     return metrics
 
 
@@ -165,7 +165,7 @@ def startup(kind):
     """Measures the time from process start to the first response and to the first acknowledged record."""
     metrics = {}
     directory = pathlib.Path(tempfile.mkdtemp(prefix="martlet-bench-"))
-    for label in ["empty folder", "existing folder"]:
+    for label in ["empty directory", "existing directory"]:
         port = free_port()
         started = time.monotonic()
         process = subprocess.Popen([program(kind), "broker", "--set", f"listeners=PLAINTEXT://127.0.0.1:{port}",
@@ -178,11 +178,11 @@ def startup(kind):
                         break
             except OSError:
                 time.sleep(0.0002)
-        metrics[f"start to first answer, {label}: ms"] = (time.monotonic() - started) * 1000
+        metrics[f"start to first response, {label}: ms"] = (time.monotonic() - started) * 1000
         subprocess.run([program(kind), "produce", "first", "-b", f"127.0.0.1:{port}",
                         "-X", "allow.auto.create.topics=true"], input=b"x\n", check=True,
                        stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        metrics[f"start to first acknowledged produce (with the client's own start), {label}: ms"] = (
+        metrics[f"start to first acknowledged produce (including client startup), {label}: ms"] = (
             time.monotonic() - started) * 1000
         status = pathlib.Path(f"/proc/{process.pid}/status").read_text().splitlines()
         metrics[f"idle VmRSS, {label}: MiB"] = int(next(line for line in status if line.startswith("VmRSS")).split()[1]) / 1024

@@ -101,17 +101,17 @@ def throughput(kind):
         peak_mib = write(node)
         row(f"{kind}: {GIGABYTES:g} GB written and uploaded, with five kills: MB/s",
             round(GIGABYTES * 1000 / (time.monotonic() - started)))
-        row(f"{kind}: MiB on the disk, at most / at the end", f"{peak_mib} / {node.disk()}")
+        row(f"{kind}: MiB on disk, peak / final", f"{peak_mib} / {node.disk()}")
         forget(pathlib.Path(node.directory).parent)
         read = load(node, "fetch", "old", 1 << 20, int(GIGABYTES * 1e9), 0)
-        row(f"{kind}: all read from the start: MB/s", round(read["bytes"] / read["seconds"] / 1e6))
+        row(f"{kind}: full read from the beginning: MB/s", round(read["bytes"] / read["seconds"] / 1e6))
         row(f"{kind}: MiB of memory after that", round(node.memory("RssAnon")))
         for topic in ("local", "small"):
             node.command("topic", "create", topic)
         load(node, "produce", "local", 4, 5, 65, 1000, 20_000, 0)
         pairs = [[p99_with_consumer(node, topic) for topic in ("local", "old")] for _ in range(ROUNDS)]
         local, old = (cell(side) for side in zip(*pairs, strict=True))
-        row(f"{kind}: produce beside a reader at 200 MB/s of the disk / of the bucket: p99 us", f"{local} / {old}")
+        row(f"{kind}: produce alongside a reader at 200 MB/s from disk / from tiered storage: p99 us", f"{local} / {old}")
 
 
 def many_partitions(kind):
@@ -133,7 +133,7 @@ def many_partitions(kind):
         read = set()
         while len(read) < PARTITIONS:
             read |= {message.partition() for message in consumer.consume(1000, 0.2) if message.error() is None}
-        row(f"{kind}: from a start to a record of each of {PARTITIONS:,} partitions in the bucket: s",
+        row(f"{kind}: start to first record from each of {PARTITIONS:,} tiered partitions: s",
             round(time.monotonic() - started))
         row(f"{kind}: MiB of memory after that", round(node.memory("RssAnon")))
         consumer.close()

@@ -63,7 +63,7 @@ def measure():
         try:
             # Flush other processes' dirty pages, which would slow the broker's fsyncs.
             os.sync()
-            row("200 single records: ms late, median / p99 / most", single_records(node, "single"))
+            row("200 single records: ms late, median / p99 / max", single_records(node, "single"))
             first = now() + 5000 + BURST // 100
             send(node, "burst", (first + number * 1000 // BURST for number in range(BURST)))
             time.sleep(max(0, first + 5000 - now()) / 1000)
@@ -71,8 +71,8 @@ def measure():
             row("MiB of memory after that", round(node.memory("RssAnon")))
             first = now() + 60_000 + PENDING // 100
             rate = send(node, "pending", (first + random.randrange(3_600_000) for _ in range(PENDING)))
-            row(f"{PENDING:,} due at random within an hour: records a second that a Python producer sends", f"{rate:,.0f}")
-            row("MiB of memory while they wait", round(node.memory("RssAnon")))
+            row(f"{PENDING:,} due at random within an hour: records/s from a Python producer", f"{rate:,.0f}")
+            row("MiB of memory while they are pending", round(node.memory("RssAnon")))
             node.stop()
             node.start()
             started = time.monotonic()

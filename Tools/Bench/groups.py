@@ -271,7 +271,7 @@ def stable_groups(count):
 
 
 def heartbeats_consumer():
-    compare_with_baseline("new protocol", *stable_groups(GROUPS))
+    compare_with_baseline("consumer protocol", *stable_groups(GROUPS))
 
 
 def growth():
@@ -280,10 +280,10 @@ def growth():
     for count in (GROUPS // 10, GROUPS):
         broker, pool, frames, interval = stable_groups(count)
         costs.append(statistics.median(cpu_percent(broker, pool, frames, interval)))
-        row(f"{count:,} groups of 10, new protocol: % of a core", costs[-1])
+        row(f"{count:,} groups of 10, consumer protocol: % of a core", costs[-1])
         pool.close()
         broker.end()
-    row(f"{GROUPS:,} groups: times what a tenth costs", costs[1] / costs[0])
+    row(f"{GROUPS:,} groups: cost relative to a tenth as many", costs[1] / costs[0])
 
 
 def assert_no_error(code):
@@ -292,7 +292,7 @@ def assert_no_error(code):
 
 def compare_with_baseline(label, broker, pool, frames, interval):
     """Measures heartbeat CPU usage on the broker, then on the C baseline with the same frames and connection count."""
-    label = f"{GROUPS} groups of 10, {label}, a heartbeat each {interval:g} s, {len(pool.sockets)} connections"
+    label = f"{GROUPS} groups of 10, {label}, heartbeat every {interval:g} s, {len(pool.sockets)} connections"
     count = len(pool.sockets)
     broker_cpu, memory = cpu_percent(broker, pool, frames, interval), broker.memory()
     pool.close()
@@ -394,9 +394,9 @@ def one_group_classic():
     before = broker.cpu()
     pool, _, sent, state = join_classic_groups(broker, 1, MEMBERS)
     row(f"one classic group of {MEMBERS}: all synced after the first joined, s", state['last'] - state['first'])
-    row("the same: all synced after the last join was sent (with 3 s of initial delay, once or twice), s",
+    row("same run: all synced after the last join was sent (with 3 s of initial delay, once or twice), s",
         state['last'] - sent)
-    row("the same: broker CPU s", broker.cpu() - before)
+    row("same run: broker CPU s", broker.cpu() - before)
     pool.close()
     broker.end()
 
@@ -435,9 +435,9 @@ def one_group_consumer():
             owned = [member.owned[0] for member in members]
             settled = time.monotonic() - started if len(set(owned)) == MEMBERS else None
         assert now < 120, sum(len(member.owned) == 1 for member in members)
-    row(f"one group of {MEMBERS}, new protocol: settled after the last join, heartbeat intervals of {interval:.0f} s",
+    row(f"one group of {MEMBERS}, consumer protocol: settled after the last join, heartbeat intervals of {interval:.0f} s",
         (settled - last_join) / interval)
-    row("the same: broker CPU s from the first join on", broker.cpu() - before)
+    row("same run: broker CPU s since the first join", broker.cpu() - before)
     pool.close()
     broker.end()
 
@@ -488,10 +488,10 @@ def loading():
                 assert found == 1007, found
                 break
             time.sleep(0.002)
-    row(f"{groups * partitions} offsets: from the start to the last OffsetFetch that is answered, s",
+    row(f"{groups * partitions} offsets: start to last OffsetFetch response, s",
         time.monotonic() - broker.started)
-    row("the same: broker CPU s", broker.cpu())
-    row("the same: VmRSS MiB", broker.memory())
+    row("same run: broker CPU s", broker.cpu())
+    row("same run: VmRSS MiB", broker.memory())
     pool.close()
     broker.end()
 

@@ -165,7 +165,7 @@ static size_t read_responses(struct conn *conn) {
     double now = seconds();
     while (conn->have - used >= 4 && conn->have - used >= 4 + get32(conn->in + used)) {
         char *frame = conn->in + used;
-        if (get32(frame + 4) != conn->first) die("answers out of order");
+        if (get32(frame + 4) != conn->first) die("responses out of order");
         // The error code follows the topic name and partition index.
         refused += get32(frame + 14 + (get32(frame + 12) >> 16) + 8) >> 16 != 0;
         record_latency(now - conn->scheduled[conn->first++ % IN_FLIGHT_MAX]);
@@ -262,7 +262,7 @@ static int64_t read_fetch_response(int fd, const char *topic, int64_t offset) {
     size_t header_size = 22 + 2 + strlen(topic) + 8 + 34;
     receive_all(fd, 4, response, 4);
     size_t size = get32(response);
-    if (size < header_size || size > sizeof response) die("answer of a wrong size");
+    if (size < header_size || size > sizeof response) die("response has the wrong size");
     receive_all(fd, size, response, size);
     for (char *at = response + header_size; at + 61 <= response + size; at += 12 + get32(at + 8)) {
         uint64_t base;
@@ -332,7 +332,7 @@ static int fetch(char **a) {
         size_t header_size = 22 + 2 + strlen(a[1]) + 8 + 34 + 4;
         receive_all(fd, 4, head, 4);
         size_t size = get32(head);
-        if (size < header_size - 4) die("answer too short");
+        if (size < header_size - 4) die("response too short");
         // Parse the batch headers from the stream to find the next fetch offset.
         receive_all(fd, header_size - 4, head + 4, header_size - 4);
         size_t records = get32(head + header_size - 4), rest = size + 4 - header_size;

@@ -95,7 +95,7 @@ def many_partitions():
     row(f"{PARTITIONS:,} partitions: created, s", time.monotonic() - started)
     node.load("t", 4, 5, 1, 100, PARTITIONS, 0, PARTITIONS)
     row(f"{PARTITIONS:,} partitions, each written to: VmRSS MiB", node.memory()[0])
-    row(f"{PARTITIONS:,} partitions: orderly stop, s", node.stop())
+    row(f"{PARTITIONS:,} partitions: graceful shutdown, s", node.stop())
     clean, killed = [], []
     for _ in range(3):
         clean.append(node.start()[0])
@@ -138,12 +138,12 @@ def growth():
     """Measures the effect of ten times as many partitions, and of a second log directory."""
     (few, _), (many, wait), (two_directories, _) = (
         partition_lifecycle(*arguments) for arguments in [(PARTITIONS // 10,), (PARTITIONS,), (PARTITIONS, 2)])
-    for operation, one, ten in zip(["created", "stopped in order", "started", "deleted"], few, many):
+    for operation, one, ten in zip(["created", "shut down gracefully", "started", "deleted"], few, many):
         row(f"{PARTITIONS // 10:,} partitions: {operation}, s", one)
         row(f"{PARTITIONS:,} partitions: {operation}, s", ten)
-        row(f"{PARTITIONS:,} partitions: {operation}, times what a tenth takes", ten / one)
+        row(f"{PARTITIONS:,} partitions: {operation}, time relative to a tenth as many", ten / one)
     row(f"{PARTITIONS:,} partitions in two log directories: created, s", two_directories[0])
-    row("the longest command that produced a record elsewhere meanwhile, ms", wait * 1000)
+    row("slowest concurrent produce command to another topic, ms", wait * 1000)
 
 
 def scrapes():
@@ -175,7 +175,7 @@ def scrapes():
     for path, times in endpoints.items():
         row(f"{PARTITIONS:,} partitions: GET {path}, ms", times)
     row("small produces at 1,000/s: p99 ms", alone)
-    row("the same beside a scrape of both pages every second: p99 ms", with_scrapes)
+    row("same load while scraping both metrics endpoints every second: p99 ms", with_scrapes)
     node.remove()
 
 
@@ -249,9 +249,9 @@ def group_commit():
     syncs = disk.syncs - before
     single = alone["requests"] / alone["seconds"]
     shared = together["requests"] / together["seconds"]
-    row("fsync level, syncs of 5 ms: requests/s of 1 producer (one sync each)", single)
-    row("fsync level, syncs of 5 ms: requests/s of 64 producers", shared)
-    row("fsync level: acknowledgements for a sync with 64 producers", together["requests"] / syncs)
+    row("durability=fsync, 5 ms syncs: requests/s with 1 producer (one sync each)", single)
+    row("durability=fsync, 5 ms syncs: requests/s with 64 producers", shared)
+    row("durability=fsync: acknowledgments per sync with 64 producers", together["requests"] / syncs)
     node.remove()
     shutil.rmtree(scratch, ignore_errors=True)
 

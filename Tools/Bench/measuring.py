@@ -153,7 +153,7 @@ def head():
     """Prints the machine description and the table header that all benchmarks share."""
     model = next((line.split(":")[1].strip() for line in open("/proc/cpuinfo") if line.startswith("model name")), "")
     print(f"{os.cpu_count()} cores ({model}), Linux {platform.release()}; medians (lowest to highest) of up to {ROUNDS} rounds.\n")
-    columns = ["figure", "baseline", "other", "martlet", "to the baseline", "to the other"]
+    columns = ["measurement", "C baseline", "other", "martlet", "ratio to C baseline", "ratio to other"]
     columns = [name for name in columns if HAS_OTHER or "other" not in name]
     print(f"| {' | '.join(columns)} |\n| --- |{' ---: |' * (len(columns) - 1)}", flush=True)
 

@@ -118,13 +118,13 @@ def single_records(broker):
     # Skip the first second, which includes connection setup.
     percentiles = statistics.quantiles(latencies[SINGLES_RATE:], n=100)
     return {f"{SINGLES_RATE:,} single records a second for {SINGLES_SECONDS} s, written and read: CPU s": cpu,
-            "from sending to reading: p50 ms": percentiles[49], "from sending to reading: p99 ms": percentiles[98]}
+            "end-to-end latency: p50 ms": percentiles[49], "end-to-end latency: p99 ms": percentiles[98]}
 
 
 def run_once(broker):
     settle(MEGABYTES * 1_500_000)
     try:
-        return batches(broker) | keyed(broker) | single_records(broker) | {"memory after it: MiB": resident(broker.process)[0]}
+        return batches(broker) | keyed(broker) | single_records(broker) | {"final memory: MiB": resident(broker.process)[0]}
     finally:
         broker.delete()
 
@@ -132,7 +132,7 @@ def run_once(broker):
 def compare():
     process = os.environ.get("PEER_PID", "")
     if not PEER or not process.isdigit() or not os.path.exists(f"/proc/{process}"):
-        sys.exit("the part peer needs a broker that runs on this machine: give its address in PEER, and its process id in PEER_PID")
+        sys.exit("the peer benchmark needs a running local broker: set PEER to its address and PEER_PID to its process ID")
     server = Server("martlet")
     try:
         brokers = {"other": Broker(PEER, int(process)), "martlet": Broker(f"127.0.0.1:{server.port}", server.process.pid)}

@@ -29,7 +29,7 @@ class Node:
         args = [BINARY, "broker", "--set", f"listeners=PLAINTEXT://{self.address}", "--set", f"log.dirs={self.directory}"]
         self.process = subprocess.Popen(args + self.flags, stderr=subprocess.PIPE, text=True)
         while "started" not in (line := self.process.stderr.readline()):
-            assert line, "the broker has ended"
+            assert line, "the broker exited"
         subprocess.Popen(["cat"], stdin=self.process.stderr, stdout=subprocess.DEVNULL)
         if queue:
             self.command("queue", "describe", queue)
@@ -88,7 +88,7 @@ def measure():
             row("MiB of memory, all idle", node.memory())
             row(f"MiB of disk with {MESSAGES:,} messages", fill_and_drain(node, NAMES[:QUEUES // 2]))
             time.sleep(130 + QUEUES // 200)
-            row("MiB of disk when they are done", node.disk())
+            row("MiB of disk after they are acknowledged", node.disk())
         finally:
             node.stop()
 

@@ -59,7 +59,7 @@ rabbitmqctl set_parameter shovel copy '{{"src-uri": "amqp://", "src-queue": "in"
 def until(condition, description, seconds=600):
     deadline = time.monotonic() + seconds
     while not condition():
-        assert time.monotonic() < deadline, f"not within {seconds} s: {description}"
+        assert time.monotonic() < deadline, f"timed out after {seconds} s waiting until: {description}"
         time.sleep(0.2)
 
 
@@ -177,9 +177,9 @@ def migrate(migration):
     done, queues = migration.done(), migration.queues()
     lost = set(range(JOBS)) - {int(number) for number, _ in done}
     jobs_by_broker = collections.Counter(side for _, side in done)
-    print(f"{JOBS:,} jobs: {jobs_by_broker['old']:,} done at RabbitMQ"
+    print(f"{JOBS:,} jobs: {jobs_by_broker['old']:,} processed on RabbitMQ"
           f" ({jobs_by_broker['old'] - done_before:,} after the publishers had moved),"
-          f" {jobs_by_broker['new']:,} at Martlet, {len(lost)} lost, {len(done) + len(lost) - JOBS} done twice;"
+          f" {jobs_by_broker['new']:,} on Martlet, {len(lost)} lost, {len(done) + len(lost) - JOBS} processed twice;"
           f" {queues['failed']['ready']} of {DEAD_LETTERS} dead letters moved")
     assert not lost and jobs_by_broker["new"] and queues["failed"]["ready"] == DEAD_LETTERS
     assert (queues["invoices"]["type"], queues["events"]["type"]) == ("quorum", "stream")

@@ -114,8 +114,9 @@ def cost(kind):
     """Compares CPU per GB acknowledged by the full ISR on three brokers with CPU per GB on a single broker."""
     single, stats = single_broker(kind), replicated(kind)
     one, three = (result["cpu"] / result["bytes"] * 1e9 for result in (single, stats))
-    return {"64 KiB batches, one broker: CPU s/GB": one, "64 KiB batches, three brokers: CPU s/GB of all": three,
-            "three brokers to one": three / one, "64 KiB batches, three brokers: MB/s": stats["bytes"] / stats["seconds"] / 1e6}
+    return {"64 KiB batches, one broker: CPU s/GB": one, "64 KiB batches, three brokers: total CPU s/GB": three,
+            "CPU ratio, three brokers to one": three / one,
+            "64 KiB batches, three brokers: MB/s": stats["bytes"] / stats["seconds"] / 1e6}
 
 
 def latency(kind):
@@ -142,9 +143,9 @@ def catch_up(kind):
     cost, disk = cluster.cpu() - before, cluster.disk_bytes() - disk
     assert len(cluster.replicas("t")) == 2
     cluster.end()
-    return {f"a fresh follower of {size / 1e9:.1f} GB catches up, until it is in sync: MB/s": size / seconds / 1e6,
-            "the same: CPU s/GB of all brokers": cost / size * 1e9,
-            "the same: MB/s that the disk reads and writes": disk / seconds / 1e6}
+    return {f"new follower catching up on {size / 1e9:.1f} GB: MB/s": size / seconds / 1e6,
+            "same run: CPU s/GB of all brokers": cost / size * 1e9,
+            "same run: disk read and write MB/s": disk / seconds / 1e6}
 
 
 PARTS = {

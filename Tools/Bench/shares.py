@@ -33,7 +33,7 @@ class Broker:
             args += ["--set", setting]
         self.process = subprocess.Popen(args, stderr=subprocess.DEVNULL)
         while self.command("cluster", "health", check=False).returncode != 0:
-            assert self.process.poll() is None, "the broker has ended"
+            assert self.process.poll() is None, "the broker exited"
 
     def command(self, *args, check=True, **options):
         return subprocess.run([BINARY, *args, "-b", self.address], check=check, capture_output=True, text=True, **options)
@@ -63,7 +63,7 @@ def measure(broker, args):
     count, start, cpu = 0, None, 0
     while count < RECORDS:
         ready = selector.select(60)
-        assert ready, f"{count} of {RECORDS} records came"
+        assert ready, f"received {count} of {RECORDS} records"
         for key, _ in ready:
             count += os.read(key.fd, 1 << 20).count(b"\n")
         if start is None:
@@ -102,7 +102,7 @@ def compare():
                 profiler.send_signal(signal.SIGINT)
                 profiler.wait()
             results = {f"share group of {WORKERS}, 1 partition, each record acknowledged": shared,
-                     f"ordinary group of {WORKERS}, {WORKERS} partitions": run_consumer_group(broker, number)}
+                     f"consumer group of {WORKERS}, {WORKERS} partitions": run_consumer_group(broker, number)}
             return {f"{name}: {unit}": value for name, pair in results.items()
                     for unit, value in zip(("records/s", "CPU s per million"), pair)}
 

@@ -33,7 +33,7 @@ def run_minute(server):
     burst = produce(server, BURST, 0)
     retained = sum(path.stat().st_size for path in list(server.directory.glob("data/live-*/*.log")) if path.exists())
     return {f"p99 at {RATE:,} batches/s: us": paced["p99"], "at full speed: batches/s": burst["requests"] / burst["seconds"],
-            "memory without files: MiB": server.memory()[1], "records on the disk: MiB": retained / (1 << 20)}
+            "anonymous memory: MiB": server.memory()[1], "records on the disk: MiB": retained / (1 << 20)}
 
 
 def soak():
