@@ -119,13 +119,13 @@ function addToggle(title, tooltip, isOn, onChange) {
 }
 
 if (nav) {
-  addToggle("Local time", "Show times in the zone of this browser, not in UTC", localStorage.getItem("times") === "local", (isOn) => {
+  addToggle("Local time", "Show times in your local time zone instead of UTC", localStorage.getItem("times") === "local", (isOn) => {
     localStorage.setItem("times", isOn ? "local" : "utc");
     showTimes(main);
   });
 }
 if (nav && main.hasAttribute("data-live")) {
-  addToggle("Live", "Fetch new numbers every five seconds", sessionStorage.getItem("live") !== "off", (isOn) => {
+  addToggle("Live", "Refresh this page every five seconds", sessionStorage.getItem("live") !== "off", (isOn) => {
     sessionStorage.setItem("live", isOn ? "on" : "off");
   });
   setInterval(() => { if (main.hasAttribute("data-live")) refresh(main); }, 5000);
