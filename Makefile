@@ -102,6 +102,11 @@ simulate: install-libraries ## Simulate SEEDS seeds starting at SEED; ONLY=name 
 fuzz: ## Fuzz decoders and parsers, FUZZ_SECONDS seconds each
 	@FUZZ_SECONDS=$(FUZZ_SECONDS) Tools/scripts/fuzz
 
+.PHONY: docs
+docs: toolchain ## Regenerate the command, settings, metrics and protocol references
+	@MARTLET_WRITE_DOCS=1 Tools/scripts/test-one ReferencePageTests
+	@MARTLET_WRITE_DOCS=1 Tools/scripts/test-one test_command_reference
+
 .PHONY: format
 format: ## Format the sources
 	@swift format --in-place --parallel --recursive Sources Tests Tools Package.swift

@@ -17,7 +17,7 @@ package enum KafkaMetricTable {
     /// The maximum number of per-partition series per metric.
     private static let maxPartitions = 10_000
 
-    private static let all = [traffic, server, log, controller, quorum, topics, groups, bucket, process].flatMap(\.self)
+    package static let all = [traffic, server, log, controller, quorum, topics, groups, bucket, process].flatMap(\.self)
 
     package static func families(_ sample: NodeSample) -> [MetricFamily] {
         var sample = sample

@@ -12,12 +12,14 @@ package struct Metric: Sendable {
     package let kind: Kind
     /// Meaning and unit.
     package let help: String
+    package let labels: [String]
     let read: @Sendable (NodeSample) -> [MetricSample]
 
-    private init(_ name: String, kind: Kind, help: String, read: @escaping @Sendable (NodeSample) -> [MetricSample]) {
+    init(_ name: String, kind: Kind, labels: [String] = [], help: String, read: @escaping @Sendable (NodeSample) -> [MetricSample]) {
         self.name = name
         self.kind = kind
         self.help = help
+        self.labels = labels
         self.read = read
     }
 
@@ -32,7 +34,7 @@ package struct Metric: Sendable {
         _ name: String, by labels: String..., help: String,
         read: @escaping @Sendable (NodeSample) -> [LabeledValue<Value>]
     ) -> Metric {
-        Metric(name, kind: .counter, help: help) { sample in read(sample).map { $0.sample(labels) } }
+        Metric(name, kind: .counter, labels: labels, help: help) { sample in read(sample).map { $0.sample(labels) } }
     }
 
     /// A gauge. Nil values are omitted.
@@ -46,14 +48,14 @@ package struct Metric: Sendable {
         _ name: String, by labels: String..., help: String,
         read: @escaping @Sendable (NodeSample) -> [LabeledValue<Value>]
     ) -> Metric {
-        Metric(name, kind: .gauge, help: help) { sample in read(sample).map { $0.sample(labels) } }
+        Metric(name, kind: .gauge, labels: labels, help: help) { sample in read(sample).map { $0.sample(labels) } }
     }
 
     /// A per-partition gauge with at most `max` series. Nil values are omitted.
     static func partitionGauge(
         _ name: String, help: String, max: Int, read: @escaping @Sendable (PartitionSample) -> Int?
     ) -> Metric {
-        Metric(name, kind: .gauge, help: help) { sample in
+        Metric(name, kind: .gauge, labels: ["topic", "partition"], help: help) { sample in
             var samples: [MetricSample] = []
             samples.reserveCapacity(min(max, sample.partitions.all.count))
             for partition in sample.partitions.all where samples.count < max {
@@ -68,7 +70,7 @@ package struct Metric: Sendable {
     static func histogram(
         _ name: String, by labels: String..., help: String, read: @escaping @Sendable (NodeSample) -> [LabeledHistogram]
     ) -> Metric {
-        Metric(name, kind: .histogram, help: help) { sample in read(sample).flatMap { $0.samples(labels) } }
+        Metric(name, kind: .histogram, labels: labels, help: help) { sample in read(sample).flatMap { $0.samples(labels) } }
     }
 
     static func histogram(_ name: String, help: String, read: @escaping @Sendable (NodeSample) -> Histogram?) -> Metric

@@ -15,7 +15,7 @@ import ReplicaManagement
 import Synchronization
 
 package enum MetricTable {
-    private static let all = [
+    package static let all = [
         traffic, requests, logs, directories, replication, cluster, balance, groups, streams, shares, delays, bucket,
         amqp, process,
     ]

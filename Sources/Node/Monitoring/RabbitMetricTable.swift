@@ -8,10 +8,10 @@ import ReplicaManagement
 import Synchronization
 
 package enum RabbitMetricTable {
+    package static let all = identity + resources + clients + queues + events + [sizes]
+
     package static func families(_ sample: NodeSample) -> [MetricFamily] {
-        MetricTable.families(identity + resources + clients + queues + events, sample: sample) + [
-            sizes(sample.amqpOrIdle)
-        ]
+        MetricTable.families(all, sample: sample)
     }
 
     private static let identity: [Metric] = [
@@ -118,7 +118,8 @@ package enum RabbitMetricTable {
         }
     }
 
-    private static func sizes(_ sample: AmqpSample) -> MetricFamily {
+    private static let sizes = Metric("rabbitmq_message_size_bytes", kind: .histogram, help: "Message body sizes.") { node in
+        let sample = node.amqpOrIdle
         // Formatted as Prometheus 3 normalizes them, which is what the dashboard queries.
         let bounds = ["100.0", "1000.0", "10000.0", "100000.0", "1e+06", "1e+07", "5e+07", "1e+08", "+Inf"]
         let buckets = bounds.enumerated().map {
@@ -128,8 +129,7 @@ package enum RabbitMetricTable {
         let sums = [("_sum", sample.sizeSum), ("_count", sample.sizes.reduce(0, +))].map {
             MetricSample(suffix: $0, value: "\($1)")
         }
-        return MetricFamily(
-            name: "rabbitmq_message_size_bytes", kind: .histogram, help: "Bodies of messages.", samples: buckets + sums)
+        return buckets + sums
     }
 }
 

@@ -80,13 +80,4 @@ import Testing
             #expect(versions.errorCode == .none && versions.apiKeys.count == ProtocolSupport.served.count - 2)
         }
     }
-
-    @Test func `Docs/protocol-support.md is up to date`() throws {
-        let path = Golden.package.appendingPathComponent("Docs/protocol-support.md")
-        if ProcessInfo.processInfo.environment["MARTLET_WRITE_DOCS"] != nil {
-            try ProtocolSupport.markdown.write(to: path, atomically: true, encoding: .utf8)
-        }
-        let page = try String(contentsOf: path, encoding: .utf8)
-        #expect(page == ProtocolSupport.markdown, "with MARTLET_WRITE_DOCS=1 this test writes it anew")
-    }
 }
