@@ -76,7 +76,7 @@ final class AuditFile: Sendable {
             }
             if droppedLines > 0 {
                 logger.warning(
-                    "broker", message: "the audit log lacks lines, since its disk is slow",
+                    "broker", message: "dropped audit log lines because the disk is too slow",
                     fields: [("file", path), ("lines", "\(droppedLines)")], atMostEvery: .seconds(60))
             }
             guard !lines.isEmpty else { return }

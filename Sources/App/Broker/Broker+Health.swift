@@ -19,15 +19,15 @@ extension Broker {
 
     /// Calls `completion`, on any thread, with the reason the node is not ready for clients, or nil if it is ready.
     package func checkReadiness(_ completion: @escaping @Sendable (String?) -> Void) {
-        if node.isStopping { return completion("the node stops") }
+        if node.isStopping { return completion("the node is shutting down") }
         guard listeners.isServing, let metadata = node.metadata else {
-            return completion("the node starts: it has opened its logs, and waits for the controller")
+            return completion("the node is starting: its logs are open and it is waiting for the controller")
         }
         if let problem = registrationProblem ?? storageProblem ?? catchUpProblem { return completion(problem) }
         metadata.confinement.post {
             completion(
                 metadata.value.status.isLeaderOrFollower
-                    ? nil : "the node does not reach the leader of the metadata quorum")
+                    ? nil : "the node cannot reach the metadata quorum leader")
         }
     }
 
@@ -36,7 +36,7 @@ extension Broker {
 
     func logWarnings() {
         for warning in warnings {
-            node.logger.warning("broker", message: "\(warning); replace it, and send SIGHUP", bypassRateLimit: true)
+            node.logger.warning("broker", message: "\(warning); replace it and send SIGHUP", bypassRateLimit: true)
         }
     }
 
@@ -49,7 +49,7 @@ extension Broker {
         guard node.configuration.isBroker else { return nil }
         guard image.isUnfenced(node.nodeId) else { return "the controller has fenced this broker" }
         return node.environment.clock.now < node.sessionEnd
-            ? nil : "the node does not reach the controller, or its metadata is behind"
+            ? nil : "the node cannot reach the controller, or its metadata is behind"
     }
 
     /// A rolling restart stops the next node when this one is ready, so each replica must have rejoined the ISR first.
@@ -82,10 +82,10 @@ extension Broker {
 
     private var storageProblem: String? {
         if let full = replicas.local.directories.first(where: \.health.isRejecting) {
-            return "the disk of \(full.path) is full: producers are refused"
+            return "the disk holding \(full.path) is full: produce requests are rejected"
         }
         let now = node.environment.clock.now
         let overdue = replicas.view.replicas.first { now - ($0.syncDueAt ?? now) > Broker.maxSyncDelay }
-        return overdue.map { "the disk does not sync: records of \($0.id) wait for it" }
+        return overdue.map { "fsync is overdue: records in \($0.id) have not been flushed to disk" }
     }
 }

@@ -75,7 +75,7 @@ extension Broker {
                 saslSettings[listener.name] = try SaslListenerSettings(
                     node, replicas: replicas, listener: listener.name)
             } catch {
-                throw .refused("the listener \(listener.name) cannot have logins: \(error)")
+                throw .refused("cannot configure SASL authentication on listener \(listener.name): \(error)")
             }
         }
         return saslSettings
@@ -173,7 +173,10 @@ extension Broker {
         node.logger.warning(
             "broker",
             message:
-                "access rules exist and are not in force: set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+                """
+                ACLs exist but are not enforced: set \
+                authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+                """,
             fields: [("rules", "\(image.acls.count)")], bypassRateLimit: true)
     }
 
@@ -183,7 +186,7 @@ extension Broker {
         let known = Set(SupportedFeatures.all.map(\.name))
         for (name, level) in image.features.sorted(by: { $0.key < $1.key }) where !known.contains(name) {
             node.logger.warning(
-                "metadata", message: "ignored a feature of the cluster that this release does not know",
+                "metadata", message: "ignoring a cluster feature that this release does not recognize",
                 fields: [("feature", name), ("level", "\(level)")],
                 bypassRateLimit: true)
         }
@@ -192,7 +195,7 @@ extension Broker {
         }
         for (topic, key) in unknown.sorted(by: <) {
             node.logger.warning(
-                "metadata", message: "ignored a topic configuration that this release does not know",
+                "metadata", message: "ignoring a topic setting that this release does not recognize",
                 fields: [("topic", topic), ("key", key)], bypassRateLimit: true)
         }
     }
@@ -206,7 +209,8 @@ extension Broker {
     /// Fails startup or halts the running node, since neither can continue without the metadata log.
     private func metadataFailed(_ failure: MetadataFailure) {
         node.logger.error(
-            "metadata", message: "the metadata log has failed; the node stops", fields: [("reason", "\(failure)")])
+            "metadata", message: "the metadata log has failed; the node is stopping", fields: [("reason", "\(failure)")]
+        )
         let isStarting = withState { $0.lifecycle }?.value.fail(.metadata(failure)) ?? false
         if !isStarting, !node.isStopping { halt(.metadata(failure)) }
     }

@@ -132,7 +132,10 @@ extension Broker {
             node.logger.warning(
                 "broker",
                 message:
-                    "stopped, but the disk is too full for the markers of a clean shutdown: the next start checks the logs as after a crash",
+                    """
+                    stopped, but the disk is too full to write the clean-shutdown markers: the next startup will \
+                    run log recovery
+                    """,
                 fields: [field, ("reason", "\(failure)")])
         } else {
             node.logger.info("broker", message: "stopped", fields: [field])

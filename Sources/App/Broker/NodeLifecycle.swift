@@ -388,7 +388,8 @@ final class NodeLifecycle {
         }
         if !wasFenced, isFenced {
             logger.warning(
-                "broker", message: "fenced by the controller; it leads no partition until a heartbeat unfences it")
+                "broker",
+                message: "fenced by the controller; this broker leads no partitions until a heartbeat unfences it")
         }
     }
 
@@ -414,7 +415,10 @@ final class NodeLifecycle {
                     self.logger.warning(
                         "broker",
                         message:
-                            "stopping although the controller has not allowed it in time; clients may have to find new leaders"
+                            """
+                            the controlled shutdown timed out; stopping anyway, so clients may need to discover \
+                            new leaders
+                            """
                     )
                     return completion()
                 }
@@ -427,13 +431,20 @@ final class NodeLifecycle {
                 self.logger.warning(
                     "broker",
                     message:
-                        "stopping without a controlled shutdown: no controller responded, so new leaders wait for the session to expire"
+                        """
+                        stopping without a controlled shutdown: no controller responded, so new leaders will not \
+                        be elected until the broker session expires
+                        """
                 )
                 completion()
             case .success, .failure:
                 // Close the logs even if the metadata log rejects appends, so the next startup can skip log recovery.
                 self.logger.error(
-                    "broker", message: "the controlled shutdown failed; new leaders wait for the session to expire",
+                    "broker",
+                    message: """
+                        the controlled shutdown failed; new leaders will not be elected until the broker session \
+                        expires
+                        """,
                     fields: [("reason", result.reason(\.errorCode))])
                 completion()
             }

@@ -86,7 +86,7 @@ struct OpenedDirectories {
             }
         }
         guard case (let metadata?, let scans) = results.withLock({ $0 }) else {
-            preconditionFailure("both parts have run")
+            preconditionFailure("metadata loading and the directory scan must both have completed")
         }
         return (try metadata.get(), scans)
     }
@@ -128,7 +128,10 @@ struct OpenedDirectories {
         guard let fileIdentity = identity(path), let other = others.first(where: { identity($0) == fileIdentity })
         else { return }
         throw .refused(
-            "\(other) and \(path) are the same directory: name each directory only once in log.dirs and metadata.log.dir"
+            """
+            \(other) and \(path) are the same directory: list each directory only once in log.dirs and \
+            metadata.log.dir
+            """
         )
     }
 
@@ -144,16 +147,20 @@ struct OpenedDirectories {
             let log = directory.path + "/" + MetadataStore.partition.description
             guard let found = try? directory.fileSystem.attributes(log), found.isDirectory else { continue }
             throw .refused(
-                "the metadata log is in \(directory.path), but the configuration expects it in \(path): set metadata.log.dir"
-                    + " to its directory, or name that first in log.dirs")
+                """
+                the metadata log is in \(directory.path), but the configuration expects it in \(path): set \
+                metadata.log.dir to the directory that contains it, or list that directory first in log.dirs
+                """)
         }
     }
 
     static func requireUnused(_ directories: [LogDirectory]) throws(StartFailure) {
         for directory in directories where try !areUnused([directory]) {
             throw .refused(
-                "\(directory.path) is not empty and has no \(MetaProperties.fileName): it is no log directory, or has lost its"
-                    + " identity; nothing was changed")
+                """
+                \(directory.path) is not empty and has no \(MetaProperties.fileName): either it is not a log \
+                directory or that file was lost; nothing was changed
+                """)
         }
     }
 
@@ -176,7 +183,10 @@ struct OpenedDirectories {
 
     /// Appended to ID mismatch errors, because installing the package starts a standalone node before it is configured.
     private static let standaloneDataHint =
-        ". If a node ran here alone and nobody needs its topics, stop it and empty the directory"
+        """
+        . If the data is from a standalone node and you do not need its topics, stop that node and empty the \
+        directory
+        """
 
     /// Returns the identities after checking that every directory is formatted for this node and the same cluster.
     private static func validateIdentities(
@@ -192,18 +202,26 @@ struct OpenedDirectories {
             }
             if identity.nodeId.rawValue != node.nodeId {
                 throw .refused(
-                    "\(directory.path) belongs to node \(identity.nodeId), but node.id is \(node.nodeId)\(standaloneDataHint)"
+                    """
+                    \(directory.path) belongs to node \(identity.nodeId), but node.id is \
+                    \(node.nodeId)\(standaloneDataHint)
+                    """
                 )
             }
             if let cluster = node[BrokerKeys.clusterId], cluster != identity.clusterId {
                 throw .refused(
-                    "\(directory.path) belongs to cluster \(identity.clusterId), but cluster.id is \(cluster)\(standaloneDataHint)"
+                    """
+                    \(directory.path) belongs to cluster \(identity.clusterId), but cluster.id is \
+                    \(cluster)\(standaloneDataHint)
+                    """
                 )
             }
             if let first = validated.first, first.clusterId != identity.clusterId {
                 throw .refused(
-                    "\(directory.path) belongs to cluster \(identity.clusterId), and \(directories[0].path) to"
-                        + " \(first.clusterId)")
+                    """
+                    \(directory.path) belongs to cluster \(identity.clusterId), but \(directories[0].path) \
+                    belongs to \(first.clusterId)
+                    """)
             }
             validated.append(identity)
         }
@@ -279,7 +297,10 @@ struct OpenedDirectories {
         let empty = found.filter { $0.identity == nil }.map(\.directory)
         if let lost = empty.first(where: { $0.path == metadataPath(node) }) {
             throw .refused(
-                "\(lost.path), the directory of the metadata log, is not formatted, but others are; nothing was changed"
+                """
+                the metadata log directory \(lost.path) is not formatted, but other log directories are; nothing \
+                was changed
+                """
             )
         }
         try requireUnused(empty)

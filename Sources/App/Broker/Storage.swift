@@ -26,7 +26,10 @@ package enum Storage {
         if let index = identities.firstIndex(where: { $0 != nil }) {
             guard ignoresFormatted else {
                 throw .refused(
-                    "\(directories[index].path) is formatted already; with --ignore-formatted only the others are formatted"
+                    """
+                    \(directories[index].path) is already formatted; use --ignore-formatted to format only the \
+                    remaining directories
+                    """
                 )
             }
             return try OpenedDirectories.formatRemaining(

@@ -70,7 +70,8 @@ package struct Arguments: Sendable {
     private func find(_ name: String) throws(UsageError) -> OptionSpec {
         if let option = command.option(name) { return option }
         if let command = Arguments.kcatModes[name] {
-            throw UsageError(description: "unknown option \(name); martlet \(command) does what kcat does with it")
+            throw UsageError(
+                description: "unknown option \(name); the equivalent of this kcat mode is martlet \(command)")
         }
         let known = command.allOptions.flatMap(\.names)
         let hint = closest(to: name, known: known).map { "; did you mean \($0)?" } ?? ""
@@ -155,7 +156,7 @@ package struct Arguments: Sendable {
     /// Returns the topic names from the arguments and from `option`, without duplicates.
     package func names(or option: String) throws(UsageError) -> [String] {
         let names = positional + all(option)
-        guard !names.isEmpty else { throw UsageError(description: "expected the name of a topic") }
+        guard !names.isEmpty else { throw UsageError(description: "expected a topic name") }
         return names.enumerated().filter { names.firstIndex(of: $0.element) == $0.offset }.map(\.element)
     }
 

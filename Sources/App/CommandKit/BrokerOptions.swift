@@ -11,8 +11,8 @@ import Reactor
 package struct BrokerOptions: Sendable {
     /// The configuration options of `broker`, `config check` and `storage format`.
     package static let specs = [
-        OptionSpec("--set", "--override", value: "KEY=VALUE", help: "Override a configuration key. May be repeated."),
-        OptionSpec("--accept-unbuilt", "Start despite keys that Martlet does not support; only log them."),
+        OptionSpec("--set", "--override", value: "KEY=VALUE", help: "Override a setting. May be repeated."),
+        OptionSpec("--accept-unbuilt", "Start even if the configuration has unsupported settings, and log them."),
     ]
 
     private var file: String?

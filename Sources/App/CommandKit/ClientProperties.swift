@@ -65,7 +65,7 @@ extension Arguments {
         }
         if let name = value("--profile") {
             guard value("--command-config") == nil else {
-                throw UsageError(description: "--profile and --command-config are both given; expected one")
+                throw UsageError(description: "--profile and --command-config cannot be combined")
             }
             let profiles = try Profiles()
             try profiles.require(name)
@@ -90,7 +90,7 @@ extension Arguments {
     package static func properties(ofFile path: String) throws -> [String: String] {
         let limit = 1 << 20
         guard let content = try InputFile.contents(of: path, limit: limit) else {
-            throw Failure("\(path) is larger than \(limit >> 20) MiB, so it cannot be a file of client properties")
+            throw Failure("\(path) is larger than \(limit >> 20) MiB, so it cannot be a client properties file")
         }
         let text: String
         do throws(TextEncodingError) {
@@ -111,7 +111,7 @@ extension Arguments {
                 let hint =
                     closest(to: property.key, known: Arguments.knownProperties.sorted()).map { "; did you mean \($0)?" }
                     ?? ""
-                throw Failure("\(property.source): \(property.key) is unknown\(hint)", code: .usage)
+                throw Failure("\(property.source): unknown property \(property.key)\(hint)", code: .usage)
             }
         }
         return parsed

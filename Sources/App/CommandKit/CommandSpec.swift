@@ -98,7 +98,7 @@ package struct CommandSpec: Sendable {
 
     package static let outputOption = OptionSpec(
         "-o", "--output", value: "FORMAT", choices: ["table", "json"], help: "Output format: table (default) or json.")
-    package static let headersOption = OptionSpec("--no-headers", "Print tables without headings.")
+    package static let headersOption = OptionSpec("--no-headers", "Print tables without column headers.")
     package static let listOptions = [outputOption, headersOption]
     package static let yesOption = OptionSpec("-y", "--yes", "Do not ask for confirmation.")
     package static let compressionOption = OptionSpec(
@@ -108,17 +108,18 @@ package struct CommandSpec: Sendable {
     package static let clientOptions = [
         OptionSpec(
             "-b", "--bootstrap-server", "--bootstrap-servers", "--broker-list", "--brokers", value: "HOST:PORT,…",
-            help: "Bootstrap brokers. Default: those of the profile, $MARTLET_BROKERS, or 127.0.0.1:9092."),
+            help: "Bootstrap brokers. Default: the profile's brokers, $MARTLET_BROKERS, or 127.0.0.1:9092."),
         OptionSpec(
             "--timeout", "--timeout-ms", value: "TIME",
-            help: "Timeout of each operation, such as 500ms or 1m. Default: 10s."),
+            help: "Timeout for each operation, such as 500ms or 1m. Default: 10s."),
         OptionSpec(
             "--command-config", "-F", "--consumer.config", "--producer.config", value: "FILE",
             help: "Read client properties from a file. Default: $MARTLET_CONFIG."),
-        OptionSpec("--profile", value: "NAME", help: "Use this profile. Default: that of martlet profile use."),
+        OptionSpec(
+            "--profile", value: "NAME", help: "Connection profile. Default: the one selected with martlet profile use."),
         OptionSpec(
             "-X", "--command-property", "--property", value: "KEY=VALUE",
             help: "Set a client property, such as client.id or request.timeout.ms."),
-        OptionSpec("--client-id", value: "NAME", help: "Client id in request headers. Default: martlet."),
+        OptionSpec("--client-id", value: "NAME", help: "Client ID sent in request headers. Default: martlet."),
     ]
 }

@@ -29,14 +29,20 @@ package struct ConnectionAdvice: Sendable {
         case .closed where error.isAuthenticationFailure: nil
         case .unanswered(_, .apiVersions):
             isEncrypted
-                ? "the listener may have no TLS (-X security.protocol=\(Self.protocolName(false, usesSasl: usesSasl)))"
-                : "the listener may want TLS (-X security.protocol="
-                    + (usesSasl ? "SASL_SSL)" : "SSL, or SASL_SSL with a login)")
+                ? """
+                the listener may not use TLS (try -X \
+                security.protocol=\(Self.protocolName(false, usesSasl: usesSasl)))
+                """
+                : "the listener may require TLS (try -X security.protocol="
+                    + (usesSasl ? "SASL_SSL)" : "SSL, or SASL_SSL with authentication)")
         case .unanswered where !usesSasl:
-            "the listener may want a login (-X security.protocol=\(Self.protocolName(isEncrypted, usesSasl: true)), and sasl.mechanism, sasl.username "
-                + "and sasl.password)"
+            """
+            the listener may require authentication (try -X \
+            security.protocol=\(Self.protocolName(isEncrypted, usesSasl: true)) with sasl.mechanism, \
+            sasl.username and sasl.password)
+            """
         case .timedOut(_, .apiVersions), .malformed:
-            "-b needs the port of a listener, such as 9092; this one may speak another protocol, such as HTTP"
+            "-b must point to a Kafka listener, such as port 9092; this port may use another protocol, such as HTTP"
         default: nil
         }
     }
@@ -52,14 +58,15 @@ package struct ConnectionAdvice: Sendable {
 
     private func remedy(_ address: SocketAddress, reason: NetworkError) -> String? {
         guard bootstrap.contains(address) else {
-            return advertisedListenersHint("an address that this machine reaches")
+            return advertisedListenersHint("an address that is reachable from this machine")
         }
-        return reason.kind == .refused ? "`martlet broker` starts one, and -b HOST:PORT names another" : nil
+        return reason.kind == .refused
+            ? "start a broker with `martlet broker`, or specify another with -b HOST:PORT" : nil
     }
 
     /// The hint for an address that came from cluster metadata rather than from the bootstrap list.
     private func advertisedListenersHint(_ expected: String) -> String {
-        "the brokers announce this address; their advertised.listeners needs \(expected)"
+        "the brokers advertise this address; set their advertised.listeners to \(expected)"
     }
 
     /// `reason` is an OpenSSL error message.
@@ -67,16 +74,19 @@ package struct ConnectionAdvice: Sendable {
         func mentions(_ phrases: String...) -> Bool { phrases.contains(where: reason.contains) }
         if mentions("mismatch") {
             return bootstrap.contains(address)
-                ? "-b needs one of these names" : advertisedListenersHint("one of these names")
+                ? "use one of these names with -b" : advertisedListenersHint("one of these names")
         }
         if mentions("issuer certificate", "self-signed", "self signed", "verify the first certificate") {
-            return "-X ssl.truststore.location=FILE names the certificate of the authority that the broker's is from"
+            return "use -X ssl.truststore.location=FILE to trust the CA that issued the broker's certificate"
         }
         if mentions("certificate required", "handshake failure", "bad certificate", "unknown ca") {
-            return "the listener may want a certificate (-X ssl.keystore.location=FILE)"
+            return "the listener may require a client certificate (try -X ssl.keystore.location=FILE)"
         }
         if mentions("wrong version", "packet length") {
-            return "the listener may have no TLS (-X security.protocol=\(Self.protocolName(false, usesSasl: usesSasl)))"
+            return """
+                the listener may not use TLS (try -X \
+                security.protocol=\(Self.protocolName(false, usesSasl: usesSasl)))
+                """
         }
         return nil
     }

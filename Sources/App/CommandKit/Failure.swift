@@ -36,8 +36,10 @@ package struct Failure: Error, CustomStringConvertible {
     package init(_ error: ClientError) {
         guard error != .channel(.unsupported(.metadata)) else {
             self.init(
-                "this is the port of a controller, which does not support the request; -b needs the port of a broker. "
-                    + "Controllers support martlet cluster quorum", code: .usage)
+                """
+                this is a controller port, which does not support the request; use a broker port with -b. \
+                Controllers do support martlet cluster quorum
+                """, code: .usage)
             return
         }
         self.init("\(error)", code: Failure.code(of: error))

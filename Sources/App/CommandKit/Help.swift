@@ -19,9 +19,10 @@ package enum Help {
         }
         text += """
 
-            martlet COMMAND --help shows the options and examples of a command; martlet --version prints the version.
-            Exit codes: 0 success, 1 failure, 2 usage, 3 not found, 4 not authorised, 5 timeout or unreachable; cluster health also
-            uses 10 replicas or brokers missing, 11 partitions offline, 12 metadata quorum without a leader.
+            Run martlet COMMAND --help for options and examples, or martlet --version for the version.
+            Exit codes: 0 success, 1 failure, 2 usage, 3 not found, 4 not authorized, 5 timeout or unreachable;
+            cluster health also uses 10 replicas or brokers missing, 11 partitions offline, 12 metadata quorum
+            without a leader.
 
             """
         return text

@@ -20,10 +20,10 @@ package enum PasswordFile {
             try InputFile.contents(of: path == "-" ? "/dev/stdin" : path, limit: limit)
         }
         guard let content else {
-            throw Failure("\(path) is larger than \(limit >> 10) KiB, so it cannot be the file of a password")
+            throw Failure("\(path) is larger than \(limit >> 10) KiB, so it cannot be a password file")
         }
         let line = try decodeText(content.array).prefix { !$0.isNewline }
-        guard !line.isEmpty else { throw Failure("\(path) has no password in its first line") }
+        guard !line.isEmpty else { throw Failure("\(path) has no password on its first line") }
         return String(line)
     }
 }

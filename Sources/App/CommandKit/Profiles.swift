@@ -19,7 +19,7 @@ package struct Profiles {
         }
         guard let base = variable("XDG_CONFIG_HOME") ?? variable("HOME").map({ $0 + "/.config" }), base.hasPrefix("/")
         else {
-            throw Failure("profiles need a folder, and neither HOME nor XDG_CONFIG_HOME names one")
+            throw Failure("cannot locate the profile directory: set HOME or XDG_CONFIG_HOME to an absolute path")
         }
         directory = base + "/martlet"
     }
@@ -35,7 +35,7 @@ package struct Profiles {
             }
         guard isValid, !name.isEmpty else {
             throw UsageError(
-                description: "'\(name.printable)' cannot be the name of a profile; expected letters, digits, . _ and -")
+                description: "'\(name.printable)' is not a valid profile name; expected letters, digits, . _ and -")
         }
     }
 
@@ -66,8 +66,8 @@ package struct Profiles {
     package func require(_ name: String) throws {
         try Profiles.validateName(name)
         guard !names.contains(name) else { return }
-        let known = names.isEmpty ? "there are none" : "there are " + names.joined(separator: ", ")
-        throw Failure("there is no profile \(name); \(known)", code: .notFound)
+        let known = names.isEmpty ? "no profiles are defined" : "available profiles: " + names.joined(separator: ", ")
+        throw Failure("profile \(name) does not exist; \(known)", code: .notFound)
     }
 
     package func save(_ properties: [String: String], as name: String) throws {

@@ -156,7 +156,7 @@ extension Arguments {
     package func confirm(_ prompt: String) throws {
         guard !has("-y") else { return }
         guard StandardStream.input.isTerminal else {
-            throw UsageError(description: "\(prompt) Confirm with -y, since standard input is not a terminal")
+            throw UsageError(description: "\(prompt) Confirm with -y, because standard input is not a terminal")
         }
         Process.write("\(prompt) [y/N] ", toStandardError: true)
         guard let answer = readLine(), ["y", "yes"].contains(answer.lowercased()) else {

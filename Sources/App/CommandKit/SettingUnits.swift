@@ -131,7 +131,7 @@ package enum SettingValue {
 
     private static func expected(_ unit: SettingUnit) -> String {
         switch unit {
-        case .time(_, let unitName): "a time: 90s, 12h, 7d, or a plain number of \(unitName)"
+        case .time(_, let unitName): "a duration: 90s, 12h, 7d, or a plain number of \(unitName)"
         case .bytes: "a size: 512KiB, 10MiB, 1GiB, or a plain number of bytes"
         case .none: "a plain number, without a unit"
         }

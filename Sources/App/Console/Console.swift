@@ -93,7 +93,7 @@ package final class Console: Sendable {
         do throws(NetworkError) {
             real = try RealEnvironment.make(settings)
         } catch {
-            throw ConsoleUnavailable("The node has no resources for the console: \(error)")
+            throw ConsoleUnavailable("Not enough resources to start the console: \(error)")
         }
         real.start()
         let loop = real.environment.loops[0]

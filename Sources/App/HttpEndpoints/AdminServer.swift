@@ -98,7 +98,7 @@ package final class AdminServer: Sendable {
                 throw .network("http://\(bindAddress) (\(setting.name))", error)
             }
             logger.info(
-                "broker", message: "runs without \(purpose) by HTTP, since another process uses the port",
+                "broker", message: "HTTP listener for \(purpose) disabled: the port is in use by another process",
                 fields: [("address", "http://\(bindAddress)"), ("set", setting.name)])
         }
     }
@@ -117,7 +117,8 @@ package final class AdminServer: Sendable {
     /// Handles console requests and requests with an unrecognized Host header. Returns false for all others.
     private func handlePage(_ exchange: HttpExchange, at listener: Listener, isManagementPort: Bool) -> Bool {
         guard allowedHosts.allows(exchange.request.headers["host"]) else {
-            let text = "The Host header must have an IP address, localhost or a host name of the node's listeners."
+            let text =
+                "The Host header must be an IP address, localhost, or the host name of one of this node's listeners."
             exchange.respond(HttpResponse(status: 403, text: text))
             return true
         }
@@ -138,7 +139,7 @@ package final class AdminServer: Sendable {
         exchange.respond(
             HttpResponse(
                 status: 404,
-                text: "There is nothing here. Try /console or /api/overview; metrics are at the admin listener."))
+                text: "Not found. Try /console or /api/overview; metrics are served on the admin listener."))
     }
 
     private func handle(_ exchange: HttpExchange, at listener: Listener) {
@@ -146,7 +147,7 @@ package final class AdminServer: Sendable {
         guard !handlePage(exchange, at: listener, isManagementPort: false) else { return }
         guard request.method == .get || request.method == .head else {
             return exchange.respond(
-                HttpResponse(status: 405, text: "Only GET and HEAD.", headers: [("Allow", "GET, HEAD")]))
+                HttpResponse(status: 405, text: "Only GET and HEAD are allowed.", headers: [("Allow", "GET, HEAD")]))
         }
         switch request.path {
         case "/metrics": sendMetrics(exchange, families: MetricTable.families)
@@ -157,8 +158,10 @@ package final class AdminServer: Sendable {
         case "/healthz/ready": sendReadiness(exchange)
         default:
             let text =
-                "There is nothing here. Try /console, /metrics, /metrics/kafka, /metrics/rabbitmq, /healthz/live, /healthz/ready or"
-                + " /healthz/started."
+                """
+                Not found. Try /console, /metrics, /metrics/kafka, /metrics/rabbitmq, /healthz/live, \
+                /healthz/ready or /healthz/started.
+                """
             exchange.respond(HttpResponse(status: 404, text: text))
         }
     }
@@ -169,7 +172,10 @@ package final class AdminServer: Sendable {
     }
 
     private var recoveryStatusText: String {
-        "the node opens its logs: \(progress.remainingLogs) logs are left, and \(progress.remainingSegments) segments of those in work"
+        """
+        the node is loading its logs: \(progress.remainingLogs) logs remaining, with \
+        \(progress.remainingSegments) segments remaining in the logs being recovered
+        """
     }
 
     private func sendReadiness(_ exchange: HttpExchange) {
@@ -177,7 +183,7 @@ package final class AdminServer: Sendable {
             return exchange.respond(HttpResponse(status: 503, text: recoveryStatusText))
         }
         exchange.respond(after: LoopLivenessCheck.responseTimeout) {
-            HttpResponse(status: 503, text: "an event loop does not respond")
+            HttpResponse(status: 503, text: "an event loop is not responding")
         }
         let confinedExchange = Confined(exchange, to: exchange.server)
         broker.checkReadiness { problem in
@@ -193,7 +199,7 @@ package final class AdminServer: Sendable {
             return exchange.respond(HttpResponse(status: 503, text: recoveryStatusText))
         }
         exchange.respond(after: AdminServer.metricsTimeout) {
-            HttpResponse(status: 503, text: "an event loop does not respond")
+            HttpResponse(status: 503, text: "an event loop is not responding")
         }
         let confinedExchange = Confined(exchange, to: exchange.server)
         let request = exchange.request

@@ -10,14 +10,15 @@ extension ConsoleEndpoint {
     /// `broker` is nil while the node is opening its logs.
     init(_ node: NodeConfiguration, broker: Broker?) throws(ConsoleUnavailable) {
         guard node.isBroker else {
-            throw ConsoleUnavailable("This node is a controller. Open the console of a broker.")
+            throw ConsoleUnavailable("This node is a controller. Open the console on a broker.")
         }
         guard let broker else {
-            throw ConsoleUnavailable("The node opens its logs. This page reloads by itself.", isStarting: true)
+            throw ConsoleUnavailable(
+                "The node is loading its logs. This page will reload automatically.", isStarting: true)
         }
         let listener = try ConsoleEndpoint.listener(node)
         guard let address = broker.address(of: listener.name) else {
-            throw ConsoleUnavailable("The node starts. This page reloads by itself.", isStarting: true)
+            throw ConsoleUnavailable("The node is starting. This page will reload automatically.", isStarting: true)
         }
         let localAddress = SocketAddress(host: listener.isWildcard ? "127.0.0.1" : listener.host, port: address.port)
         let endpoint = node.brokerEndpoints.first { $0.name == listener.name } ?? listener
@@ -45,14 +46,20 @@ extension ConsoleEndpoint {
         let key = NodeConfiguration.consoleListenerKey
         guard let name = node[key]?.uppercased(), !name.isEmpty else {
             throw ConsoleUnavailable(
-                "All listeners of this broker want certificates or tokens. Add one with SCRAM-SHA-512 for the users of the console."
+                """
+                All listeners on this broker require client certificates or tokens. Add a SCRAM-SHA-512 listener \
+                for console users.
+                """
             )
         }
         guard node.brokerListeners.contains(where: { $0.name == name }) else {
-            throw ConsoleUnavailable("\(key)=\(name) is not a listener for clients of this broker.")
+            throw ConsoleUnavailable("\(key)=\(name) is not a client listener on this broker.")
         }
         throw ConsoleUnavailable(
-            "\(key)=\(name) accepts neither passwords nor clients without a login. Name a listener with SCRAM or PLAIN."
+            """
+            \(key)=\(name) accepts neither passwords nor unauthenticated clients. Specify a listener that uses \
+            SCRAM or PLAIN.
+            """
         )
     }
 }

@@ -49,6 +49,6 @@ final class LoopLivenessCheck: Sendable {
             return HttpResponse(status: 200, text: "live")
         }
         let seconds = stallTimes[index].wholeMilliseconds / 1000
-        return HttpResponse(status: 503, text: "the event loop \(index) has not responded for \(seconds) seconds")
+        return HttpResponse(status: 503, text: "event loop \(index) has not responded for \(seconds) seconds")
     }
 }

@@ -28,12 +28,12 @@ enum ManagementHttpHandler {
     static func handle(_ exchange: HttpExchange, server: AmqpServer?, isAllowedHost: Bool) {
         let request = exchange.request
         guard let server else {
-            return exchange.respond(response(ManagementError.unavailable("the node starts: try again").response))
+            return exchange.respond(response(ManagementError.unavailable("the node is starting; try again").response))
         }
         // CSRF protection: browsers attach cached credentials to forms from any site.
         guard request.method == .get || request.method == .head || isSameOrigin(request.headers) else {
             return exchange.respond(
-                response(ManagementError.unauthorized("another web site has sent this request").response))
+                response(ManagementError.unauthorized("cross-site requests are not allowed").response))
         }
         guard let (user, password) = credentials(request.headers["authorization"]) else {
             return exchange.respond(unauthorizedResponse)

@@ -15,13 +15,15 @@ enum BootstrapUsers {
             UsageError(description: "--add-scram: \(reason); expected SCRAM-SHA-512=[name=NAME,password=PASSWORD]")
         }
         guard let equals = text.firstIndex(of: "="), let mechanism = ScramMechanism(String(text[..<equals])) else {
-            throw usageError("no known mechanism")
+            throw usageError("unknown or missing mechanism")
         }
         let list = text[text.index(after: equals)...]
         guard list.hasPrefix("["), list.hasSuffix("]") else { throw usageError("the brackets are missing") }
         var values: [String: String] = [:]
         for item in list.dropFirst().dropLast().split(separator: ",") {
-            guard let equals = item.firstIndex(of: "=") else { throw usageError("a part between commas has no =") }
+            guard let equals = item.firstIndex(of: "=") else {
+                throw usageError("a comma-separated field is missing its =")
+            }
             // Values may be quoted.
             let value = item[item.index(after: equals)...]
             let isQuoted = value.count > 1 && value.hasPrefix("\"") && value.hasSuffix("\"")

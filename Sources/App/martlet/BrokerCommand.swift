@@ -16,15 +16,15 @@ import Synchronization
 
 enum BrokerCommand {
     static let spec = CommandSpec(
-        name: "broker", summary: "Run a node until a signal stops it.", arguments: "[server.properties]",
+        name: "broker", summary: "Run a node in the foreground.", arguments: "[server.properties]",
         details:
-            "Values of --set override KAFKA_* and MARTLET_* variables, which override the file.",
+            "--set overrides KAFKA_* and MARTLET_* environment variables, which override the file.",
         options: BrokerOptions.specs,
         examples: [
             ("martlet broker", "run a node on localhost:9092 with its data in ./data"),
             (
                 "martlet broker server.properties --set log.dirs=/srv/martlet",
-                "read the configuration from a file and override one key"
+                "read the configuration from a file and override one setting"
             ),
         ],
         isClient: false, runReturningExitCode: run)
@@ -43,7 +43,7 @@ enum BrokerCommand {
         let logger = Logger(clock: runtime.environment.clock) { Process.write($0, toStandardError: true) }
         if Build.isQuick {
             logger.info(
-                "broker", message: "this is the quick build of make run; make build makes the one for production")
+                "broker", message: "this is a partially optimized build from make run; use make build for production")
         }
         runtime.start()
         let notifier = SystemdNotifier.begin(runtime.environment)
@@ -54,7 +54,7 @@ enum BrokerCommand {
                 ConfigurationReload.logChanges(options, running: node, logger: logger)
             }
             let halt: @Sendable (StartFailure) -> Void = { reason in
-                logger.error("broker", message: "the process stops", fields: [("reason", "\(reason)")])
+                logger.error("broker", message: "exiting after a fatal error", fields: [("reason", "\(reason)")])
                 Process.exit(1)
             }
             let progress = RecoveryProgress()
@@ -119,7 +119,7 @@ enum BrokerCommand {
         }
         let key = NodeConfiguration.adminListenerKey
         let setting = listener.contains(key) ? "\(key)=http://127.0.0.1:9744" : "listeners=PLAINTEXT://127.0.0.1:9192"
-        return ". Stop the process that uses the address, or choose another port: --set \(setting)"
+        return ". Stop the process that is using the address, or choose another port: --set \(setting)"
     }
 }
 

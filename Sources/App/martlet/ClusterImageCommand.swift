@@ -12,10 +12,10 @@ enum ClusterImageCommand {
     static let spec = CommandSpec(
         name: "image", summary: "Print the cluster metadata from a node's metadata log.", arguments: "FOLDER",
         details: """
-            Reads the newest snapshot and the log after it; the node may be running. Prints topics with their replicas,
-            configurations, brokers, controllers, features, voters, ACLs, SCRAM credentials without their secrets, quotas and
-            delegation tokens. -o json prints all of it, the table only the counts. The exit code is 1 if the log could not be
-            read to its end.
+            Reads the latest snapshot and the log that follows it; the node may be running. With -o json, prints
+            topics and their replicas, settings, brokers, controllers, features, voters, ACLs, SCRAM credentials
+            (without secrets), quotas and delegation tokens. The default table shows only counts. Exits with 1
+            if the log could not be read completely.
             """,
         options: CommandSpec.listOptions,
         examples: [
@@ -35,7 +35,7 @@ enum ClusterImageCommand {
             try table.print(arguments)
         }
         if let fault = inspection.corruption {
-            Diagnostics.print("martlet: the metadata log could not be read to its end: \(fault)")
+            Diagnostics.print("martlet: the metadata log could not be read completely: \(fault)")
         }
         return inspection.corruption == nil ? 0 : 1
     }

@@ -17,12 +17,15 @@ enum ConfigurationReload {
             logger.warning(
                 "configuration",
                 message:
-                    "the configuration file has changed; restart the node, or change a running cluster with `martlet cluster set`",
+                    """
+                    the configuration file has changed; restart the node to apply it, or change settings at \
+                    runtime with `martlet cluster set`
+                    """,
                 fields: [("keys", changed.joined(separator: ","))], bypassRateLimit: true)
         } catch {
             logger.error(
                 "configuration",
-                message: "the configuration file has errors: the node runs on, but would not start again",
+                message: "the configuration file has errors: the node keeps running, but would fail to restart",
                 fields: [("reason", "\(error)")], bypassRateLimit: true)
         }
     }

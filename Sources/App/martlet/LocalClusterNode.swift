@@ -104,9 +104,9 @@ struct LocalClusterNode: Sendable {
                 return nodes.stop(because: "node \(number) cannot be started: \(error)")
             }
             guard earlyExits < LocalClusterNode.maxEarlyExits else {
-                return nodes.stop(because: "node \(number) cannot run; all that it said is in \(directory)/broker.log")
+                return nodes.stop(because: "node \(number) keeps exiting after startup; see \(directory)/broker.log")
             }
-            Diagnostics.print("it is started again in 3 s")
+            Diagnostics.print("restarting the node in 3 s")
             nodes.wait(LocalClusterNode.restartDelay)
         }
     }
@@ -123,8 +123,8 @@ struct LocalClusterNode: Sendable {
 
     private static func text(_ status: ChildProcess.TerminationStatus) -> String {
         switch status {
-        case .exited(let code): "ended with code \(code)"
-        case .killed(let signal): "was ended by signal \(signal)"
+        case .exited(let code): "exited with code \(code)"
+        case .killed(let signal): "was killed by signal \(signal)"
         }
     }
 
@@ -133,7 +133,7 @@ struct LocalClusterNode: Sendable {
         guard let file = try? files.open(log, mode: .read), let size = try? file.size(),
             let end = try? file.read(at: max(0, size - 10_000), count: min(size, 10_000)),
             let line = String(decoding: end.array, as: UTF8.self).split(separator: "\n").last
-        else { return "it has logged nothing" }
+        else { return "no log output" }
         return String(line)
     }
 }

@@ -12,13 +12,13 @@ import Reactor
 
 enum StorageCommand {
     static let spec = CommandSpec(
-        name: "storage", summary: "Make cluster ids and format log directories.",
+        name: "storage", summary: "Generate cluster IDs and format log directories.",
         subcommands: [randomUuid, format, info],
         isClient: false)
 
     private static let randomUuid = CommandSpec(
-        name: "random-uuid", summary: "Print a new cluster id.",
-        examples: [("martlet storage random-uuid", "print a new id")], isClient: false,
+        name: "random-uuid", summary: "Print a new cluster ID.",
+        examples: [("martlet storage random-uuid", "print a new ID")], isClient: false,
         run: { arguments in
             var random = SystemRandomNumberGenerator()
             try TextTable.printText(Uuid.random(using: &random).description + "\n")
@@ -27,19 +27,23 @@ enum StorageCommand {
     private static let format = CommandSpec(
         name: "format", summary: "Format empty log directories for a node.", takesUnlistedArgument: true,
         details: """
-            A single node formats empty directories by itself. So do brokers, and controllers in controller.quorum.voters, if
-            their configuration contains cluster.id. Format every other node once with the same --cluster-id: the first
-            controller with --standalone, or all initial controllers with the same --initial-controllers; all other nodes with
-            --no-initial-controllers. DIRECTORY is an id from storage random-uuid, another one for each controller.
+            A standalone node formats empty directories automatically. So do brokers, and controllers listed in
+            controller.quorum.voters, if cluster.id is configured. Format all remaining nodes once, with the
+            same --cluster-id. Use --standalone on the first controller, or the same --initial-controllers on
+            all initial controllers; use --no-initial-controllers on the rest. DIRECTORY is a directory ID from
+            storage random-uuid and must be unique to each controller.
             """,
         options: [
-            OptionSpec("--cluster-id", "-t", value: "ID", help: "The cluster id; see storage random-uuid."),
-            OptionSpec("--config", "-c", value: "FILE", help: "The server.properties of the node."),
-            OptionSpec("--ignore-formatted", "-g", "Skip directories that are formatted already."),
+            OptionSpec("--cluster-id", "-t", value: "ID", help: "The cluster ID; see storage random-uuid."),
+            OptionSpec("--config", "-c", value: "FILE", help: "The node's server.properties file."),
+            OptionSpec("--ignore-formatted", "-g", "Skip directories that are already formatted."),
             OptionSpec("--standalone", "-s", "Create a metadata quorum with this node as the only voter."),
             OptionSpec(
                 "--initial-controllers", "-I", value: "LIST",
-                help: "Create a metadata quorum with these voters: ID@HOST:PORT:DIRECTORY,… Use the same list on each."),
+                help: """
+                    Create a metadata quorum with these voters: ID@HOST:PORT:DIRECTORY,… Use the same list on \
+                    every voter.
+                    """),
             OptionSpec("--no-initial-controllers", "-N", "Join an existing metadata quorum."),
             OptionSpec(
                 "--release-version", "-r", value: "RELEASE", help: "Use the metadata.version of a release, such as 4.1."
@@ -47,13 +51,18 @@ enum StorageCommand {
             OptionSpec(
                 "--feature", "-f", value: "NAME=LEVEL",
                 help:
-                    "Set the level of a feature. Others get the levels of the release that metadata.version names. With kraft.version=0"
-                    + " the voters come from the configuration."
+                    """
+                    Set a feature level. Other features use the defaults for the metadata.version. With \
+                    kraft.version=0, the voters come from the configuration.
+                    """
             ),
             OptionSpec(
                 "--add-scram", "-S", value: "USER",
                 help:
-                    "Create a user: SCRAM-SHA-512=[name=NAME,password=PASSWORD]. May be repeated; needs the first controller."
+                    """
+                    Create a user: SCRAM-SHA-512=[name=NAME,password=PASSWORD]. May be repeated; use it when \
+                    formatting the first controller.
+                    """
             ),
         ] + BrokerOptions.specs,
         examples: [
@@ -70,7 +79,7 @@ enum StorageCommand {
         }
         guard !cluster.isEmpty else { throw UsageError(description: "--cluster-id is empty") }
         guard let file = arguments.value("--config") ?? arguments.positional.first else {
-            throw UsageError(description: "--config is missing; expected the server.properties of the node")
+            throw UsageError(description: "--config is missing; expected the node's server.properties file")
         }
         var options = try BrokerOptions(arguments, file: file)
         options.hasClusterIdOption = true
@@ -83,20 +92,20 @@ enum StorageCommand {
         for directory in node.logDirectories where !arguments.has("-q") {
             Diagnostics.print(
                 formatted.contains(directory)
-                    ? "formatted \(directory) for cluster \(cluster)" : "\(directory) was formatted before")
+                    ? "formatted \(directory) for cluster \(cluster)" : "\(directory) is already formatted")
         }
         for problem in node.startupProblems { Diagnostics.print("warning: the node will not start yet: \(problem)") }
     }
 
     private static let info = CommandSpec(
-        name: "info", summary: "Print the cluster, node and directory ids of log directories.",
+        name: "info", summary: "Print the cluster, node and directory IDs of log directories.",
         takesUnlistedArgument: true,
         details: "The exit code is 1 if a directory is not formatted or belongs to another node or cluster.",
         options: [
-            OptionSpec("--config", "-c", value: "FILE", help: "The server.properties of the node."),
+            OptionSpec("--config", "-c", value: "FILE", help: "The node's server.properties file."),
             CommandSpec.headersOption,
         ] + BrokerOptions.specs,
-        examples: [("martlet storage info --config server.properties", "print the ids")],
+        examples: [("martlet storage info --config server.properties", "print the IDs")],
         isClient: false, runReturningExitCode: runInfo)
 
     @Sendable private static func runInfo(_ arguments: Arguments) throws -> Int32 {
@@ -150,7 +159,7 @@ enum StorageCommand {
             arguments.all("--feature").contains(where: { $0.hasPrefix("metadata.version=") })
         {
             throw UsageError(
-                description: "--release-version and --feature metadata.version are both given; expected one")
+                description: "--release-version and --feature metadata.version cannot be combined")
         }
         for text in arguments.all("--feature") {
             let parts = text.split(separator: "=")

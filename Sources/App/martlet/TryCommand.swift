@@ -9,23 +9,25 @@ import Reactor
 
 enum TryCommand {
     static let spec = CommandSpec(
-        name: "try", summary: "Run a cluster of three nodes on this machine until Ctrl-C.", arguments: "[FOLDER]",
+        name: "try", summary: "Run a local three-node cluster until Ctrl-C.", arguments: "[FOLDER]",
         details: """
-            Each node is a broker and a controller on 127.0.0.1, with its server.properties, data and log in a folder of its
-            own. They are made at the first start in FOLDER (./data-cluster), and the files may be edited afterwards. A node that
-            dies is started again.
+            Each node is a combined broker and controller on 127.0.0.1, with its own directory for its
+            server.properties, data and log. These directories are created in FOLDER (default: ./data-cluster)
+            on the first run, and you can edit the files afterward. A node that exits is restarted.
             """,
         options: [
             OptionSpec(
                 "--ports", value: "PORT,…",
-                help: "Ports for clients in a new FOLDER, one for each node; controllers get the next ones. "
-                    + "Default: 9092,9192,9292.")
+                help: """
+                    Client ports for a new cluster, one per node; each controller uses PORT+1. Default: \
+                    9092,9192,9292.
+                    """)
         ],
         examples: [
             ("martlet cluster try", "start three nodes; clients connect to 127.0.0.1:9092"),
             (
                 "martlet cluster try /tmp/five --ports 9092,9192,9292,9392,9492",
-                "start five nodes with their data elsewhere"
+                "start five nodes in a different directory"
             ),
         ],
         isClient: false, runReturningExitCode: run)
@@ -37,7 +39,7 @@ enum TryCommand {
         let runtime = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
         let files = runtime.environment.fileSystem
         guard let program = Process.executablePath, let workingDirectory = Process.currentDirectory else {
-            throw Failure("the path of the program or of this folder is not known")
+            throw Failure("cannot determine the executable path or the working directory")
         }
         let directoryArgument = arguments.positional.first ?? "data-cluster"
         let directory =
@@ -50,7 +52,10 @@ enum TryCommand {
         } else if arguments.value("--ports") != nil {
             throw UsageError(
                 description:
-                    "\(directoryArgument) has a cluster with its ports: leave out --ports, or name another folder")
+                    """
+                    \(directoryArgument) already contains a cluster with configured ports: omit --ports, or use \
+                    another directory
+                    """)
         }
         let nodeIds = try files.entries(directory).compactMap { Int($0.name) }.sorted()
         let brokers = try nodeIds.map { try address(of: "\(directory)/\($0)/\(propertiesName)") }
@@ -64,7 +69,10 @@ enum TryCommand {
                 LocalClusterNode(number: $0, directory: "\(directory)/\($0)", program: program, files: files)
             },
             runtime: runtime,
-            banner: "brokers \(brokers.joined(separator: ",")); data and logs in \(directoryArgument); Ctrl-C stops")
+            banner: """
+                brokers \(brokers.joined(separator: ",")); data and logs in \(directoryArgument); press Ctrl-C to \
+                stop
+                """)
     }
 
     private static func run(_ nodes: [LocalClusterNode], runtime: RealEnvironment, banner: String) throws -> Int32 {
@@ -91,7 +99,8 @@ enum TryCommand {
         let taken = Set(ports).union(ports.map { $0 + 1 })
         guard ports.count == tokens.count, taken.count == 2 * ports.count else {
             throw UsageError(
-                description: "--ports is \(text ?? ""); write numbers that are at least 2 apart, such as 9092,9192,9292"
+                description:
+                    "--ports \(text ?? ""): expected port numbers that are at least 2 apart, such as 9092,9192,9292"
             )
         }
         return ports
@@ -103,8 +112,11 @@ enum TryCommand {
                 try runtime.environment.network.checkAvailable(SocketAddress(host: "127.0.0.1", port: port))
             } catch {
                 throw Failure(
-                    "port \(port) cannot be used: \(error). Stop the other program, perhaps a broker or another cluster, or begin a "
-                        + "cluster on other ports: martlet cluster try \((directory + "-2").shellQuoted) --ports 19092,19192,19292"
+                    """
+                    port \(port) cannot be used: \(error). Stop the process using it, possibly a broker or \
+                    another cluster, or start a cluster on other ports: martlet cluster try \
+                    \((directory + "-2").shellQuoted) --ports 19092,19192,19292
+                    """
                 )
             }
         }
@@ -141,7 +153,7 @@ enum TryCommand {
             try InputFile.contents(of: file, limit: 1 << 20).map { String(decoding: $0.array, as: UTF8.self) } ?? ""
         let lines = text.split(separator: "\n").filter { $0.hasPrefix("listeners=") }
         let first = lines.last?.dropFirst("listeners=".count).split(separator: ",").first
-        guard let address = first?.split(separator: "/").last else { throw Failure("\(file) has no line listeners=") }
+        guard let address = first?.split(separator: "/").last else { throw Failure("\(file) has no listeners setting") }
         return String(address)
     }
 }

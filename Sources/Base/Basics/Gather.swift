@@ -13,7 +13,7 @@ package func gather<Part, Value>(
     var remaining = results.count
     for (index, part) in parts.enumerated() {
         operation(part) { value in
-            assert(results[index] == nil, "an operation completes once")
+            assert(results[index] == nil, "operation completed more than once")
             results[index] = .some(value)
             remaining -= 1
             if remaining == 0 { completion(results.compactMap { $0 }) }

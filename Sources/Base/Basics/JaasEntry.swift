@@ -36,7 +36,7 @@ package struct JaasEntry: Hashable, Sendable {
         guard tokens.isEmpty else {
             throw Failure(
                 description:
-                    "something follows the first semicolon; expected one module, and quotation marks around values")
+                    "unexpected text after the first semicolon; expected a single login module with quoted values")
         }
     }
 
@@ -57,7 +57,7 @@ package struct JaasEntry: Hashable, Sendable {
                 throw Failure(description: "a section must end with };")
             }
             guard sections.updateValue(entries, forKey: name.text) == nil else {
-                throw Failure(description: "two sections have the same name; expected each name once")
+                throw Failure(description: "duplicate section name; each section must have a unique name")
             }
         }
         return sections
@@ -74,19 +74,19 @@ package struct JaasEntry: Hashable, Sendable {
         }
         module = name.split(separator: ".").last.map(String.init) ?? name
         guard ["required", "requisite", "sufficient", "optional"].contains(flag.lowercased()) else {
-            throw Failure(description: "'required' is missing after the name of the module")
+            throw Failure(description: "'required' is missing after the login module name")
         }
         var options: [String: String] = [:]
         while let key = rest.popFirst() {
             guard !key.text.hasPrefix(",") || key.isQuoted else {
-                throw Failure(description: "a comma stands between options; expected a space")
+                throw Failure(description: "options must be separated by spaces, not commas")
             }
             guard rest.popFirst()?.isSymbol("=") ?? false, let value = rest.popFirst(),
                 value.isQuoted || !"=;{}".contains(value.text)
             else { throw Failure(description: "an option has no value; expected KEY=\"VALUE\", with quotation marks") }
             guard value.isQuoted || !value.text.hasSuffix(",") else {
                 throw Failure(
-                    description: "a comma follows a value; expected a space, or quotation marks around the value")
+                    description: "unexpected comma after a value; separate options with spaces, or quote the value")
             }
             options[key.text] = value.text
         }
@@ -121,7 +121,7 @@ package struct JaasEntry: Hashable, Sendable {
             // Some editors start files with a byte order mark, U+FEFF.
             case _ where scalar.properties.isWhitespace || scalar == "\u{feff}": end()
             case _ where "“”„«»‘’‚".unicodeScalars.contains(scalar):
-                throw Failure(description: "\(scalar) is a mark of printed text; write \" around values")
+                throw Failure(description: "\(scalar) is a typographic quotation mark; use \" around values")
             case "/" where rest.first == "*":
                 end()
                 let comment = rest.dropFirst().firstRange(of: "*/".unicodeScalars)
@@ -173,6 +173,6 @@ package struct JaasEntry: Hashable, Sendable {
             }
             value.append(Unicode.Scalar(code))
         }
-        throw Failure(description: "a quotation mark is not closed")
+        throw Failure(description: "missing closing quotation mark")
     }
 }

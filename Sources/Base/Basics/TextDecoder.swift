@@ -21,8 +21,11 @@ package struct TextEncodingError: Error, Hashable, Sendable, CustomStringConvert
     package var description: String {
         switch reason {
         case .notUtf8(let byte):
-            "line \(line) is not UTF-8 (byte 0x\(String(byte, radix: 16))), perhaps Windows-1252 or Latin-1; save the file as UTF-8"
-        case .brokenUtf16: "line \(line) is broken UTF-16; save the file as UTF-8"
+            """
+            line \(line) is not UTF-8 (byte 0x\(String(byte, radix: 16))), perhaps Windows-1252 or Latin-1; save \
+            the file as UTF-8
+            """
+        case .brokenUtf16: "line \(line) is not valid UTF-16; save the file as UTF-8"
         case .utf32: "the text is UTF-32; save the file as UTF-8"
         }
     }

@@ -104,7 +104,7 @@ package struct ByteReader {
     @inlinable
     @inline(__always)
     package func shortVarint(at position: inout Int) -> Int? {
-        precondition(position >= 0, "a position before the slice")
+        precondition(position >= 0, "position is negative")
         guard position < end else { return nil }
         var raw: UInt32
         if end - position >= 4 {
@@ -134,7 +134,7 @@ package struct ByteReader {
     /// Moves the cursor forward to `position`.
     @inlinable
     package mutating func skip(to position: Int) {
-        precondition(position >= cursor && position <= end, "a position outside of the slice")
+        precondition(position >= cursor && position <= end, "position out of bounds")
         cursor = position
     }
 

@@ -181,7 +181,9 @@ package struct ByteWriter: ~Copyable {
         let joined = Memory(capacity: count)
         var position = 0
         for chunk in chunks {
-            guard case .bytes(let slice) = chunk else { preconditionFailure("a file region has no bytes here") }
+            guard case .bytes(let slice) = chunk else {
+                preconditionFailure("cannot join a file region into a memory buffer")
+            }
             joined.copy(slice, to: position)
             position += slice.count
         }

@@ -53,12 +53,15 @@ extension DecodeError.Reason: CustomStringConvertible {
     @usableFromInline package var description: String {
         switch self {
         case .truncated(let needed, let remaining):
-            "\(needed) \(needed == 1 ? "byte is" : "bytes are") needed and \(remaining) \(remaining == 1 ? "is" : "are") left"
+            """
+            expected \(needed) \(needed == 1 ? "byte" : "bytes"), but only \(remaining) \
+            \(remaining == 1 ? "is" : "are") left
+            """
         case .negativeLength(let length): "the length \(length) is negative"
         case .lengthTooLarge(let length):
-            "the length \(length) is above the limit, or more than the rest of the data allows"
-        case .tooManyElements: "the lists have too many elements"
-        case .varintTooLong: "a variable-length number has too many bytes"
+            "the length \(length) exceeds the limit or the remaining data"
+        case .tooManyElements: "too many array elements"
+        case .varintTooLong: "a varint is too long"
         case .invalidText: "the text is not valid UTF-8"
         case .unexpectedNull: "null is not allowed here"
         case .tagOutOfOrder(let tag): "tag \(tag) is out of order"

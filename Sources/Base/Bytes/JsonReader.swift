@@ -26,7 +26,7 @@ package struct JsonReader {
         reader.skipSpace()
         let value = try reader.value(depth: 0)
         reader.skipSpace()
-        guard reader.position == bytes.count else { throw reader.failure("there is text after the JSON value") }
+        guard reader.position == bytes.count else { throw reader.failure("unexpected text after the JSON value") }
         return value
     }
 
@@ -46,7 +46,7 @@ package struct JsonReader {
 
     private mutating func value(depth: Int) throws(JsonError) -> Json {
         guard depth < JsonReader.maxDepth else {
-            throw failure("the JSON value has more than \(JsonReader.maxDepth) levels")
+            throw failure("the JSON value is nested more than \(JsonReader.maxDepth) levels deep")
         }
         skipSpace()
         switch next {
@@ -183,13 +183,13 @@ package struct JsonReader {
         var code = try readHexCodeUnit()
         if (0xd800..<0xdc00).contains(code), next == UInt8(ascii: "\\") {
             position += 1
-            guard next == UInt8(ascii: "u") else { throw failure("a string has half of a surrogate pair") }
+            guard next == UInt8(ascii: "u") else { throw failure("a string has an unpaired surrogate") }
             position += 1
             let low = try readHexCodeUnit()
-            guard (0xdc00..<0xe000).contains(low) else { throw failure("a string has half of a surrogate pair") }
+            guard (0xdc00..<0xe000).contains(low) else { throw failure("a string has an unpaired surrogate") }
             code = 0x10000 + (code - 0xd800) << 10 + (low - 0xdc00)
         }
-        guard let scalar = Unicode.Scalar(code) else { throw failure("a string has half of a surrogate pair") }
+        guard let scalar = Unicode.Scalar(code) else { throw failure("a string has an unpaired surrogate") }
         text += String(Character(scalar)).utf8
     }
 

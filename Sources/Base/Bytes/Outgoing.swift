@@ -13,7 +13,7 @@ package struct FileRegion: Sendable {
     @usableFromInline package let count: Int
 
     package init(source: any FileSource, position: Int, count: Int) {
-        precondition(position >= 0 && count >= 0, "a region lies inside its file")
+        precondition(position >= 0 && count >= 0, "file region has a negative position or length")
         self.source = source
         self.position = position
         self.count = count

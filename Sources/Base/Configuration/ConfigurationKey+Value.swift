@@ -20,8 +20,10 @@ extension ConfigurationKey {
             return rangeError(for: value)
         case .string where range == .addresses:
             return ConnectionOverrides(text) == nil
-                ? "\(name) must be a list of IP addresses or up to \(ConnectionOverrides.maxNames) host names with a number each, such as"
-                    + " 10.0.0.7:20,::1:5" : nil
+                ? """
+                \(name) must be a list of IP addresses or up to \(ConnectionOverrides.maxNames) host names, \
+                each with a connection limit, such as 10.0.0.7:20,::1:5
+                """ : nil
         case .string where range == .shareStart:
             return ShareOffsetResetStrategy(text) == nil
                 ? "The value must be either 'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>', such as"
@@ -35,13 +37,19 @@ extension ConfigurationKey {
                     + " [partitionId]:[brokerId],[partitionId]:[brokerId],..." : nil
         case .list where range == .delays:
             return parseDelayList(text) == nil
-                ? "\(name) must be a list of delays with their units, such as 500ms,10s,5m,2h, each up to a week, or rocketmq"
+                ? """
+                \(name) must be a list of delays with units, such as 500ms,10s,5m,2h, each up to a week, or \
+                rocketmq
+                """
                 : nil
         case .list where range == .clients:
             guard let invalid = splitList(text).first(where: { ClientMatch($0) == nil }) else { return nil }
             let known = ClientMatch.Attribute.allCases.map(\.rawValue).joined(separator: ", ")
             return
-                "Illegal client matching pattern: \(invalid). Write ATTRIBUTE=EXPRESSION; there are the attributes \(known)"
+                """
+                Illegal client matching pattern: \(invalid). Expected ATTRIBUTE=EXPRESSION, where ATTRIBUTE is \
+                one of \(known)
+                """
         case .list:
             guard case .oneOf(let choices) = range else { return nil }
             let items = splitList(text)

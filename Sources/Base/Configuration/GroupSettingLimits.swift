@@ -40,11 +40,12 @@ extension NodeConfiguration {
         let prefixKey = BrokerKeys.errorsDeadletterqueueTopicNamePrefix.name
         let prefix = cluster[prefixKey] ?? self[prefixKey] ?? ""
         guard !name.hasPrefix("__") else {
-            return ConfigurationProblem(key: key, reason: "\(name) must not begin with __, as topics of brokers do")
+            return ConfigurationProblem(
+                key: key, reason: "\(name) must not begin with __, which is reserved for internal topics")
         }
         guard name.hasPrefix(prefix) else {
             return ConfigurationProblem(
-                key: key, reason: "\(name) must begin with \(prefix), as \(prefixKey) of the brokers asks")
+                key: key, reason: "\(name) must begin with \(prefix), as required by the broker setting \(prefixKey)")
         }
         return nil
     }

@@ -64,7 +64,8 @@ extension NodeConfiguration {
             return [
                 ConfigurationProblem(
                     key: key,
-                    reason: "\(unknown)\(isDefault ? ", the default," : "") is not served; \(listener) needs some of "
+                    reason:
+                        "\(unknown)\(isDefault ? ", the default," : "") is not supported; \(listener) needs one or more of "
                         + saslMechanisms.joined(separator: ", "))
             ]
         }
@@ -73,8 +74,10 @@ extension NodeConfiguration {
                 ConfigurationProblem(
                     key: key,
                     reason:
-                        "\(listener) cannot offer \(scram): its passwords are in the metadata, which controllers read only after"
-                        + " they have logged in; use PLAIN or OAUTHBEARER")
+                        """
+                        \(listener) cannot use \(scram): SCRAM credentials are stored in the metadata, which \
+                        controllers can read only after authenticating; use PLAIN or OAUTHBEARER
+                        """)
             ]
         }
         return offered.compactMap { mechanism in jaasProblem(listener, mechanism: mechanism) }
@@ -94,7 +97,7 @@ extension NodeConfiguration {
             return [
                 problem(
                     "sasl.oauthbearer.jwks.endpoint.url",
-                    "is missing; \(listener) needs the address where the issuer of tokens has its keys")
+                    "is missing; \(listener) needs the URL of the OAuth provider's signing keys (JWKS)")
             ]
         }
         return ["audience", "issuer"].compactMap { claim in
@@ -102,7 +105,11 @@ extension NodeConfiguration {
             let allowed = "sasl.oauthbearer.allow.unverified.\(claim)"
             guard setting(expected).value.isEmpty, !isTrue(setting(allowed).value) else { return nil }
             return problem(
-                expected, "is missing, so that tokens for others would be accepted; \(allowed)=true allows that")
+                expected,
+                """
+                is missing, so tokens intended for other services would be accepted; set it, or set \
+                \(allowed)=true to skip this check
+                """)
         }
     }
 
@@ -112,21 +119,23 @@ extension NodeConfiguration {
             guard mechanism == "PLAIN", jaasEntry(listener, mechanism: mechanism) == nil else { return nil }
             let file = self[JaasFile.key].map { path in
                 let modules = jaasFile?.section(listener)?.map(\.module) ?? []
-                return "; the section KafkaServer of \(path) has "
+                return "; the KafkaServer section of \(path) has "
                     + (modules.isEmpty ? "no module" : "only \(modules.joined(separator: ", "))")
                     + ", not PlainLoginModule"
             }
             return ConfigurationProblem(
                 key: key,
-                reason: "is missing, so nobody could log in: set it to PlainLoginModule with an option"
-                    + " user_NAME=\"PASSWORD\" for each user" + (file ?? ""))
+                reason: """
+                    is missing, so no client could authenticate: set it to PlainLoginModule with an option \
+                    user_NAME=\"PASSWORD\" for each user
+                    """ + (file ?? ""))
         }
         do throws(JaasEntry.Failure) {
             let entry = try JaasEntry(text)
             let module = NodeConfiguration.loginModule(mechanism)
             guard entry.module == module else {
                 return ConfigurationProblem(
-                    key: key, reason: "names the module \(entry.module); \(mechanism) needs \(module)")
+                    key: key, reason: "specifies the login module \(entry.module), but \(mechanism) requires \(module)")
             }
             return nil
         } catch {
@@ -140,7 +149,8 @@ extension NodeConfiguration {
             return [
                 ConfigurationProblem(
                     key: outbound.key,
-                    reason: "\(outbound.name) is not served; expected one of \(saslMechanisms.joined(separator: ", "))")
+                    reason:
+                        "\(outbound.name) is not supported; expected one of \(saslMechanisms.joined(separator: ", "))")
             ]
         }
         // OAUTHBEARER settings are validated where tokens are requested.
@@ -150,7 +160,7 @@ extension NodeConfiguration {
         return [
             ConfigurationProblem(
                 key: jaasConfigKey(listener, mechanism: outbound.name),
-                reason: "needs username and password, by which this node logs in at others")
+                reason: "must include the username and password that this node uses to authenticate to other nodes")
         ]
     }
 }

@@ -41,13 +41,14 @@ package struct ListenerKey {
     static func advice(on name: String) -> String? {
         let lowercased = name.lowercased()
         guard lowercased.hasPrefix(prefix), ListenerKey(name) == nil else { return nil }
-        if ListenerKey(lowercased) != nil { return "must be in lower case: \(lowercased)" }
+        if ListenerKey(lowercased) != nil { return "must be lowercase: \(lowercased)" }
         let parts = lowercased.dropFirst(prefix.count).split(separator: ".", maxSplits: 1)
         guard parts.count == 2, !parts[0].isEmpty else {
-            return "names no key; expected \(prefix)<name in lower case>.<key>"
+            return "is missing the setting name; expected \(prefix)<lowercase listener name>.<setting>"
         }
         if parts[1] == "sasl.jaas.config" {
-            return "needs the mechanism before the key, such as \(prefix)\(parts[0]).plain.sasl.jaas.config"
+            return
+                "needs the SASL mechanism before the setting name, such as \(prefix)\(parts[0]).plain.sasl.jaas.config"
         }
         var key = String(parts[1])
         var mechanism = ""
@@ -55,13 +56,13 @@ package struct ListenerKey {
             let given = String(key[..<sasl.lowerBound])
             let known = saslMechanisms.map { $0.lowercased() }
             guard known.contains(given) else {
-                return "names the mechanism '\(given)'; expected one of \(known.joined(separator: ", "))"
+                return "refers to unknown SASL mechanism '\(given)'; expected one of \(known.joined(separator: ", "))"
             }
             mechanism = given + "."
             key = String(key[key.index(after: sasl.lowerBound)...])
         }
         guard KeyTable.broker[key] == nil, let similar = KeyTable.broker.suggestion(for: key) else { return nil }
-        return "is an unknown key; did you mean \(prefix)\(parts[0]).\(mechanism)\(similar)?"
+        return "is an unknown setting; did you mean \(prefix)\(parts[0]).\(mechanism)\(similar)?"
     }
 
     /// Whether `name` is a listener's keystore or truststore setting.
@@ -120,7 +121,10 @@ extension NodeConfiguration {
             guard let key = ListenerKey(name), !known.contains(key.listener) else { return nil }
             return ConfigurationProblem(
                 key: name,
-                reason: "names the listener \(key.listener); expected one of \(known.sorted().joined(separator: ", "))")
+                reason: """
+                    refers to unknown listener \(key.listener); expected one of \
+                    \(known.sorted().joined(separator: ", "))
+                    """)
         }
     }
 }

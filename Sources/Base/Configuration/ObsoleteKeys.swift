@@ -28,26 +28,26 @@ struct ObsoleteKey: Sendable {
     }()
 
     private static let table = """
-        zookeeper.connect | is not used since Kafka 4: controllers keep the metadata. Remove it, and set controller.quorum.bootstrap.servers if this node is not a controller itself
+        zookeeper.connect | is not used since Kafka 4: controllers store the metadata. Remove it, and set controller.quorum.bootstrap.servers if this node is not a controller itself
         zookeeper.metadata.migration.enable | is not used since Kafka 4: migrate with Kafka 3.9 first
-        inter.broker.protocol.version | has no effect since Kafka 4: the feature metadata.version took its place; remove it
+        inter.broker.protocol.version | has no effect since Kafka 4: the feature metadata.version replaced it; remove it
         log.message.format.version | has no effect since Kafka 4: record batches have one format; remove it
         message.format.version | has no effect since Kafka 4: record batches have one format; remove it
         log.message.downconversion.enable | has no effect since Kafka 4: brokers do not send old formats; remove it
-        log.message.timestamp.difference.max.ms | has no effect since Kafka 4: log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms took its place
-        port | has no effect since Kafka 3: listeners took its place, such as listeners=PLAINTEXT://:9092
-        host.name | has no effect since Kafka 3: listeners took its place, such as listeners=PLAINTEXT://:9092
-        advertised.port | has no effect since Kafka 3: advertised.listeners took its place
-        advertised.host.name | has no effect since Kafka 3: advertised.listeners took its place
-        broker.id.generation.enable | has no effect since Kafka 4: node.id names each node; remove it
-        reserved.broker.max.id | has no effect since Kafka 4: node.id names each node; remove it
-        control.plane.listener.name | has no effect since Kafka 4: controller.listener.names took its place
-        delegation.token.master.key | has no effect since Kafka 4: delegation.token.secret.key took its place
+        log.message.timestamp.difference.max.ms | has no effect since Kafka 4: log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms replaced it
+        port | has no effect since Kafka 3: listeners replaced it, such as listeners=PLAINTEXT://:9092
+        host.name | has no effect since Kafka 3: listeners replaced it, such as listeners=PLAINTEXT://:9092
+        advertised.port | has no effect since Kafka 3: advertised.listeners replaced it
+        advertised.host.name | has no effect since Kafka 3: advertised.listeners replaced it
+        broker.id.generation.enable | has no effect since Kafka 4: node.id identifies each node; remove it
+        reserved.broker.max.id | has no effect since Kafka 4: node.id identifies each node; remove it
+        control.plane.listener.name | has no effect since Kafka 4: controller.listener.names replaced it
+        delegation.token.master.key | has no effect since Kafka 4: delegation.token.secret.key replaced it
         offsets.commit.required.acks | has no effect since Kafka 4: offsets are committed with acks=all; remove it
-        group.coordinator.new.enable | has no effect since Kafka 4: group.coordinator.rebalance.protocols took its place
+        group.coordinator.new.enable | has no effect since Kafka 4: group.coordinator.rebalance.protocols replaced it
         quota.producer.default | has no effect since Kafka 3: quotas are set with kafka-configs --entity-type clients
         quota.consumer.default | has no effect since Kafka 3: quotas are set with kafka-configs --entity-type clients
-        unstable.metadata.versions.enable | has no effect since Kafka 4: unstable.feature.versions.enable took its place
-        replica.lag.max.messages | has no effect since Kafka 0.9: replica.lag.time.max.ms took its place
+        unstable.metadata.versions.enable | has no effect since Kafka 4: unstable.feature.versions.enable replaced it
+        replica.lag.max.messages | has no effect since Kafka 0.9: replica.lag.time.max.ms replaced it
         """
 }

@@ -96,7 +96,7 @@ extension NodeConfiguration {
         let key = NodeConfiguration.bucketKey
         let endpointKey = NodeConfiguration.bucketEndpointKey
         guard hasBucket else {
-            let reason = "needs \(key): Martlet keeps records in stores that speak S3, and in no others"
+            let reason = "requires \(key): Martlet supports only S3-compatible tiered storage"
             guard acceptsUnsupported else {
                 return [ConfigurationProblem(key: NodeConfiguration.tieringKey, reason: reason)]
             }
@@ -114,12 +114,12 @@ extension NodeConfiguration {
             else { return }
             problems.append(ConfigurationProblem(key: key, reason: "is '\(value.printable)'; expected \(expected)"))
         }
-        check(key, ".-_", expecting: "the name alone, such as segments, without s3:// or a path")
+        check(key, ".-_", expecting: "only the bucket name, such as segments, without s3:// or a path")
         check("rsm.config.storage.s3.region", "-_", expecting: "a name such as eu-central-1")
         check("rsm.config.key.prefix", ".-_/", expecting: "letters, digits and . - _ /, such as martlet/") {
             !$0.hasPrefix("/") && !$0.contains("//") && !$0.split(separator: "/").contains { $0 == "." || $0 == ".." }
         }
-        check(endpointKey, ".-_/:[]", expecting: "an address such as https://s3.example.com:9000") { value in
+        check(endpointKey, ".-_/:[]", expecting: "a URL such as https://s3.example.com:9000") { value in
             ["http://", "https://"].contains { value.lowercased().hasPrefix($0) && value.count > $0.count }
         }
         return problems

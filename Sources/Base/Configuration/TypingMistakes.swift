@@ -15,10 +15,10 @@ struct TypingMistake {
             cause = "a # begins a comment only at the start of a line"
             intended = TypingMistake.nonEmpty(text[..<comment])
         } else if let inner = TypingMistake.unquoted(text) {
-            cause = "quotes count as part of a value"
+            cause = "quotes are treated as part of the value"
             intended = TypingMistake.nonEmpty(inner)
         } else if text.contains("${") || text.contains("$(") || text.contains("{{") {
-            cause = "variables are not replaced"
+            cause = "variables are not expanded"
         } else {
             return nil
         }
@@ -58,27 +58,27 @@ struct TypingMistake {
     /// Returns why `path` is probably a mistake, or nil.
     static func error(forDirectory path: String) -> String? {
         if let mistake = TypingMistake(in: path) {
-            return mistake.cause + (mistake.intended.map { "; write \(corrected($0))" } ?? "")
+            return mistake.cause + (mistake.intended.map { "; use \(corrected($0))" } ?? "")
         }
-        if path.hasPrefix("~") { return "~ is not replaced by the home directory; write the full path" }
+        if path.hasPrefix("~") { return "~ is not expanded to the home directory; use the full path" }
         if path.contains("$") || path.filter({ $0 == "%" }).count > 1 {
-            return "variables are not replaced; write the full path"
+            return "variables are not expanded; use the full path"
         }
         if path.contains(where: { "\"“”<>|?*".contains($0) }) {
             return "it contains a character that is unusual in a path"
         }
-        if path.contains("://") { return "it is a URL; write only the path" }
+        if path.contains("://") { return "it is a URL; use only the path" }
         if path.unicodeScalars.contains(where: { $0.properties.generalCategory == .control }) {
             return "it contains a control character; a backslash begins an escape, so separate directories with /"
         }
         let bytes = Array(path.utf8)
         if bytes.count > 1, bytes[1] == UInt8(ascii: ":"), path.first?.isLetter == true {
-            return "it is a Windows path; write a path of this system, such as /srv/martlet"
+            return "it is a Windows path; use a Linux path, such as /srv/martlet"
         }
         if let equals = path.firstIndex(of: "="),
             KeyTable.broker.keys.contains(where: { path[..<equals].hasSuffix($0.name) })
         {
-            return "a backslash at the end of a line joins the next one"
+            return "a trailing backslash continues the value on the next line"
         }
         if [";", " /", ":/"].contains(where: path.contains) { return "separate log directories with commas" }
         return nil
@@ -89,27 +89,28 @@ extension ConfigurationKey {
     /// Returns an error message with a suggested correction, or nil if `text` is valid for this setting.
     func advice(on text: String) -> String? {
         if text.isEmpty, isNullable || defaultValue == nil || validationError(for: "") == nil { return nil }
-        if text.isEmpty { return "has no value; set one or remove the key" }
+        if text.isEmpty { return "has no value; set one or remove the setting" }
         guard validationError(for: text) != nil else { return nil }
         let displayValue = kind == .password ? "the value" : "'\(text.printable)'"
         let cause = TypingMistake(in: text).map { " (\($0.cause))" } ?? ""
         return "\(displayValue) must be \(expectation)\(cause)"
-            + (correction(of: text).map { "; write \(name)=\($0)" } ?? "")
+            + (correction(of: text).map { "; use \(name)=\($0)" } ?? "")
     }
 
     private var expectation: String {
         let unit = Unit(of: name).map { " of " + $0.name } ?? ""
         return switch (kind, range) {
         case (.bool, _): "true or false"
-        case (.list, .replicas): "* or a list PARTITION:BROKER,…"
-        case (_, .addresses): "a list of IP addresses or host names with a number each, such as 10.0.0.7:20,::1:5"
-        case (_, .delays): "a list of delays with their units, such as 500ms,10s,5m,2h"
-        case (.list, .oneOf(let choices)): "a list of " + choices.joined(separator: ", ") + ", each once"
+        case (.list, .replicas): "* or a list of PARTITION:BROKER,…"
+        case (_, .addresses):
+            "a list of IP addresses or host names, each with a connection limit, such as 10.0.0.7:20,::1:5"
+        case (_, .delays): "a list of delays with units, such as 500ms,10s,5m,2h"
+        case (.list, .oneOf(let choices)): "a list of " + choices.joined(separator: ", ") + ", without duplicates"
         case (_, .oneOf(let choices)): "one of " + choices.joined(separator: ", ")
         case (.int, _): "a whole number\(unit)" + rangeDescription(Double(Int32.max))
         case (.long, _): "a whole number\(unit)" + rangeDescription(nil)
         case (.double, _): "a number" + rangeDescription(nil)
-        default: "a text"
+        default: "a string"
         }
     }
 

@@ -103,11 +103,12 @@ package struct BucketError: Error, Hashable, Sendable, CustomStringConvertible {
 
     private var explanation: (cause: String, remedy: String) {
         let s3 = "rsm.config.storage.s3."
-        let key = "give the broker a valid key: it reads its source again within a minute"
+        let key = "give the broker valid credentials; it reloads them within a minute"
         return switch kind {
-        case .notFound: ("an object is missing", "check that no lifecycle rule or other program deletes in the bucket")
+        case .notFound:
+            ("an object is missing", "check that no lifecycle rule or other program deletes objects from the bucket")
         case .conditionFailed:
-            ("somebody else has changed an object", "check that no other cluster has the id of this one")
+            ("somebody else has changed an object", "check that no other cluster has the same cluster ID")
         case .unconfigured:
             ("it has no bucket", "set remote.log.storage.system.enable=true and \(s3)bucket.name on every broker")
         case .noBucket: ("there is no such bucket", "create it, or correct \(s3)bucket.name and \(s3)endpoint.url")
@@ -115,38 +116,47 @@ package struct BucketError: Error, Hashable, Sendable, CustomStringConvertible {
         case .noCredentials:
             (
                 "there are no credentials",
-                "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the broker a shared file or a web identity; for a role, "
-                    + "set martlet.remote.credentials=container or instance"
+                """
+                set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the broker a shared credentials file or \
+                a web identity; for an IAM role, set martlet.remote.credentials=container or instance
+                """
             )
         case .badCredentials: ("the store does not accept the key", key)
         case .expiredCredentials: ("the key has expired", key)
         case .denied:
             (
                 "the store denies access",
-                "allow the key s3:GetObject, s3:PutObject, s3:DeleteObject and s3:ListBucket on the bucket"
+                "grant the broker s3:GetObject, s3:PutObject, s3:DeleteObject and s3:ListBucket on the bucket"
             )
-        case .wrongClock: ("the clocks of the store and of this machine differ", "set both clocks by NTP")
-        case .full: ("the store is full", "give the bucket more room, or shorten the retention of topics")
+        case .wrongClock: ("the clocks of the store and of this machine differ", "synchronize both clocks with NTP")
+        case .full: ("the store is full", "increase the bucket's capacity, or reduce topic retention")
         case .busy:
             (
                 "the store asks for fewer requests",
-                "give the store more capacity, or set the quotas of remote.log.manager"
+                "increase the object store's capacity, or set the remote.log.manager quotas"
             )
         case .frozen:
-            ("an object is in an archive", "restore it, and remove the lifecycle rule that has moved it there")
-        case .unreachable: ("the store does not respond", "check that it runs, the network, and \(s3)endpoint.url")
-        case .untrusted: ("the certificate of the store is not trusted", "name its authority in martlet.remote.ca.file")
-        case .serverFailure: ("the store fails", "see its own log; some stores fail in this way when they are full")
+            ("an object is in an archive", "restore it, and remove the lifecycle rule that archived it")
+        case .unreachable:
+            ("the store does not respond", "check that it is running and reachable, and verify \(s3)endpoint.url")
+        case .untrusted:
+            ("the certificate of the store is not trusted", "set martlet.remote.ca.file to its CA certificate")
+        case .serverFailure:
+            ("the store fails", "check the object store's log; some stores return this error when they are full")
         case .localFailure:
-            ("this machine cannot read or keep the records", "check its disk; the log of the broker has the reason")
+            ("this machine cannot read or keep the records", "check the broker's disk, and its log for the cause")
         case .notImplemented:
             (
                 "the store does not implement a request",
-                "use a store with S3's PUT, ranged GET, DELETE and ListObjectsV2"
+                "use an object store that supports S3 PUT, ranged GET, DELETE and ListObjectsV2"
             )
         case .unconfirmed:
-            ("an uploaded object is not in the store's listing", "see the store's own log, and any proxy before it")
-        case .other: ("the store refuses a request", "the log of the broker has its words; check \(s3)endpoint.url")
+            (
+                "an uploaded object is not in the store's listing",
+                "check the logs of the object store and of any proxy in front of it"
+            )
+        case .other:
+            ("the store refuses a request", "see the broker's log for the response, and check \(s3)endpoint.url")
         }
     }
 }

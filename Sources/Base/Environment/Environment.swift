@@ -29,7 +29,7 @@ package struct Environment: Sendable {
         network: any Network, pool: any Pool, background: (any Pool)? = nil, memoryBytes: Int = 4 << 30,
         usage: @escaping @Sendable () -> ProcessUsage? = { nil }, returnFreedMemory: @escaping @Sendable () -> Void = {}
     ) {
-        precondition(!loops.isEmpty, "a process has at least one event loop")
+        precondition(!loops.isEmpty, "at least one event loop is required")
         self.clock = clock
         self.random = random
         self.loops = loops

@@ -209,21 +209,21 @@ package struct FileError: Error, Hashable, Sendable, CustomStringConvertible {
     private var cause: String {
         switch kind {
         case .notSynced:
-            (errno == 0 ? "" : systemErrorText(errno) + "; ") + "which of its data are on the disk is unknown"
+            (errno == 0 ? "" : systemErrorText(errno) + "; ") + "some data may not have reached the disk"
         case .locked: "another process has locked it"
         case .offline: "its log directory is offline after a failed sync"
         case .closed: "its log was closed, moved or deleted"
         case .wouldBlock: "it is not in memory"
         case _ where errno != 0: systemErrorText(errno)
-        case .notFound: "there is no such file or directory"
-        case .exists: "it exists already"
+        case .notFound: "no such file or directory"
+        case .exists: "it already exists"
         case .noSpace: "the disk is full"
-        case .inputOutput: "the disk failed to read or write"
+        case .inputOutput: "disk I/O error"
         case .notPermitted: "permission denied"
         case .readOnly: "the file system is read-only"
         case .tooManyOpenFiles: "too many files are open"
         case .notEmpty: "the directory is not empty"
-        case .other: "the system gave no reason"
+        case .other: "unknown error"
         }
     }
 

@@ -36,9 +36,15 @@ package enum ForeignProtocol: CaseIterable {
             "closed a connection that began with TLS: this listener has no encryption, so clients need"
                 + " security.protocol=PLAINTEXT or SASL_PLAINTEXT"
         case .http:
-            "closed a connection that began with HTTP: this port speaks the Kafka protocol, so check the URL or the health check"
+            """
+            closed a connection that began with HTTP: this port speaks the Kafka protocol, so check the URL or \
+            the health check
+            """
         case .proxy:
-            "closed a connection that began with the PROXY protocol: switch that off in the load balancer before this node"
+            """
+            closed a connection that began with the PROXY protocol: disable it on the load balancer in front of \
+            this node
+            """
         }
     }
 
@@ -47,8 +53,10 @@ package enum ForeignProtocol: CaseIterable {
         guard self == .http else { return nil }
         let text = "This port speaks the Kafka protocol, not HTTP. Use a Kafka client, such as: martlet topic list\n"
         let head =
-            "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: \(text.utf8.count)\r\n"
-            + "Connection: close\r\n\r\n"
+            """
+            HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: \
+            \(text.utf8.count)\r\nConnection: close\r\n\r\n
+            """
         return [.bytes(ByteSlice(Array((head + text).utf8)))]
     }
 }

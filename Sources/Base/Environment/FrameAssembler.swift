@@ -23,7 +23,7 @@ package struct FrameAssembler: ~Copyable {
         package var description: String {
             switch self {
             case .negativeLength(let count), .tooLong(let count):
-                "a frame cannot have \(count) bytes; the peer may use another protocol, such as HTTP or TLS"
+                "invalid frame length \(count); the peer may be using another protocol, such as HTTP or TLS"
             }
         }
     }

@@ -25,7 +25,7 @@ package final class Handover<Value>: Sendable {
             content = nil
             return value
         }
-        guard let taken else { preconditionFailure("handed over twice") }
+        guard let taken else { preconditionFailure("value was already taken") }
         return taken
     }
 }

@@ -18,7 +18,7 @@ package final class PerLoop<Value: AnyObject>: Sendable {
     /// Returns the object for loop `number`, modulo the loop count.
     package subscript(number: Int) -> Confined<Value> {
         guard let value = values.withLock({ $0[number % $0.count] }) else {
-            preconditionFailure("work begins only when all loops have their objects")
+            preconditionFailure("accessed before every event loop registered its object")
         }
         return value
     }

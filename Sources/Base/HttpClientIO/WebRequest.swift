@@ -45,7 +45,7 @@ package struct WebRequest: Sendable {
             guard status == 200 else {
                 let bodyPrefix = text.prefix(200).string
                 return completion(
-                    .failure(WebError(description: "\(address) responded with the status \(status): \(bodyPrefix)")))
+                    .failure(WebError(description: "\(address) responded with status \(status): \(bodyPrefix)")))
             }
             completion(.success(text))
         }

@@ -100,7 +100,7 @@ package struct WebTransfer {
         guard WebRequest.isSupportedUrl(address),
             headers.allSatisfy({ $0.value.utf8.allSatisfy { $0 >= 0x20 && $0 != 0x7f } })
         else {
-            throw .unreachable("the address or a key has a character that HTTP does not allow")
+            throw .unreachable("the URL or a header contains a character that HTTP does not allow")
         }
         let running = ActiveTransfer(self)
         let lines = headers.map { "\($0.name):\($0.value.isEmpty ? "" : " ")\($0.value)\n" }.joined()
@@ -116,7 +116,7 @@ package struct WebTransfer {
             return unsafe martlet_web_perform(&transfer, &reason)
         }
         guard status <= 0 else {
-            guard running.flush() else { throw .unreachable("the end of the response was not taken") }
+            guard running.flush() else { throw .unreachable("the end of the response could not be processed") }
             return running.response
         }
         let text = String(decoding: reason.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)

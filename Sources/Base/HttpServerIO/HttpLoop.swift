@@ -62,7 +62,7 @@ final class HttpLoop {
         guard let base = unsafe event_base_new() else { throw NetworkError(errno: errno, operation: "event_base_new") }
         guard let http = unsafe evhttp_new(base), let bound = unsafe evhttp_accept_socket_with_handle(http, descriptor),
             let listener = unsafe evhttp_bound_socket_get_listener(bound)
-        else { preconditionFailure("the system has memory for the HTTP server") }
+        else { preconditionFailure("cannot allocate the HTTP server") }
         _ = socket.release()
         unsafe (self.base, self.http, self.listener) = (base, http, listener)
         unsafe evhttp_set_max_headers_size(http, limits.maxHeaderBytes)
@@ -102,7 +102,7 @@ final class HttpLoop {
     }
 
     private static func fromContext(_ context: UnsafeMutableRawPointer?) -> HttpLoop {
-        guard let context = unsafe context else { preconditionFailure("callbacks get the loop") }
+        guard let context = unsafe context else { preconditionFailure("callback has no loop context") }
         return unsafe Unmanaged<HttpLoop>.fromOpaque(context).takeUnretainedValue()
     }
 

@@ -28,7 +28,10 @@ package final class JavaPattern: Sendable {
         guard let code = unsafe code else {
             throw PatternError(
                 reason:
-                    "'\(text)' is no regular expression: \(JavaPattern.message(errorCode)) at character \(position + 1)"
+                    """
+                    '\(text)' is not a valid regular expression: \(JavaPattern.message(errorCode)) at character \
+                    \(position + 1)
+                    """
             )
         }
         var count: UInt32 = 0
@@ -52,7 +55,10 @@ package final class JavaPattern: Sendable {
             }
             if isInClass, next == "[" || next == "&" && previous == "&" {
                 throw PatternError(
-                    reason: "'\(text)' combines classes of characters, which is not supported; write one class")
+                    reason: """
+                        '\(text)' uses nested or intersected character classes, which are not supported; use a \
+                        single class
+                        """)
             }
             if next == "[" { isInClass = true }
             if next == "]" { isInClass = false }
@@ -66,11 +72,11 @@ package final class JavaPattern: Sendable {
         -> [Range<Int>?]?
     {
         guard let context = unsafe pcre2_match_context_create_8(nil) else {
-            throw PatternError(reason: "there is no memory")
+            throw PatternError(reason: "out of memory")
         }
         defer { unsafe pcre2_match_context_free_8(context) }
         guard let data = unsafe pcre2_match_data_create_from_pattern_8(code, nil) else {
-            throw PatternError(reason: "there is no memory")
+            throw PatternError(reason: "out of memory")
         }
         defer { unsafe pcre2_match_data_free_8(data) }
         _ = unsafe pcre2_set_match_limit_8(context, JavaPattern.stepLimit)

@@ -41,7 +41,7 @@ package final class NamePattern: Sendable {
         let compiled = unsafe bytes.withUnsafeBufferPointer {
             unsafe martlet_re2_new($0.baseAddress, $0.count, NamePattern.memoryLimit)
         }
-        guard let expression = unsafe compiled else { throw PatternError(reason: "no memory") }
+        guard let expression = unsafe compiled else { throw PatternError(reason: "out of memory") }
         if let problem = unsafe martlet_re2_problem(expression) {
             let reason = unsafe String(cString: problem)
             unsafe martlet_re2_free(expression)

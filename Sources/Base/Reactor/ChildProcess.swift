@@ -37,7 +37,7 @@ package struct ChildProcess: Sendable {
     package func wait() -> TerminationStatus {
         var result: Int32 = 0
         let error = unsafe martlet_await_child(pid, &result)
-        precondition(error == 0, "a child is awaited once")
+        precondition(error == 0, "cannot wait for the child process; it may already have been reaped")
         return result < 0 ? .killed(signal: -result) : .exited(result)
     }
 

@@ -21,7 +21,7 @@ package struct SystemClock: Clock {
         var time = timespec()
         // Safety: the call fills the struct and does not retain the pointer.
         let result = unsafe clock_gettime(clock, &time)
-        precondition(result == 0, "the system has this clock")
+        precondition(result == 0, "clock_gettime failed")
         return Int64(time.tv_sec) * units + Int64(time.tv_nsec) / (1_000_000_000 / units)
     }
 }

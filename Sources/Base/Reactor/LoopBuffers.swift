@@ -51,7 +51,7 @@ final class IoVectorList {
 
     /// Appends an iovec for `slice`. The caller must keep the slice alive until it has been sent.
     func append(_ slice: ByteSlice) {
-        precondition(!isFull, "room for one more piece")
+        precondition(!isFull, "iovec array is full")
         unsafe chunks[count] = unsafe slice.ioVector
         count += 1
         byteCount += slice.count

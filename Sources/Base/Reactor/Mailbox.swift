@@ -51,7 +51,7 @@ package final class Mailbox: Sendable {
         guard mustWake else { return }
         wakeupCount.add(1, ordering: .relaxed)
         let result = martlet_wake(wakeDescriptor.raw)
-        precondition(result == 0, "the wake descriptor of a loop can be written")
+        precondition(result == 0, "cannot write to the event loop's wakeup descriptor")
     }
 
     /// Records that the loop is about to wait. Returns false if there are messages already.

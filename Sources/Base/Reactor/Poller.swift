@@ -64,13 +64,13 @@ struct Poller: ~Copyable {
 
     func change(_ descriptor: Int32, to readiness: Readiness, token: Token) {
         let result = martlet_epoll_change(epoll.raw, descriptor, readiness.rawValue, token)
-        precondition(result == 0, "a watched descriptor is open (error \(-result))")
+        precondition(result == 0, "epoll_ctl failed on a watched descriptor (error \(-result))")
     }
 
     /// Removes a source and returns it for the caller to release. Must be called before closing its descriptor.
     mutating func unwatch(_ descriptor: Int32, token: Token) -> (any EventSource)? {
         let result = martlet_epoll_remove(epoll.raw, descriptor)
-        precondition(result == 0, "a watched descriptor is open (error \(-result))")
+        precondition(result == 0, "epoll_ctl failed on a watched descriptor (error \(-result))")
         let slot = Int(UInt32(truncatingIfNeeded: token))
         let source = slots[slot].source
         slots[slot].source = nil
@@ -101,7 +101,7 @@ struct Poller: ~Copyable {
     func wait(_ nanoseconds: Int64, ready: UnsafeMutablePointer<martlet_ready>) -> Int {
         // Safety: the caller allocated `ready` with the capacity that this call requires.
         let count = unsafe martlet_epoll_wait(epoll.raw, ready, nanoseconds)
-        precondition(count >= 0 || count == -EINTR, "epoll_wait (error \(-count))")
+        precondition(count >= 0 || count == -EINTR, "epoll_wait failed (error \(-count))")
         return max(0, Int(count))
     }
 }

@@ -56,9 +56,11 @@ package final class RealEnvironment: Sendable {
     package static func make(
         _ settings: Settings, calls: any SystemCalls = LinuxCalls()
     ) throws(NetworkError) -> RealEnvironment {
-        precondition(settings.loopCount > 0 && settings.poolThreads > 0, "at least one loop and one pool thread")
+        precondition(
+            settings.loopCount > 0 && settings.poolThreads > 0,
+            "at least one event loop and one pool thread are required")
         let result = martlet_ignore_broken_pipes()
-        precondition(result == 0, "a signal handler can be set")
+        precondition(result == 0, "cannot install a signal handler")
         let memoryBytes = MemoryLimit.current
         let maxIdleBytes = min(settings.maxIdleBytes, memoryBytes / 8 / settings.loopCount)
         var loops: [RealLoop] = []
@@ -82,7 +84,7 @@ package final class RealEnvironment: Sendable {
             }
         }
         threads.withLock { threads in
-            precondition(threads.isEmpty, "an environment is started once")
+            precondition(threads.isEmpty, "environment was already started")
             threads = started
         }
     }
@@ -95,7 +97,7 @@ package final class RealEnvironment: Sendable {
             do throws(NetworkError) {
                 try watch.value.start(on: loop)
             } catch {
-                preconditionFailure("the signal pipe can be watched: \(error)")
+                preconditionFailure("cannot watch the signal pipe: \(error)")
             }
         }
     }

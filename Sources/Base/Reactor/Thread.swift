@@ -21,7 +21,7 @@ package final class Thread: @unchecked Sendable {
         var attributes = pthread_attr_t()
         unsafe pthread_attr_init(&attributes)
         var result = unsafe pthread_attr_setstacksize(&attributes, stackSize)
-        precondition(result == 0, "the stack is at least as large as the system's minimum")
+        precondition(result == 0, "stack size is below the system minimum")
         let boxed = unsafe Unmanaged.passRetained(Body(body)).toOpaque()
         result = unsafe pthread_create(
             &handle, &attributes,
@@ -32,7 +32,7 @@ package final class Thread: @unchecked Sendable {
                 }
                 return nil
             }, boxed)
-        precondition(result == 0, "the system can start a thread (error \(result))")
+        precondition(result == 0, "cannot start a thread (error \(result))")
         unsafe pthread_attr_destroy(&attributes)
         unsafe martlet_name_thread(handle, name)
     }
@@ -75,7 +75,7 @@ package final class ConditionLock: @unchecked Sendable {
         unsafe pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC)
         let conditionResult = unsafe pthread_cond_init(condition, &attributes)
         unsafe pthread_condattr_destroy(&attributes)
-        precondition(mutexResult == 0 && conditionResult == 0, "a lock and a condition")
+        precondition(mutexResult == 0 && conditionResult == 0, "cannot initialize the mutex or condition variable")
     }
 
     deinit {

@@ -22,7 +22,7 @@ package final class ThreadPool: Pool {
 
     /// Starts `count` additional threads.
     package func start(count: Int, stackSize: Int) {
-        precondition(count > 0, "a pool has at least one thread")
+        precondition(count > 0, "a pool requires at least one thread")
         let threads = (0..<count).map { index in
             Thread(name: "pool-\(index)", stackSize: stackSize) { self.work() }
         }

@@ -56,7 +56,7 @@ package final class TransferBatch {
         check(unsafe martlet_ring_send(ring, transfers, UInt32(clamping: transports.count)))
     }
 
-    private func check(_ result: Int32) { precondition(result == 0, "io_uring_enter (error \(-result))") }
+    private func check(_ result: Int32) { precondition(result == 0, "io_uring_enter failed (error \(-result))") }
 
     /// A transfer's byte count or negated errno.
     func result(_ index: Int) -> Int { Int(unsafe transfers[index].result) }

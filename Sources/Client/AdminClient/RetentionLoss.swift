@@ -23,7 +23,10 @@ package struct RetentionLoss: Hashable, Sendable {
     package var text: String {
         guard unknownCount > 0 else { return knownText }
         let unknown =
-            "an unknown number of records in \(counted(unknownCount, singular: "partition")) that cannot be measured now"
+            """
+            an unknown number of records in \(counted(unknownCount, singular: "partition")) that cannot be \
+            measured now
+            """
         return records > 0 ? "\(knownText), and \(unknown)," : unknown
     }
 
@@ -32,7 +35,7 @@ package struct RetentionLoss: Hashable, Sendable {
         guard records < totalRecords else {
             return (totalRecords == 1 ? "the only record" : "all \(totalRecords) records") + place
         }
-        let age = cutoff.map { " (those from before \(TimeExpression.text($0)))" } ?? ""
+        let age = cutoff.map { " (older than \(TimeExpression.text($0)))" } ?? ""
         return "up to \(records) of \(totalRecords) records\(age)\(place)"
     }
 

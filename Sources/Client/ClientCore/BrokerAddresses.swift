@@ -44,7 +44,7 @@ extension ClientSettings {
             let name = token[..<start].uppercased()
             guard !secureProtocols.contains(name) else {
                 throw AddressError(
-                    token, reason: "write HOST:PORT, and set security.protocol for encryption or a login")
+                    token, reason: "use HOST:PORT, and set security.protocol for encryption or authentication")
             }
             rest = token[start...].dropFirst(3)
             break

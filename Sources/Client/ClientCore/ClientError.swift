@@ -51,11 +51,11 @@ package enum ClientError: Error, Hashable, Sendable, CustomStringConvertible {
     package var description: String {
         switch self {
         case .timedOut("", let last?): "\(last)"
-        case .timedOut(let subject, let last): (last.map { "\($0); " } ?? "") + "\(subject) took too long"
+        case .timedOut(let subject, let last): (last.map { "\($0); " } ?? "") + "\(subject) timed out"
         case .channel(let error): "\(error)"
         case .refused(let code, let text): text.isEmpty ? "\(code): \(code.message)" : "\(text) (\(code))"
         case .invalid(let reason): reason
-        case .bufferFull: "too many records or commits are waiting; try again when some have a result"
+        case .bufferFull: "too many records or commits are pending; retry after some have completed"
         case .closed: "the client is closed"
         }
     }

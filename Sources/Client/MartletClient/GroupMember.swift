@@ -137,7 +137,7 @@ public final class GroupMember: AsyncSequence, Sendable {
     }
 
     private static let lostPartitions = ClientError.refused(
-        .illegalGeneration, "this member has lost partitions; read on to get its new assignment")
+        .illegalGeneration, "this member has lost partitions; keep consuming to receive its new assignment")
 
     private let cluster: Cluster
     private let consumer: Confined<GroupConsumer>

@@ -83,9 +83,9 @@ package struct BalanceStep: Sendable {
         } else if planner.partitions.contains(where: { $0.input.hasFailedCopy && $0.input.id == copy.id }) {
             cancelled.move.explanation = "its log directory on broker \(target.id) is offline"
         } else if target.input.drain == .replicas || target.input.isCordoned {
-            cancelled.move.explanation = "broker \(target.id) takes no more replicas"
+            cancelled.move.explanation = "broker \(target.id) no longer accepts replicas"
         } else if target.input.capacity > 0, target.bytes > target.input.usableBytes - target.input.capacity / 20 {
-            cancelled.move.explanation = "broker \(target.id) has no more room"
+            cancelled.move.explanation = "broker \(target.id) is low on disk space"
         } else {
             return nil
         }
@@ -127,13 +127,13 @@ extension BalanceCluster {
 
     /// Why no plan can be made; nil if one can.
     fileprivate var reasonToWait: String? {
-        if let pendingUpgradeCondition { return "not all nodes know the balance until \(pendingUpgradeCondition)" }
+        if let pendingUpgradeCondition { return "balancing is unavailable until \(pendingUpgradeCondition)" }
         for broker in brokers {
             switch broker.state {
-            case .stopping: return "broker \(broker.id) stops"
+            case .stopping: return "broker \(broker.id) is shutting down"
             case .down where !isLost(broker) && partitions.contains { $0.replicas.contains(broker.id) }:
                 let limit = settings.replaceAfter.map {
-                    "; others get its replicas when it has been down for \(TimeExpression.text($0))"
+                    "; its replicas will be reassigned once it has been down for \(TimeExpression.text($0))"
                 }
                 return "broker \(broker.id) is down" + (limit ?? "")
             case .down, .serving: continue
@@ -150,10 +150,10 @@ extension BalanceCluster {
             if let missing = partition.replicas.first(where: {
                 !partition.inSync.contains($0) && !partition.adding.contains($0)
             }) {
-                return "\(partition.name) lacks the replica on broker \(missing)"
+                return "\(partition.name) has an out-of-sync replica on broker \(missing)"
             }
         }
         let externallyReassigned = partitions.first { $0.isReassigning && runningCopy(of: $0) == nil }
-        return externallyReassigned.map { "somebody else reassigns \($0.name)" }
+        return externallyReassigned.map { "\($0.name) is being reassigned outside the balancer" }
     }
 }

@@ -12,7 +12,7 @@ extension Planner {
             for source in partitions[index].replicas where brokers[source].isLost {
                 let explanation = "broker \(brokers[source].id) is lost"
                 if partitions[index].input.leader == .none {
-                    addObstacle(index, reason: "\(explanation), and no replica leads from which to copy")
+                    addObstacle(index, reason: "\(explanation), and the partition has no leader to copy from")
                 } else {
                     evict(index, from: source, reason: .lost, explanation: explanation)
                 }
@@ -36,7 +36,7 @@ extension Planner {
                 of: brokers.indices.filter { canHost(index, broker: $0) }, for: index, replacing: source)
         else {
             return addObstacle(
-                index, reason: "\(explanation), and no broker without a replica may take one and has room for it")
+                index, reason: "\(explanation), and no other eligible broker has enough disk space")
         }
         moveReplica(index, from: source, to: target, reason: reason, explanation: explanation)
     }
@@ -77,7 +77,7 @@ extension Planner {
             {
                 moveLeader(index, from: brokers[first].id, to: target, reason: .drain, explanation: explanation)
             } else if brokers[first].input.drain == .leaders {
-                addObstacle(index, reason: "\(explanation), and no other replica may lead")
+                addObstacle(index, reason: "\(explanation), and no other replica is eligible to lead")
             }
         }
     }
@@ -96,7 +96,7 @@ extension Planner {
                 guard let target = bestTarget(of: better, for: index, replacing: source) else { continue }
                 moveReplica(
                     index, from: source, to: target, reason: .rack,
-                    explanation: "\(sameRackCount + 1) replicas are in the rack of broker \(brokers[source].id)")
+                    explanation: "\(sameRackCount + 1) replicas are in the same rack as broker \(brokers[source].id)")
             }
         }
     }

@@ -39,7 +39,7 @@ extension ClusterImage {
     /// The whole image as records, sorted within each category. No metadata transaction may be open, because its
     /// records are not applied yet.
     package var records: [VersionedRecord] {
-        precondition(!isInTransaction, "no metadata transaction is open")
+        precondition(!isInTransaction, "cannot snapshot while a metadata transaction is open")
         return featureRecords + nodeRecords + topicRecords + configurationRecords + otherRecords
     }
 

@@ -67,8 +67,10 @@ extension QuotaRules {
         if filter[QuotaEntity.ip] != nil, filter.count > 1 {
             throw InvalidFilter(
                 message:
-                    "Invalid entity filter component combination. IP filter component should not be used with user or clientId"
-                    + " filter component.")
+                    """
+                    Invalid entity filter component combination. IP filter component should not be used with user \
+                    or clientId filter component.
+                    """)
         }
         return filter
     }

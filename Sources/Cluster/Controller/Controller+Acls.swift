@@ -37,7 +37,7 @@ extension Controller {
     private func validatedAcl(_ creation: CreateAclsRequest.AclCreation) throws(ApiError) -> AclBinding {
         func invalid(_ text: String) -> ApiError { ApiError(.invalidRequest, message: text) }
         guard let type = ResourceType(rawValue: creation.resourceType) else {
-            throw invalid("Invalid resourceType \(creation.resourceType): a rule is about one type of resources.")
+            throw invalid("Invalid resourceType \(creation.resourceType): an ACL must have a specific resource type.")
         }
         guard let pattern = PatternType(rawValue: creation.resourcePatternType) else {
             throw invalid("Invalid patternType \(creation.resourcePatternType): expected LITERAL or PREFIXED.")
@@ -72,7 +72,10 @@ extension Controller {
             throw ApiError(
                 .unsupportedVersion,
                 message:
-                    "Rules for networks need metadata.version \(Controller.cidrAclMetadataVersion) or later; expected a single address, or *."
+                    """
+                    ACLs with CIDR ranges require metadata.version \(Controller.cidrAclMetadataVersion) or later; \
+                    expected a single address, or *.
+                    """
             )
         }
         guard HostPattern.network(host) != nil else {
@@ -94,7 +97,8 @@ extension Controller {
                 results.append(
                     Result {
                         $0.errorCode = .invalidRequest
-                        $0.errorMessage = "The filter has a type, pattern, operation or permission that does not exist."
+                        $0.errorMessage =
+                            "The filter has an unknown resource type, pattern type, operation or permission type."
                     })
                 continue
             }

@@ -28,7 +28,10 @@ extension Controller {
             {
                 throw ApiError(
                     .policyViolation,
-                    message: "nothing can be declared until \(blockers.enablingCondition): not all nodes would keep it")
+                    message: """
+                        nothing can be declared until \(blockers.enablingCondition): some nodes would not persist \
+                        AMQP definitions
+                        """)
             }
             decision.records =
                 try resource.name.isEmpty
@@ -74,7 +77,8 @@ extension Controller {
             }
             guard max(change.key.utf8.count, change.value?.utf8.count ?? 0) <= Int(Int16.max) else {
                 throw ApiError(
-                    .invalidConfig, message: "a definition may have \(Int16.max) bytes: give it fewer arguments")
+                    .invalidConfig,
+                    message: "the definition exceeds the limit of \(Int16.max) bytes; use fewer arguments")
             }
             let before = changed[change.key] ?? image.amqpDefinition(change.key)
             let after: String? =

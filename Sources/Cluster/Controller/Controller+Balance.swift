@@ -71,7 +71,7 @@ extension Controller {
         guard broker.isEmpty else {
             throw ApiError(
                 .invalidRequest,
-                message: "\(key) holds for the whole cluster. Set it for all brokers, not for broker \(broker).")
+                message: "\(key) is a cluster-wide setting. Set it for all brokers, not for broker \(broker).")
         }
         if key == BalanceSettings.modeKey, BalanceSettings.Mode(setting: value) != .off,
             let blockers = blockedFeatures[.balance]
@@ -79,7 +79,10 @@ extension Controller {
             throw ApiError(
                 .invalidConfig,
                 message:
-                    "\(key) must be off until \(blockers.enablingCondition): not all nodes would report their load and throttle the copies."
+                    """
+                    \(key) must be off until \(blockers.enablingCondition): some nodes would not report their \
+                    load or throttle replica moves.
+                    """
             )
         }
     }

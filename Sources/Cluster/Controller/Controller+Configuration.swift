@@ -228,11 +228,15 @@ extension Controller {
             throw ApiError(.invalidRequest, message: "Default group resources are not allowed.")
         case .group where MetadataKeyValueStore(owning: resource.name) == .amqpDefinitions:
             throw ApiError(
-                .invalidRequest, message: "\(resource.name) has definitions of AMQP. Change them with martlet amqp.")
+                .invalidRequest,
+                message: "\(resource.name) is reserved for AMQP definitions. Change them with martlet amqp.")
         case .group where MetadataKeyValueStore(owning: resource.name) == .balanceLedger:
             throw ApiError(
                 .invalidRequest,
-                message: "\(resource.name) has the moves of the balance. martlet.balance=off removes them.")
+                message: """
+                    \(resource.name) is reserved for the balancer's move history. Set martlet.balance=off to \
+                    clear it.
+                    """)
         case .clientMetrics where resource.name.isEmpty:
             throw ApiError(.invalidRequest, message: "Subscription name can't be empty")
         default: break
@@ -310,7 +314,10 @@ extension Controller {
                 throw ApiError(
                     .invalidRequest,
                     message:
-                        "These security configs can be dynamically updated only per-listener using the listener prefix: [\(key)]"
+                        """
+                        These security configs can be dynamically updated only per-listener using the listener \
+                        prefix: [\(key)]
+                        """
                 )
             }
             if mode == .readOnly || Controller.restartOnlySettings.contains(key) || key.hasPrefix("ssl.") {
@@ -341,7 +348,10 @@ extension Controller {
             throw ApiError(
                 .invalidConfig,
                 message:
-                    "The cordoned.log.dirs configuration value cannot be set because it requires metadata.version >= 4.3-IV0"
+                    """
+                    The cordoned.log.dirs configuration value cannot be set because it requires metadata.version \
+                    >= 4.3-IV0
+                    """
             )
         }
         if broker == String(node.nodeId), let problem = node.cordonedDirectoriesError(splitList(value)) {
@@ -390,7 +400,10 @@ extension Controller {
             throw ApiError(
                 .invalidConfig,
                 message:
-                    "\(name) cannot be set until \(blockers.enablingCondition): not all nodes would keep and obey it.")
+                    """
+                    \(name) cannot be set until \(blockers.enablingCondition): some nodes would not persist or \
+                    enforce it.
+                    """)
         }
     }
 
@@ -399,7 +412,10 @@ extension Controller {
         throw ApiError(
             .invalidConfig,
             message:
-                "The configuration value cannot be added because it exceeds the maximum value size of \(Int16.max) bytes."
+                """
+                The configuration value cannot be added because it exceeds the maximum value size of \(Int16.max) \
+                bytes.
+                """
         )
     }
 

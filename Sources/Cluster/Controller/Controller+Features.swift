@@ -28,8 +28,10 @@ extension Controller {
                     response: UpdateFeaturesResponse {
                         $0.errorCode = .invalidUpdateVersion
                         $0.errorMessage =
-                            "The update failed for all features since the following feature had an error:"
-                            + " Invalid update version \(update.maxVersionLevel) for feature \(update.feature). \(reason)"
+                            """
+                            The update failed for all features since the following feature had an error: Invalid \
+                            update version \(update.maxVersionLevel) for feature \(update.feature). \(reason)
+                            """
                     })
             }
             guard update.maxVersionLevel != current, !isKraftVersion else { continue }
@@ -108,7 +110,7 @@ extension Controller {
         {
             return reason
         }
-        if name == "kraft.version", requested < current { return "The level of the quorum cannot be lowered." }
+        if name == "kraft.version", requested < current { return "kraft.version cannot be downgraded." }
         if requested < current {
             if kind == .upgrade {
                 return "Can't downgrade the version of this feature without setting the upgrade type to either safe or"

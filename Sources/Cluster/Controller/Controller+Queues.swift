@@ -40,25 +40,27 @@ extension Controller {
         let queue = QueueConfiguration(configuration)
         guard queue.usesQueueFeatures else { return }
         guard !TopicName.isInternal(name) else {
-            throw ApiError(.invalidConfig, message: "\(name) is internal, and cannot be a queue.")
+            throw ApiError(.invalidConfig, message: "\(name) is an internal topic and cannot be a queue.")
         }
         if queue.isQueue || queue.isDeclared, replicas.count > 1 { throw Controller.tooManyPartitions(ofQueue: name) }
         if queue.isQueue, splitList(configuration[TopicKeys.cleanupPolicy.name] ?? "").contains("compact") {
             throw ApiError(
-                .invalidConfig, message: "A queue cannot be compacted: that would delete records which nobody has done."
+                .invalidConfig, message: "A queue cannot be compacted: that would delete unacknowledged records."
             )
         }
         let groups = queue.groups(ofTopic: name)
         if queue.hasLimit, groups.isEmpty {
             throw ApiError(
                 .invalidConfig,
-                message: "A limit counts the records that share groups have not done, and the topic names none: set"
-                    + " \(QueueConfiguration.groupsKey), too, or \(QueueConfiguration.queueKey)=true.")
+                message: """
+                    A queue length limit applies to the backlog of share groups, but none is configured for this \
+                    topic. Also set \(QueueConfiguration.groupsKey) or \(QueueConfiguration.queueKey)=true.
+                    """)
         }
         guard groups.count <= Controller.maxQueueGroups else {
             throw ApiError(
                 .invalidConfig,
-                message: "\(QueueConfiguration.groupsKey) may name at most \(Controller.maxQueueGroups) groups.")
+                message: "\(QueueConfiguration.groupsKey) can list at most \(Controller.maxQueueGroups) groups.")
         }
         try requireQueueSupport(replicas.joined(), code: .invalidConfig)
     }
@@ -69,8 +71,10 @@ extension Controller {
         ApiError(
             .invalidPartitions,
             message:
-                "The queue \(name) can have one partition only, since its order and its length are those of one log. Any number of workers"
-                + " can share it.")
+                """
+                Queue \(name) can have only one partition, because its ordering and length are based on a single \
+                log. Any number of consumers can share it.
+                """)
     }
 
     /// The topic's queue settings.
@@ -84,8 +88,10 @@ extension Controller {
         throw ApiError(
             code,
             message:
-                "\(unsupported.count == 1 ? "Broker \(names) runs" : "Brokers \(names) run") Apache Kafka or an older release of Martlet, and"
-                + " would not obey the settings of queues. Upgrade first, or use other brokers.")
+                """
+                \(unsupported.count == 1 ? "Broker \(names) runs" : "Brokers \(names) run") Apache Kafka or an \
+                older release of Martlet, and would ignore queue settings. Upgrade first, or use other brokers.
+                """)
     }
 
     /// Returns the records that set missing defaults on the queue's share group.
@@ -101,7 +107,10 @@ extension Controller {
         throw ApiError(
             .invalidConfig,
             message:
-                "A queue has a group of its name, and the group '\(name)' has settings already. Remove them, or choose another name."
+                """
+                A queue uses a group with the same name, but group '\(name)' already has settings. Remove them, \
+                or choose another name.
+                """
         )
     }
 

@@ -20,20 +20,27 @@ extension Controller {
             guard Tiering.isEnabled(before), !(after[Tiering.deleteOnDisableKey].map(isTrue) ?? false) else { return }
             throw ApiError(
                 .invalidConfig,
-                message: "Without \(Tiering.enableKey) the records in the bucket are deleted. Confirm that with "
-                    + "\(Tiering.deleteOnDisableKey)=true, or keep them and only stop the uploads with remote.log.copy.disable=true."
+                message: """
+                    Disabling \(Tiering.enableKey) deletes the topic's records from tiered storage. Set \
+                    \(Tiering.deleteOnDisableKey)=true to confirm, or set remote.log.copy.disable=true to stop \
+                    uploading and keep them.
+                    """
             )
         }
         if !Tiering.isEnabled(before) { try checkCanEnableTiering(name) }
         guard !layers[TopicKeys.cleanupPolicy].contains("compact") else {
             throw ApiError(
                 .invalidConfig,
-                message: "A compacted topic cannot have \(Tiering.enableKey)=true: objects are never changed.")
+                message:
+                    "A compacted topic cannot have \(Tiering.enableKey)=true: objects in tiered storage are immutable.")
         }
         guard QueueConfiguration(after).maxBytes == nil else {
             throw ApiError(
                 .invalidConfig,
-                message: "martlet.queue.max.bytes counts only the disk, and cannot go with \(Tiering.enableKey).")
+                message: """
+                    martlet.queue.max.bytes measures only local data and cannot be combined with \
+                    \(Tiering.enableKey).
+                    """)
         }
         for (key, local) in [
             ("retention.ms", Int(tiering.localRetentionMilliseconds)), ("retention.bytes", tiering.localRetentionBytes),
@@ -41,13 +48,17 @@ extension Controller {
             let total = max(-1, layers[key].flatMap(parseInteger) ?? -1)
             if total >= 0, local < 0 || local > total {
                 throw ApiError(
-                    .invalidConfig, message: "local.\(key) is \(local); expected 0 to \(key), which is \(total), or -2."
+                    .invalidConfig,
+                    message: "local.\(key) is \(local); it must be -2, or between 0 and \(key) (\(total))."
                 )
             }
             guard tiering.isUploadEnabled || local == total else {
                 throw ApiError(
                     .invalidConfig,
-                    message: "With remote.log.copy.disable=true new records stay on the disk: set local.\(key)=-2, too."
+                    message: """
+                        With remote.log.copy.disable=true, new records are stored only on local disk. Also set \
+                        local.\(key)=-2.
+                        """
                 )
             }
         }
@@ -58,17 +69,23 @@ extension Controller {
             throw ApiError(
                 .invalidConfig,
                 message:
-                    "\(Tiering.enableKey) needs \(NodeConfiguration.tieringKey)=true on all nodes, also on controllers, and a bucket."
+                    """
+                    \(Tiering.enableKey) requires a bucket and \(NodeConfiguration.tieringKey)=true on all nodes, \
+                    including controllers.
+                    """
             )
         }
         guard !TopicName.isInternal(name) else {
-            throw ApiError(.invalidConfig, message: "\(name) is internal, and stays on the disk.")
+            throw ApiError(.invalidConfig, message: "\(name) is an internal topic and cannot use tiered storage.")
         }
         if let blockers = blockedFeatures[.objectStorage] {
             throw ApiError(
                 .invalidConfig,
                 message:
-                    "\(Tiering.enableKey) cannot be set until \(blockers.enablingCondition): not all nodes would obey it."
+                    """
+                    \(Tiering.enableKey) cannot be set until \(blockers.enablingCondition): some nodes would \
+                    ignore it.
+                    """
             )
         }
     }
@@ -80,14 +97,15 @@ extension Controller {
             Tiering.firstEpoch(configuration) > 0
         else {
             throw ApiError(
-                .invalidConfig, message: "\(Tiering.idKey) and \(Tiering.epochKey) are for martlet topic restore.")
+                .invalidConfig,
+                message: "\(Tiering.idKey) and \(Tiering.epochKey) are reserved for martlet topic restore.")
         }
         try checkObjectIdIsUnused(id)
         let key = Tiering.removalPrefix + "\(id)"
         guard let removal = image.configuration(.broker, name: "")[key] else { return [] }
         guard removal != Tiering.Removal.purging.rawValue else {
             throw ApiError(
-                .invalidConfig, message: "The objects of \(id) are being deleted: it is too late for a restore.")
+                .invalidConfig, message: "The objects of \(id) are being deleted and can no longer be restored.")
         }
         return [Controller.configRecord(.broker, name: "", key: key, value: nil)]
     }
@@ -107,11 +125,12 @@ extension Controller {
             Tiering.Removal(rawValue: value) != nil
         else {
             throw ApiError(
-                .invalidConfig, message: "Expected \(Tiering.removalPrefix)ID=kept or purging, for the whole cluster.")
+                .invalidConfig,
+                message: "Expected \(Tiering.removalPrefix)ID=kept or purging, as a cluster-wide setting.")
         }
         try checkObjectIdIsUnused(id)
         guard image.configuration(.broker, name: "")[key] != Tiering.Removal.purging.rawValue else {
-            throw ApiError(.invalidConfig, message: "The objects of \(id) are being deleted already.")
+            throw ApiError(.invalidConfig, message: "The objects of \(id) are already being deleted.")
         }
     }
 
@@ -122,7 +141,10 @@ extension Controller {
             throw ApiError(
                 .invalidConfig,
                 message:
-                    "Expected \(Tiering.writerPrefix)ID=\(Tiering.trustedWriter) with 8 hex digits, for the whole cluster."
+                    """
+                    Expected \(Tiering.writerPrefix)ID=\(Tiering.trustedWriter) as a cluster-wide setting, where \
+                    ID is 8 hex digits.
+                    """
             )
         }
     }
@@ -133,7 +155,7 @@ extension Controller {
         -> [VersionedRecord]
     {
         if let key = [Tiering.idKey, Tiering.epochKey].first(where: { after[$0] != before[$0] }) {
-            throw ApiError(.invalidConfig, message: "\(key) cannot be changed: brokers keep it.")
+            throw ApiError(.invalidConfig, message: "\(key) cannot be changed: it is managed by the brokers.")
         }
         try checkTiering(name, after: after, before: before)
         guard let topicId = image.topicIds[name], !Tiering.isEnabled(after),

@@ -41,7 +41,9 @@ extension Controller {
                 }),
                     !restored.insert(id).inserted
                 {
-                    throw ApiError(.invalidRequest, message: "Another topic of the request takes the objects of \(id).")
+                    throw ApiError(
+                        .invalidRequest,
+                        message: "Another topic in this request is being restored from the objects of \(id).")
                 }
                 created.insert(topic.name)
                 if !request.validateOnly { decision.records += plan.records }
@@ -214,10 +216,15 @@ extension Controller {
             guard factor <= placement.count, placement.activeCount > 0 else {
                 let reason =
                     placement.activeCount == 0
-                    ? "All brokers are currently fenced or in controlled shutdown, or have all their log directories cordoned."
-                    : "The target replication factor of \(factor)"
-                        + " cannot be reached because only \(placement.count) broker(s) are registered or some brokers have"
-                        + " all their log directories cordoned."
+                    ? """
+                    All brokers are currently fenced or in controlled shutdown, or have all their log \
+                    directories cordoned.
+                    """
+                    : """
+                    The target replication factor of \(factor) cannot be reached because only \
+                    \(placement.count) broker(s) are registered or some brokers have all their log \
+                    directories cordoned.
+                    """
                 throw ApiError(
                     .invalidReplicationFactor, message: "Unable to replicate the partition \(factor) time(s): \(reason)"
                 )
@@ -287,8 +294,10 @@ extension Controller {
                 throw ApiError(
                     .invalidReplicaAssignment,
                     message:
-                        "The manual partition assignment includes a partition with \(replicas.count) replica(s), but this is"
-                        + " not consistent with previous partitions, which have \(expected) replica(s).")
+                        """
+                        The manual partition assignment includes a partition with \(replicas.count) replica(s), \
+                        but this is not consistent with previous partitions, which have \(expected) replica(s).
+                        """)
             }
             expected = replicas.count
         }
@@ -382,8 +391,10 @@ extension Controller {
             throw ApiError(
                 .invalidRequest,
                 message:
-                    "\(topic.name) cannot get more partitions: their number decides where each key is stored, and existing records"
-                    + " would not be found.")
+                    """
+                    Cannot add partitions to internal topic \(topic.name): the partition count determines where \
+                    each key is stored, so existing records would no longer be found.
+                    """)
         }
         guard request.count != before else {
             throw ApiError(.invalidPartitions, message: "Topic already has \(before) partition(s).")
@@ -396,7 +407,7 @@ extension Controller {
         }
         guard request.count <= Controller.maxPartitionsPerTopic else {
             throw ApiError(
-                .invalidPartitions, message: "A topic has at most \(Controller.maxPartitionsPerTopic) partitions.")
+                .invalidPartitions, message: "A topic can have at most \(Controller.maxPartitionsPerTopic) partitions.")
         }
         let queue = queue(topic.name)
         if queue.isQueue { throw Controller.tooManyPartitions(ofQueue: topic.name) }

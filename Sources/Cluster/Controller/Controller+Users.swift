@@ -37,7 +37,8 @@ extension Controller {
             if name.utf8.count > Principal.maxNameBytes {
                 errors[name] = ApiError(
                     .unacceptableCredential,
-                    message: "The name has \(name.utf8.count) bytes; at most \(Principal.maxNameBytes) are allowed")
+                    message:
+                        "The username is \(name.utf8.count) bytes long; at most \(Principal.maxNameBytes) are allowed")
             }
             if !isKnown {
                 errors[name] = errors[name] ?? ApiError(.unsupportedSaslMechanism, message: "Unknown SCRAM mechanism")

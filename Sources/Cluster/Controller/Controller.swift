@@ -35,8 +35,10 @@ package struct ControllerResult<Reply: Sendable>: Sendable {
         return ApiError(
             .policyViolation,
             message:
-                "Unable to perform excessively large batch operation: it has \(records.count) changes, and at most \(maxCount) are"
-                + " allowed. Send them in several requests.")
+                """
+                Unable to perform excessively large batch operation: it has \(records.count) changes, and at most \
+                \(maxCount) are allowed. Send them in several requests.
+                """)
     }
 }
 

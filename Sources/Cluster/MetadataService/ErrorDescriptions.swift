@@ -6,8 +6,8 @@ extension ControllerClientError: CustomStringConvertible {
     package var description: String {
         switch self {
         case .timedOut: "no controller responded in time"
-        case .stopped: "this node stops"
-        case .unsupported: "the controller has an older release that does not support the request"
+        case .stopped: "this node is shutting down"
+        case .unsupported: "the controller runs an older release that does not support the request"
         case .failed: "the controller rejected the request, or sent an invalid response"
         case .storage(let error): "\(error)"
         }
@@ -31,23 +31,28 @@ enum ControllerRejection {
     var advice: String {
         switch self {
         case .clusterIdMismatch:
-            "a controller belongs to another cluster: check controller.quorum.bootstrap.servers and controller.quorum.voters"
-        case .missingPermission: "a controller refuses this node: \(missingPermissionAdvice)"
+            """
+            a controller belongs to another cluster: check controller.quorum.bootstrap.servers and \
+            controller.quorum.voters
+            """
+        case .missingPermission: "a controller denied access to this node: \(missingPermissionAdvice)"
         }
     }
 }
 
 /// Operator advice for when other nodes deny this node's requests.
 package let missingPermissionAdvice =
-    "its user must be in super.users of all nodes, or have the right cluster-action"
-    + " (martlet acl add --allow USER --operation cluster-action --cluster); the log of the other node names the user"
+    """
+    this node's user must be in super.users on all nodes or have the cluster-action permission (martlet acl add \
+    --allow USER --operation cluster-action --cluster); the other node's log shows the user name
+    """
 
 extension MetadataFailure: CustomStringConvertible {
     package var description: String {
         switch self {
         case .storage(let error): "\(error)"
-        case .stopped: "this node stops"
-        case .notController: "this node does not have the active controller"
+        case .stopped: "this node is shutting down"
+        case .notController: "this node is not the active controller"
         case .timedOut: "the metadata quorum did not commit the change in time"
         }
     }
@@ -57,7 +62,7 @@ extension Result where Failure == ControllerClientError {
     /// Describes the failure, or the response's error code, for a log message.
     package func reason(_ code: (Success) -> ErrorCode) -> String {
         switch self {
-        case .success(let response): "the controller responded \(code(response))"
+        case .success(let response): "the controller responded with \(code(response))"
         case .failure(let failure): "\(failure)"
         }
     }

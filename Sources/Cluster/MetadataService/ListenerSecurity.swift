@@ -43,7 +43,7 @@ package struct TlsListenerStatus: Hashable, Sendable {
         let days = remainingDays(at: now)
         guard days <= 30 else { return nil }
         return days < 0
-            ? "the certificate of the listener \(name) has expired: clients cannot connect"
-            : "the certificate of the listener \(name) expires in \(days) days"
+            ? "the certificate for listener \(name) has expired: clients cannot connect"
+            : "the certificate for listener \(name) expires in \(days) days"
     }
 }

@@ -27,7 +27,7 @@ extension MetadataDriver {
             guard let failure else { return self.elect(decide) }
             self.logger.warning(
                 "controller",
-                message: "an election of partition leaders failed; the next one is tried at the usual time",
+                message: "a partition leader election failed; retrying at the next scheduled interval",
                 fields: [("reason", "\(failure)")])
         }
     }

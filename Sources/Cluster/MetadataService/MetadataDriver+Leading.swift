@@ -18,7 +18,7 @@ extension MetadataDriver {
     func activateController(_ epoch: LeaderEpoch, granting: [ReplicaKey]) {
         // An earlier effect in the same event-loop iteration may have ended the leadership.
         guard quorum.isLeader, quorum.epoch == epoch else { return }
-        logger.info("metadata", message: "leads the quorum", fields: [("epoch", "\(epoch)")])
+        logger.info("metadata", message: "this node leads the quorum", fields: [("epoch", "\(epoch)")])
         isActive = true
         log.beginEpoch(epoch)
         let change = LeaderChangeMessage {
@@ -39,7 +39,7 @@ extension MetadataDriver {
             // Resign, because another voter may have free disk space. A single voter keeps reelecting itself until
             // space is available.
             self.logger.error(
-                "metadata", message: "cannot act as the active controller: the disk of the metadata log is full",
+                "metadata", message: "cannot act as the active controller: the metadata log disk is full",
                 fields: [("reason", "\(error)")])
             self.resign()
         }
@@ -71,7 +71,7 @@ extension MetadataDriver {
     /// Deactivates the controller. Requests with uncommitted records fail with NOT_CONTROLLER, although the next leader
     /// may still commit those records.
     func deactivateController() {
-        logger.info("metadata", message: "no longer leads the quorum", fields: [("epoch", "\(epoch)")])
+        logger.info("metadata", message: "this node no longer leads the quorum", fields: [("epoch", "\(epoch)")])
         isActive = false
         updateBalancer()
         if let sessionTimer { loop.cancel(sessionTimer) }

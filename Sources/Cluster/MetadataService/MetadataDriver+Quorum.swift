@@ -47,7 +47,8 @@ extension MetadataDriver {
         let actual = text(quorum.voters)
         guard quorum.voters.isDynamic, !configured.isEmpty, configured != actual else { return }
         logger.warning(
-            "quorum", message: "controller.quorum.voters has no effect: the metadata log names other voters",
+            "quorum",
+            message: "controller.quorum.voters has no effect: the metadata log contains a different voter set",
             fields: [("configured", configured), ("voters", actual)])
     }
 
@@ -237,7 +238,7 @@ extension MetadataDriver {
     private func waitForSpace(_ error: StorageError) {
         if !isDiskFull {
             logger.warning(
-                "metadata", message: "waits for free space on the disk of the metadata log",
+                "metadata", message: "waiting for free space on the metadata log disk",
                 fields: [("reason", "\(error)")])
         }
         isDiskFull = true
@@ -293,7 +294,7 @@ extension MetadataDriver {
             return try loader.reload(log)
         }
         logger.info(
-            "metadata", message: "truncated the metadata log: the leader has other records",
+            "metadata", message: "truncated the metadata log: it diverged from the leader's log",
             fields: [("offset", "\(offset)")])
     }
 
@@ -301,7 +302,7 @@ extension MetadataDriver {
         guard case .chunk(let bytes) = payload else { return }
         let store = store
         let copy = ByteSlice(bytes.array)
-        enqueueDiskJob("piece of a snapshot") { () throws(StorageError) in
+        enqueueDiskJob("snapshot chunk") { () throws(StorageError) in
             try store.writeChunk(copy, of: id, at: position)
             return nil
         }
@@ -322,7 +323,7 @@ extension MetadataDriver {
             return try loader.reload(log)
         }
         snapshots.snapshotInstalled(id)
-        logger.info("metadata", message: "installs a snapshot from the leader", fields: [("end", "\(id.end)")])
+        logger.info("metadata", message: "installing a snapshot from the leader", fields: [("end", "\(id.end)")])
     }
 
     /// Fails the pending commits beyond `offset`, whose records are being removed from this replica's log.

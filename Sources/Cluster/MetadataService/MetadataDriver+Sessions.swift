@@ -56,7 +56,7 @@ extension MetadataDriver {
             guard self.isActive, !self.isClosed, self.controller.image.brokers[broker]?.epoch == registered?.epoch
             else { return }
             let hasExited = self.sessions.completeProbe(broker, isRefused: isRefused, now: self.loop.now)
-            if hasExited { self.fence(broker, reason: "its process has ended") }
+            if hasExited { self.fence(broker, reason: "its process has exited") }
             self.scheduleSessionExpiry()
         }
         for endpoint in endpoints {

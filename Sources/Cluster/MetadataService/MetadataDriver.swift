@@ -270,7 +270,7 @@ package final class MetadataDriver {
                 if case .partitionChange(let change) = record { change.leaderRecoveryState == 1 } else { false }
             }
         } catch {
-            preconditionFailure("a record that was just encoded decodes")
+            preconditionFailure("cannot decode a record that was just encoded")
         }
         return batch
     }

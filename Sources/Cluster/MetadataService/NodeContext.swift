@@ -91,7 +91,7 @@ package final class NodeContext: Sendable {
         guard let blockers = blockedFeatures[feature] else { return nil }
         return (
             blockers.isConfirmed ? .unsupportedVersion : .coordinatorNotAvailable,
-            "The cluster offers no \(feature.name) until \(blockers.enablingCondition)."
+            "The cluster cannot enable \(feature.name) until \(blockers.enablingCondition)."
         )
     }
 

@@ -129,11 +129,11 @@ package final class NodeVersionDetector {
             let after = found[feature]
             if let after, after.isConfirmed, after.unknownNodes.isEmpty, after != before {
                 node.logger.warning(
-                    "metadata", message: "the cluster does not offer a feature yet",
+                    "metadata", message: "a cluster feature is not available yet",
                     fields: [("feature", feature.name), ("until", after.enablingCondition)])
             } else if after == nil, before?.isConfirmed ?? false {
                 node.logger.info(
-                    "metadata", message: "the cluster offers a feature now", fields: [("feature", feature.name)])
+                    "metadata", message: "a cluster feature is now available", fields: [("feature", feature.name)])
             }
         }
     }

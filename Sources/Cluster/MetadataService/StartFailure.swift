@@ -18,7 +18,7 @@ package enum StartFailure: Error, Sendable, CustomStringConvertible {
     package var description: String {
         switch self {
         case .storage(.file(let error)) where error.kind == .locked:
-            "another process uses the log directory: \(error.path) is locked"
+            "another process is using the log directory: \(error.path) is locked"
         case .storage(let error): "\(error)"
         case .network(let address, let error): "cannot listen on \(address): \(error)"
         case .refused(let reason): reason

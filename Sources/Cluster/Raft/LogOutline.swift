@@ -98,7 +98,7 @@ package struct LogOutline: Hashable, Sendable {
 
     mutating func append(_ batch: EntryBatch) {
         precondition(
-            batch.base == end && batch.epoch >= lastEpoch, "records are consecutive and their epochs do not fall")
+            batch.base == end && batch.epoch >= lastEpoch, "batches must be contiguous, with nondecreasing epochs")
         end = batch.end
         if let last = epochs.last, last.epoch == batch.epoch {
             epochs[epochs.count - 1].end = end

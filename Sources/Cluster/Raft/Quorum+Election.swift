@@ -9,7 +9,7 @@ extension Quorum {
 
     /// Enters `epoch`, whose leader is unknown. A voter that is already waiting for an election keeps its deadline.
     mutating func becomeUnattached(_ epoch: LeaderEpoch, now: Instant) {
-        precondition(epoch > state.epoch, "the epoch rises")
+        precondition(epoch > state.epoch, "the epoch must increase")
         let keepsDeadline = role == .unattached || role == .prospective || (role == .candidate && !isBackingOff)
         clearRoleState()
         role = .unattached
@@ -68,7 +68,7 @@ extension Quorum {
         clearRoleState()
         role = .unattached
         electionDeadline = .distantFuture
-        emitNow(.fault("epoch \(state.epoch) is the greatest possible one: no leader can be elected any more"))
+        emitNow(.fault("epoch \(state.epoch) is the maximum: no further leader can be elected"))
     }
 
     /// Whether real elections could have reached `epoch`. A much greater epoch indicates corruption, and accepting it

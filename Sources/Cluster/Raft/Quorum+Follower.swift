@@ -91,7 +91,8 @@ extension Quorum {
             }
             guard end >= highWatermark else {
                 return emitNow(
-                    .fault("the leader asks to truncate the log to \(end), below the high watermark \(highWatermark)"))
+                    .fault(
+                        "the leader requested truncating the log to \(end), below the high watermark \(highWatermark)"))
             }
             resetFetchTimeout(now)
             guard end < log.end else {
@@ -155,7 +156,7 @@ extension Quorum {
 
     mutating func commit(upTo offset: Offset) {
         guard offset > highWatermark else { return }
-        precondition(offset <= log.end, "the high watermark is within the log")
+        precondition(offset <= log.end, "the high watermark must not exceed the log end offset")
         highWatermark = offset
         voterHistory.trim(below: offset)
         emitNow(.commit(offset))

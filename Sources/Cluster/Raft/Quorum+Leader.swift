@@ -221,7 +221,7 @@ extension Quorum {
     /// Records that the leader has appended `batch`, which is not synced yet. `voters` is set if the batch contains a
     /// VotersRecord.
     package mutating func appended(_ batch: EntryBatch, voters: VoterSet? = nil, now: Instant) -> [Effect] {
-        precondition(isLeader && batch.epoch == state.epoch, "only the leader appends, in its own epoch")
+        precondition(isLeader && batch.epoch == state.epoch, "only the leader can append, and only in its own epoch")
         log.append(batch)
         if let voters {
             if !self.voters.isDynamic { assignFollowerDirectoryIds(as: voters) }

@@ -176,7 +176,7 @@ package struct Quorum: Sendable {
 
     /// Reports that the oldest pending disk operation has finished.
     package mutating func diskOperationFinished(now: Instant) -> [Effect] {
-        precondition(!pendingDiskOperations.isEmpty, "workFinished needs work in progress")
+        precondition(!pendingDiskOperations.isEmpty, "no disk operation is pending")
         let done = pendingDiskOperations.removeFirst()
         if case .install(let id) = done { snapshotInstalled(id) }
         // Timeouts are processed before deferred effects, so leadership lost during the disk operation is never
@@ -214,9 +214,9 @@ package struct Quorum: Sendable {
     mutating func updateState(_ body: (inout QuorumState) -> Void) {
         let before = state
         body(&state)
-        precondition(state.epoch >= before.epoch, "the epoch does not fall")
+        precondition(state.epoch >= before.epoch, "the epoch must not decrease")
         let hasOneVote = state.epoch > before.epoch || before.vote == nil || state.vote == before.vote
-        precondition(hasOneVote, "a replica votes once in an epoch")
+        precondition(hasOneVote, "a replica must vote at most once per epoch")
         if state != before { isStateDirty = true }
     }
 

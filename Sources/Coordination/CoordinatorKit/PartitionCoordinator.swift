@@ -126,9 +126,9 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
     package mutating func request(
         _ request: RequestNumber, moment: Moment, decide: (inout Core) -> CoordinatorResult<Core.Record>
     ) -> [AddressedReply] {
-        precondition(isActive, "the log is read before the first request")
+        precondition(isActive, "the coordinator must be loaded before it handles requests")
         let isNew = outstandingRequests.insert(request).inserted
-        precondition(isNew, "each request has its own number")
+        precondition(isNew, "request numbers must be unique")
         return process(decide(&core), moment: moment)
     }
 
@@ -194,7 +194,8 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
         let number = openRecords.isEmpty ? openNumber - 1 : openNumber
         var sendable: [AddressedReply] = []
         for reply in result.replies where outstandingRequests.contains(reply.request) {
-            assert(!pendingReplies.contains { $0.reply.request == reply.request }, "a request gets one response")
+            assert(
+                !pendingReplies.contains { $0.reply.request == reply.request }, "a request must get only one response")
             if result.isImmediate || number <= committed {
                 outstandingRequests.remove(reply.request)
                 sendable.append(reply)
@@ -282,7 +283,8 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
     @inlinable
     package mutating func committed(upTo number: UInt64, at offset: Offset = .zero) -> [AddressedReply] {
         precondition(
-            number < openNumber - UInt64(clamping: closedBatches.count), "only a batch that was appended is committed")
+            number < openNumber - UInt64(clamping: closedBatches.count),
+            "a batch must be appended before it is committed")
         committed = max(committed, number)
         core.committed(number, at: offset)
         core.committed(upTo: committed)
@@ -292,7 +294,7 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
         pendingReplies.removeFirst(count)
         for reply in sendable {
             let isFirst = outstandingRequests.remove(reply.request) != nil
-            precondition(isFirst, "a request gets one response")
+            precondition(isFirst, "a request must get only one response")
         }
         return sendable
     }

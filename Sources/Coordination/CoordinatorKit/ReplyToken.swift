@@ -35,7 +35,7 @@ package struct AddressedReply: Sendable {
 
     /// Returns the reply with the type of the token that it was made for.
     package func value<Reply>(as type: Reply.Type = Reply.self) -> Reply {
-        guard let reply = content as? Reply else { preconditionFailure("a reply has the type of its token") }
+        guard let reply = content as? Reply else { preconditionFailure("the reply type must match its token") }
         return reply
     }
 }

@@ -224,7 +224,7 @@ extension GroupCoordinator {
         let count = result.records.count
         let value = change(&self, &result)
         if case .consumer(let before) = previous, let after = consumerGroups[groupId] {
-            precondition(after.epoch >= before.epoch, "the epoch of a group does not fall")
+            precondition(after.epoch >= before.epoch, "the group epoch must not decrease")
         }
         if result.records.count > count { committedView.savePrevious(groupId, group: previous) }
         return value

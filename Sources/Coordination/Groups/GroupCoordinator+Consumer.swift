@@ -132,7 +132,7 @@ extension GroupCoordinator {
         emit(record, result: &result, moment: context.moment)
         classicGroups[groupId]?.history = history
         classicGroups[groupId]?.history.record(
-            .migrated, reason: "from the consumer protocol to the classic one", moment: context.moment)
+            .migrated, reason: "from the consumer protocol to the classic protocol", moment: context.moment)
         classicGroups[groupId]?.completeDowngrade(members, context: context, result: &result)
         applyPause(groupId, context: context, isLoading: true, result: &result)
     }

@@ -64,7 +64,7 @@ extension GroupCoordinator {
         }
         if count > 0 {
             recordEvent(
-                groupId, kind: .offsetsExpired, reason: "\(count) offsets were older than their retention",
+                groupId, kind: .offsetsExpired, reason: "\(count) offsets exceeded their retention period",
                 moment: moment)
         }
         return allExpired

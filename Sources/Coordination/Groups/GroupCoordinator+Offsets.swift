@@ -53,7 +53,7 @@ extension GroupCoordinator {
         }
         assert(
             !requiresStable || !result.isImmediate || hasOnlyCommitted(response),
-            "a response has only committed offsets")
+            "an immediate response must contain only replicated offsets")
         result.respond(token, reply: response)
         return result
     }

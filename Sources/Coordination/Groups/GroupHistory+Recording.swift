@@ -23,18 +23,19 @@ extension ConsumerGroup {
         context: GroupContext
     ) {
         if let replaced {
-            let reason = "it replaces the static member \(replaced.id)"
+            let reason = "it replaced static member \(replaced.id)"
             return history.record(.memberJoined, member: member.id, reason: reason, moment: context.moment)
         }
         guard members[member.id] != nil else {
             let kind = member.usesClassicProtocol ? "classic" : "consumer"
-            let reason = "client \(member.clientId) at \(member.clientHost), with the \(kind) protocol"
+            let reason = "client \(member.clientId) at \(member.clientHost), using the \(kind) protocol"
             return history.record(.memberJoined, member: member.id, reason: reason, moment: context.moment)
         }
         guard member.topics != before.topics || member.pattern != before.pattern else { return }
-        let pattern = member.pattern.isEmpty ? [] : ["the expression \(member.pattern)"]
+        let pattern = member.pattern.isEmpty ? [] : ["the pattern \(member.pattern)"]
         let topics = (member.topics.prefix(20) + pattern).joined(separator: ", ")
-        history.record(.subscriptionChanged, member: member.id, reason: "it reads \(topics)", moment: context.moment)
+        history.record(
+            .subscriptionChanged, member: member.id, reason: "it subscribed to \(topics)", moment: context.moment)
     }
 
     /// Records that a member is fenced after a timeout.
@@ -42,13 +43,15 @@ extension ConsumerGroup {
         let reason =
             switch kind {
             case .session:
-                "it sent no heartbeat for its session timeout of "
-                    + "\(sessionTimeout(of: member, context: context).wholeMilliseconds) ms"
+                """
+                it sent no heartbeat within its session timeout of \
+                \(sessionTimeout(of: member, context: context).wholeMilliseconds) ms
+                """
             case .rebalance:
                 "it did not revoke partitions within its rebalance timeout of \(member.rebalanceTimeoutMs) ms"
             case .join: "it did not join the rebalance within its rebalance timeout of \(member.rebalanceTimeoutMs) ms"
             case .sync: "it sent no SyncGroup within its rebalance timeout of \(member.rebalanceTimeoutMs) ms"
-            case .firstJoin: "it did not join with the member id from the first response"
+            case .firstJoin: "it did not rejoin with its assigned member ID"
             }
         history.record(.memberFenced, member: member.id, reason: reason, moment: context.moment)
     }
@@ -71,7 +74,7 @@ extension ClassicGroup {
         let after = request.protocols.first.flatMap { ConsumerProtocol.topics($0.metadata) }
         guard let before, let after, Set(before) != Set(after) else { return }
         let topics = after.sorted().prefix(20).joined(separator: ", ")
-        history.record(.subscriptionChanged, member: memberId, reason: "it reads \(topics)", moment: moment)
+        history.record(.subscriptionChanged, member: memberId, reason: "it subscribed to \(topics)", moment: moment)
     }
 
     mutating func recordFencing(of memberId: String, reason: String, moment: Moment) {

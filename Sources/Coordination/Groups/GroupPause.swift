@@ -111,11 +111,12 @@ extension ClassicMember {
 extension GroupHistory {
     mutating func recordPauseChange(_ isPaused: Bool, context: GroupContext) {
         guard isPaused else {
-            return record(.resumed, reason: "members are given partitions again", moment: context.moment)
+            return record(.resumed, reason: "partitions are assigned to members again", moment: context.moment)
         }
         let isIndefinite = context.settings.pausedUntil < 0
         let end =
-            isIndefinite ? "until it is resumed" : "for \(context.settings.remainingPause(context.moment) / 1000) s"
+            isIndefinite
+            ? "until the group is resumed" : "for \(context.settings.remainingPause(context.moment) / 1000) s"
         record(.paused, reason: "members have no partitions \(end)", moment: context.moment)
     }
 }

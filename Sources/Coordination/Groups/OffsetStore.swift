@@ -119,7 +119,7 @@ package struct OffsetStore: Sendable {
         for (group, topics) in groups {
             if isCommitted { commit(topics, of: group) }
             let removed = openTransactions[group]?.remove(producerId)
-            precondition(removed != nil, "a group knows each transaction that has offsets of it")
+            precondition(removed != nil, "a transaction with pending offsets must be indexed under their group")
             if openTransactions[group]?.isEmpty ?? false { openTransactions[group] = nil }
         }
     }

@@ -95,12 +95,16 @@ package struct Transaction: Hashable, Sendable {
     /// written them.
     func assertValidTransition(_ previous: Transaction) {
         precondition(
-            previous.state != .prepareCommit || state == .completeCommit, "a decision to commit is never changed")
-        precondition(previous.state != .prepareAbort || state == .completeAbort, "a decision to abort is never changed")
-        precondition(producerId != previous.producerId || epoch >= previous.epoch, "the epoch of a producer only rises")
+            previous.state != .prepareCommit || state == .completeCommit,
+            "PrepareCommit must be followed by CompleteCommit")
+        precondition(
+            previous.state != .prepareAbort || state == .completeAbort, "PrepareAbort must be followed by CompleteAbort"
+        )
+        precondition(
+            producerId != previous.producerId || epoch >= previous.epoch, "the producer epoch must not decrease")
         precondition(
             previous.state != .ongoing || (!state.hasNoTransaction && partitions.count >= previous.partitions.count),
-            "an open transaction keeps its partitions until they have their markers")
+            "an open transaction must keep its partitions until their markers are written")
     }
 
     /// Returns the state after InitProducerId, which bumps the epoch or, if epochs are exhausted, switches to
@@ -161,7 +165,7 @@ package struct Transaction: Hashable, Sendable {
 
     /// Returns the state after all markers are written.
     func completed(_ time: Timestamp) -> Transaction {
-        precondition(state.isEnding, "only a transaction with a decision is completed")
+        precondition(state.isEnding, "a transaction must be prepared before it is completed")
         var next = changed(to: state == .prepareCommit ? .completeCommit : .completeAbort, time: time)
         next.partitions = []
         if clientVersion >= 2, nextProducerId >= 0 {

@@ -89,7 +89,9 @@ package struct TransactionCoordinator: CoordinatorCore {
             transaction.map { transactions.updateValue($0, forKey: id) } ?? transactions.removeValue(forKey: id)
         if let previous { counts[previous.state, default: 0] -= 1 }
         if let transaction { counts[transaction.state, default: 0] += 1 }
-        assert(counts.values.reduce(0, +) == transactions.count, "each transactional id is counted in one state")
+        assert(
+            counts.values.reduce(0, +) == transactions.count,
+            "the state counts must add up to the number of transactional IDs")
     }
 
     /// Applies a state transition and adds its record to the result.
@@ -114,7 +116,7 @@ package struct TransactionCoordinator: CoordinatorCore {
     }
 
     package mutating func recorded(in number: UInt64) {
-        precondition(uncommitted.last?.batch ?? 0 <= number, "decisions are written in their order")
+        precondition(uncommitted.last?.batch ?? 0 <= number, "prepare records must be written in batch order")
         for id in decided { uncommitted.append((number, id)) }
         decided = []
     }

@@ -114,7 +114,10 @@ final class AmqpEngine {
         throw AmqpError(
             .resourceError,
             explanation:
-                "the exchanges, queues, bindings, channels and consumers of this node have \(definitionMemory.max) bytes: delete some"
+                """
+                this node has reached its memory limit of \(definitionMemory.max) bytes for exchanges, queues, \
+                bindings, channels and consumers: delete or close unused ones
+                """
         )
     }
 
@@ -330,11 +333,11 @@ final class AmqpEngine {
         blockedClients.append(client)
         let reason =
             messageMemory.isExceeded
-            ? "consumers take messages: temporary queues are full (martlet.amqp.queues.max.bytes)"
+            ? "consumers free up memory: temporary queues are full (martlet.amqp.queues.max.bytes)"
             : diskAlarms.isEmpty
                 ? "this broker reaches the controller and has current metadata"
-                : "the leader of a queue has room on its disk"
-        logger.warning("connection", message: "AMQP publishers wait until \(reason)", atMostEvery: .seconds(60))
+                : "disk space is freed on the affected queue leaders"
+        logger.warning("connection", message: "AMQP publishers are blocked until \(reason)", atMostEvery: .seconds(60))
     }
 
     // MARK: Messages

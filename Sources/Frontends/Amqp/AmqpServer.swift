@@ -55,7 +55,10 @@ package final class AmqpServer: Sendable {
                 guard !node.configuration.needsAmqpListeners else { throw error }
                 node.logger.info(
                     "broker",
-                    message: "serving no AMQP: its usual port is taken. Set martlet.amqp.listeners for another",
+                    message: """
+                        AMQP listener disabled: the default port is in use. Set martlet.amqp.listeners to change \
+                        the port
+                        """,
                     fields: [("address", "\(listener.host):\(listener.port)")])
             }
         }
@@ -86,7 +89,7 @@ package final class AmqpServer: Sendable {
             source: AuditSource(host: peer, listener: "MANAGEMENT"))
         let refuse: @Sendable (String) -> Void = { [node] reason in
             node.logger.warning(
-                "connection", message: "refused a login at the management API", fields: [("reason", reason)],
+                "connection", message: "management API authentication failed", fields: [("reason", reason)],
                 atMostEvery: .seconds(10))
             audit.recordRefusedLogin(request: "HTTP", reason: reason)
             completion(nil)

@@ -61,7 +61,7 @@ final class AmqpSession: Session {
         transport = connection.transport
         let source = AuditSource(host: connection.transport.remoteAddress.host, listener: connection.listener.name)
         handshake = Handshake(Accounts(server.replicas), auditLog: server.node.audit, source: source)
-        setTimer(AmqpSession.handshakeTimeout) { $0.connection.close("its AMQP handshake took too long") }
+        setTimer(AmqpSession.handshakeTimeout) { $0.connection.close("the AMQP handshake timed out") }
     }
 
     var principal: Principal {
@@ -116,7 +116,7 @@ final class AmqpSession: Session {
             return
         }
         guard header == Frame.protocolHeader.array else {
-            log("a client of the AMQP listener speaks another protocol; expected AMQP 0-9-1 without TLS")
+            log("a client sent an unsupported protocol header to the AMQP listener; expected AMQP 0-9-1 without TLS")
             send([.bytes(Frame.protocolHeader)])
             return closeAfterSending()
         }
@@ -141,7 +141,7 @@ final class AmqpSession: Session {
             return nil
         }
         guard handshake.isComplete || frame.channel == 0 && frame.kind != .contentHeader else {
-            throw AmqpError(.unexpectedFrame, explanation: "a frame for a channel before the connection is open")
+            throw AmqpError(.unexpectedFrame, explanation: "received a channel frame before the connection was open")
         }
         guard let command = try assembler.add(frame) else { return nil }
         guard case .handshake = state else { return command }
@@ -163,7 +163,8 @@ final class AmqpSession: Session {
 
     private func authenticate(_ credentials: Accounts.ClientCredentials?) {
         guard let credentials else {
-            return refuse("expected the mechanism PLAIN, AMQPLAIN or EXTERNAL, with a response of its form")
+            return refuse(
+                "unsupported authentication mechanism or malformed response; expected PLAIN, AMQPLAIN or EXTERNAL")
         }
         let isLocal = HostAddress(transport.remoteAddress.host)?.isLoopback ?? false
         switch Accounts(server.replicas).authenticate(credentials, principal: transport.principal, isLocal: isLocal) {
@@ -294,7 +295,7 @@ final class AmqpSession: Session {
             // Don't count missed heartbeats while backpressure has paused reads.
             if session.connection.isReading { session.missedHeartbeatCount += 1 }
             guard session.missedHeartbeatCount <= 4 else {
-                return session.connection.close("the AMQP client has sent no heartbeats")
+                return session.connection.close("missed heartbeats from the AMQP client")
             }
             if !session.hasSent, session.transport.unsentBytes == 0 { session.send([.bytes(Frame.heartbeat)]) }
             session.scheduleHeartbeat()
@@ -332,7 +333,7 @@ final class AmqpSession: Session {
         if case .open = state { postToEngine { $0.end() } }
         state = next
         setTimer(AmqpSession.closeTimeout) {
-            $0.connection.close("the AMQP client has not finished closing it in time")
+            $0.connection.close("timed out waiting for the AMQP client to close the connection")
         }
     }
 

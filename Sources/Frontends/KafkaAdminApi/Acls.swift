@@ -18,7 +18,8 @@ enum AclsHandler {
         guard let filter = AclFilter(request) else {
             return fail(
                 .invalidRequest,
-                message: "The filter has a type, pattern, operation or permission that does not exist.", call: call)
+                message: "The ACL filter has an unknown resource type, pattern type, operation or permission.",
+                call: call)
         }
         var resources: [AclResource] = []
         for (_, rule) in call.shard.view.image.acls.matching(filter) {

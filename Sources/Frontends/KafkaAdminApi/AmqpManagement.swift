@@ -44,7 +44,7 @@ enum AmqpManagement {
         _ requestLine: String, body: String, mayChange: Bool, call: Call, completion: @escaping (String) -> Void
     ) {
         guard call.shard.node.configuration.isBroker else {
-            return completion(text(ManagementError.unavailable("this node is no broker").response))
+            return completion(text(ManagementError.unavailable("this node is not a broker").response))
         }
         let method = String(requestLine.prefix { $0 != " " })
         let request = ManagementRequest(

@@ -28,25 +28,27 @@ extension ApiTable {
         Api(DescribeTopicPartitionsRequest.self, kind: .metadata, handler: DescribeTopicPartitionsHandler.handle),
         Api(
             GetTelemetrySubscriptionsRequest.self,
-            remark: "announced, as PushTelemetry, while there are subscriptions",
+            remark: "advertised, like PushTelemetry, only while a client metrics subscription exists",
             handler: ClientMetricsHandler.subscribe),
         Api(
             PushTelemetryRequest.self, length: .any,
-            remark: "a broker keeps the last values of each client, which the console shows",
+            remark: "the broker keeps each client's latest values and shows them in the console",
             handler: ClientMetricsHandler.push),
         forController(
             CreateTopicsRequest.self,
             remark:
-                "REQUEST_TIMED_OUT where no controller responds within the time that the request names, at most 30 s, as for all that it"
-                + " decides"),
+                """
+                REQUEST_TIMED_OUT if no controller responds within the request's timeout (at most 30 s), as for \
+                all requests forwarded to the controller
+                """),
         Api(DeleteTopicsRequest.self, forwardedAs: DeleteTopicsRequest.self, handler: DeleteTopicsHandler.handle),
         forController(
             CreatePartitionsRequest.self,
-            remark: "not for `__consumer_offsets`: groups would lose what they have committed"),
-        forController(AlterConfigsRequest.self, remark: "not for broker loggers, as in Kafka"),
+            remark: "rejected for `__consumer_offsets`, because groups would lose their committed offsets"),
+        forController(AlterConfigsRequest.self, remark: "does not support broker loggers, as in Kafka"),
         forController(
             IncrementalAlterConfigsRequest.self,
-            remark: "levels of broker loggers, too, until the node ends"),
+            remark: "also sets broker log levels, which last until the node exits"),
         forController(DescribeQuorumRequest.self),
         forController(UnregisterBrokerRequest.self),
         forController(UnregisterControllerRequest.self),
@@ -56,18 +58,21 @@ extension ApiTable {
         forController(ElectLeadersRequest.self),
         forController(
             AlterPartitionReassignmentsRequest.self,
-            remark: "a broker whose log directories are cordoned keeps the replicas that it has"),
+            remark: "a broker whose log directories are cordoned keeps its existing replicas"),
         forController(ListPartitionReassignmentsRequest.self),
         forController(CreateAclsRequest.self, remark: "SECURITY_DISABLED without an authorizer"),
         forController(DeleteAclsRequest.self, remark: "SECURITY_DISABLED without an authorizer"),
         forController(
             AlterUserScramCredentialsRequest.self,
             remark:
-                "one request may change both mechanisms of a user, which Kafka refuses: so both get a new password at once"
+                """
+                unlike in Kafka, one request may change both of a user's mechanisms, so both get the new password \
+                at once
+                """
         ),
         forController(
             AlterClientQuotasRequest.self,
-            remark: "an entity that a request has twice stays as it is, as its error says; Kafka makes the first change"
+            remark: "an entity listed twice gets an error and is left unchanged; Kafka applies the first change"
         ),
         forController(CreateDelegationTokenRequest.self),
         forController(RenewDelegationTokenRequest.self),

@@ -75,7 +75,10 @@ enum ConnectionChanges {
         guard request.resources.count == 1, numbers.count == resource.configs.count else {
             respond(
                 .invalidRequest,
-                "Connections are closed by a request of their own, which deletes entries connection.NUMBER, each of them once."
+                """
+                A request to close connections must have a single resource, and may only delete distinct \
+                connection.NUMBER entries.
+                """
             )
             return true
         }
@@ -85,7 +88,7 @@ enum ConnectionChanges {
         }
         ConnectionDiagnostics.queryShards(call, body: { $0.connections.close(numbers) }) { counts in
             let closedAll = counts.reduce(0, +) == numbers.count
-            respond(closedAll ? .none : .invalidRequest, closedAll ? nil : "The connection has ended before.")
+            respond(closedAll ? .none : .invalidRequest, closedAll ? nil : "The connection is already closed.")
         }
         return true
     }

@@ -95,15 +95,16 @@ final class DeleteRecordsOperation {
         let deletions = pending
         call.runOnPool({ () -> [Bool] in
             let areDeleted = deletions.map { deletion in
-                DeleteRecordsOperation.runLoggingErrors(replicas, message: "cannot sync the log to delete its records")
-                {
+                DeleteRecordsOperation.runLoggingErrors(
+                    replicas, message: "cannot sync the log before deleting records"
+                ) {
                     () throws(StorageError) in
                     try deletion.replica.log.sync()
                     deletion.replica.log.advanceStart(to: deletion.offset)
                 }
             }
             let isCheckpointed = DeleteRecordsOperation.runLoggingErrors(
-                replicas, message: "cannot write the checkpoints of a log directory"
+                replicas, message: "cannot write log directory checkpoints"
             ) {
                 () throws(StorageError) in
                 try replicas.local.writeCheckpoints()

@@ -54,7 +54,10 @@ enum DeleteTopicsHandler {
             guard call.loop.now + pollInterval * 2 < deadline else {
                 call.shard.logger.warning(
                     "bucket",
-                    message: "deleting a topic whose latest records are not uploaded; a restore will lack them",
+                    message: """
+                        deleting a topic before its latest records were uploaded to tiered storage; they cannot \
+                        be restored
+                        """,
                     fields: [("partition", "\(first)")])
                 return completion()
             }

@@ -23,7 +23,10 @@ enum DescribeClusterHandler {
             respondWithError(
                 call, code: .mismatchedEndpointType,
                 message:
-                    "The request was sent to an endpoint of type \(name(listenerType)), but we wanted an endpoint of type \(name(requested))"
+                    """
+                    The request was sent to an endpoint of type \(name(listenerType)), but we wanted an endpoint \
+                    of type \(name(requested))
+                    """
             )
         case nil:
             respondWithError(

@@ -97,7 +97,10 @@ enum LoggerLevels {
         let levels = Logger.Level.allCases.map(\.rawValue).sorted().joined(separator: ", ")
         return (
             .invalidConfig,
-            "Cannot set the log level of \(change.name) to \(value) as it is not a supported log level. Valid log levels are \(levels)"
+            """
+            Cannot set the log level of \(change.name) to \(value) as it is not a supported log level. Valid log \
+            levels are \(levels)
+            """
         )
     }
 

@@ -14,9 +14,9 @@ package enum ProtocolSupport {
         var page = """
             # Protocol support
 
-            Made from the dispatch table by `martlet protocol`; do not edit. Versions are those of Kafka 4.4 that are
-            served; ApiVersions announces the same. All other requests close the connection, as Kafka does for what it
-            does not know.
+            Generated from the dispatch table by `martlet protocol`; do not edit. The table lists the Kafka 4.4
+            API versions that Martlet supports and advertises in ApiVersions. As in Kafka, an unsupported
+            request closes the connection.
 
             | key | api | versions | notes |
             | ---: | --- | --- | --- |
@@ -38,10 +38,10 @@ package enum ProtocolSupport {
     }
 
     private static func remark(on api: Api) -> String {
-        api.key.listeners.contains(.broker) ? api.remark : "between nodes, on the listener of controllers"
+        api.key.listeners.contains(.broker) ? api.remark : "inter-node API, on controller listeners only"
     }
 
     private static func unsupportedReason(of key: ApiKey) -> String {
-        key.listeners.contains(.broker) ? "not built yet" : "between nodes; not built yet"
+        key.listeners.contains(.broker) ? "not implemented" : "inter-node API; not implemented"
     }
 }

@@ -14,7 +14,7 @@ extension ApiTable {
         // Producers pipeline their requests.
         Api(
             ProduceRequest.self, kind: .produce, concurrentWith: .sameApi, length: .any, minAdvertisedVersion: 0,
-            remark: "announced from 0 on, as Kafka does for old clients",
+            remark: "advertised from version 0 for compatibility with old clients, as in Kafka",
             fastPath: ProduceHandler.handleSingle, handler: ProduceHandler.handle),
         Api(
             FetchRequest.self, kind: .fetch, concurrentWith: .sameApi, length: .long,
@@ -41,7 +41,7 @@ extension ApiTable {
         Api(ListOffsetsRequest.self, kind: .metadata, length: .long, handler: ListOffsetsHandler.handle),
         Api(
             MetadataRequest.self, kind: .metadata, length: .long,
-            remark: "always names the broker that responds: librdkafka forgets the brokers that are not named",
+            remark: "always lists the responding broker, because librdkafka drops brokers that are not listed",
             handler: MetadataHandler.handle),
         Api(
             OffsetCommitRequest.self, kind: .commit, concurrentWith: .membership, length: .long,
@@ -49,13 +49,15 @@ extension ApiTable {
         Api(
             OffsetFetchRequest.self, kind: .commit, length: .long,
             remark:
-                "a former coordinator responds NOT_COORDINATOR, since version 9 with UNSTABLE_OFFSET_COMMIT for each partition:"
-                + " librdkafka asks again only then",
+                """
+                a former coordinator returns NOT_COORDINATOR; from version 9, each partition also gets \
+                UNSTABLE_OFFSET_COMMIT, because librdkafka does not retry otherwise
+                """,
             handler: OffsetFetchHandler.handle),
         Api(FindCoordinatorRequest.self, kind: .metadata, handler: FindCoordinatorHandler.handle),
         Api(
             JoinGroupRequest.self, kind: .group, length: .any,
-            remark: "at most 100 protocols, since the coordinator compares those of all members",
+            remark: "at most 100 protocols per member, because the coordinator compares them across all members",
             handler: JoinGroupHandler.handle),
         Api(HeartbeatRequest.self, kind: .group, concurrentWith: .membership, handler: HeartbeatHandler.handle),
         Api(LeaveGroupRequest.self, kind: .group, handler: LeaveGroupHandler.handle),
@@ -69,19 +71,23 @@ extension ApiTable {
         Api(
             InitProducerIdRequest.self, kind: .metadata, upTo: InitProducerIdHandler.latestVersion,
             remark:
-                "no two-phase commits (KIP-939); a producer with an older epoch is refused, where Kafka aborts the transaction of its"
-                + " successor: a replaced producer must not harm that one",
+                """
+                no two-phase commit (KIP-939); a producer with a stale epoch is rejected so that it cannot \
+                disrupt its successor, whereas Kafka aborts the successor's transaction
+                """,
             handler: InitProducerIdHandler.handle),
         Api(
             AddPartitionsToTxnRequest.self, concurrentWith: .anything,
-            remark: "new partitions wait up to 100 ms for the end of the last transaction",
+            remark: "waits up to 100 ms for the previous transaction to complete before adding partitions",
             handler: AddPartitionsHandler.handle),
         Api(AddOffsetsToTxnRequest.self, handler: AddOffsetsHandler.handle),
         Api(
             EndTxnRequest.self,
             remark:
-                "a commit after a timeout gets PRODUCER_FENCED, from which Kafka Streams recovers (KAFKA-20785); earlier releases of Kafka"
-                + " respond INVALID_TXN_STATE",
+                """
+                a commit after a timeout gets PRODUCER_FENCED, from which Kafka Streams recovers (KAFKA-20785); \
+                earlier Kafka releases return INVALID_TXN_STATE
+                """,
             handler: EndTransactionHandler.handle),
         Api(TxnOffsetCommitRequest.self, kind: .commit, length: .long, handler: TransactionalOffsetsHandler.handle),
         Api(WriteTxnMarkersRequest.self, kind: .node) { request, call in
@@ -99,12 +105,13 @@ extension ApiTable {
         Api(ConsumerGroupDescribeRequest.self, handler: ConsumerGroupDescribeHandler.handle),
         Api(
             StreamsGroupHeartbeatRequest.self, kind: .group, concurrentWith: .membership,
-            remark: "a member that reports other tasks than it should have gets them again; Kafka sends them only once",
+            remark:
+                "the assignment is resent to a member whose reported tasks differ from it; Kafka sends it only once",
             handler: StreamsGroupHeartbeatHandler.handle),
         Api(StreamsGroupDescribeRequest.self, handler: StreamsGroupDescribeHandler.handle),
         Api(
             StreamsGroupTopologyDescriptionUpdateRequest.self, kind: .group,
-            remark: "UNSUPPORTED_VERSION, as in Kafka without a plug-in that keeps descriptions",
+            remark: "UNSUPPORTED_VERSION, as in Kafka without a topology description plugin",
             handler: TopologyDescriptionHandler.handle),
         Api(AlterPartitionRequest.self, kind: .node, handler: ControllerHandler.handle),
         Api(DeleteGroupsRequest.self, handler: DeleteGroupsHandler.handle),

@@ -146,7 +146,7 @@ package final class ApiTable: Sendable {
         }
         guard reader.remaining <= api.maxBytes else {
             return rejectOversized(
-                call, size: "of \(reader.remaining) bytes, and such requests have at most \(api.maxBytes)")
+                call, size: "\(reader.remaining) bytes, limit \(api.maxBytes)")
         }
         reader.elementsLeft = api.maxElements
         call.shard.counters.count(key)
@@ -156,13 +156,17 @@ package final class ApiTable: Sendable {
             try api.handle(&reader, call)
         } catch {
             guard error.reason != .tooManyElements else {
-                return rejectOversized(call, size: "with more than \(api.maxElements) parts")
+                return rejectOversized(call, size: "more than \(api.maxElements) array elements")
             }
-            call.fail("a malformed request: \(key) version \(version): \(error)")
+            call.fail("malformed request: \(key) version \(version): \(error)")
         }
     }
 
     private func rejectOversized(_ call: Call, size: String) {
-        call.fail("a \(call.context.apiKey) request \(size): name fewer topics, partitions or other things at once")
+        call.fail(
+            """
+            \(call.context.apiKey) request is too large (\(size)); include fewer topics, partitions or other \
+            items per request
+            """)
     }
 }

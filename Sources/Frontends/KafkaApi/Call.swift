@@ -189,7 +189,7 @@ package final class Call: Caller {
     private func addingAuthorizationErrors<Response: ResponseMessage>(_ response: Response) -> Response {
         guard let responseCompletion else { return response }
         guard let completion = responseCompletion as? ResponseCompletion<Response> else {
-            preconditionFailure("the response to \(context.apiKey) has another type, and would lack what was refused")
+            preconditionFailure("unexpected response type for \(context.apiKey); cannot add authorization errors")
         }
         var response = response
         completion.complete(&response)
@@ -199,7 +199,7 @@ package final class Call: Caller {
     /// Completes a request that has no response: a Produce with acks=0.
     func completeWithoutResponse() {
         guard !closesWithoutResponse else {
-            return fail("the client may not write to a topic, and has asked for no response")
+            return fail("topic authorization failed for a produce request with acks=0")
         }
         guard complete() else { return }
         session.complete(self, with: [])

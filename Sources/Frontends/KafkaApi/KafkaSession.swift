@@ -142,8 +142,10 @@ final class KafkaSession: Session {
         let isFirst = firstSlot == 0 && responses.isEmpty && !requests.hasWaiting
         guard isFirst, case .tooLong(let length) = failure, let foreign = ForeignProtocol(length: length) else {
             return close(
-                "a request of impossible length: it is longer than socket.request.max.bytes, or than half of the memory that the node may"
-                    + " use, or the client speaks another protocol")
+                """
+                invalid request size: the request exceeds socket.request.max.bytes or half of the node's memory \
+                limit, or the client is not using the Kafka protocol
+                """)
         }
         shard.logger.warning(
             "connection", message: foreign.explanation,
@@ -157,7 +159,7 @@ final class KafkaSession: Session {
     private func handleFrame(_ frame: ByteSlice) {
         guard !isClosed, !isDraining else { return }
         guard !isSaslSessionExpired || ReauthenticationHandler.isAllowedAfterSessionExpiry(frame) else {
-            return close("its login has ended, and the client has not logged in again")
+            return close("the SASL session expired and the client did not reauthenticate")
         }
         connection.hold(frame.count)
         guard !requests.hasWaiting, canStartRequest, requests.admits(frame, server: shard.server) else {
@@ -216,7 +218,7 @@ final class KafkaSession: Session {
             header = try RequestHeader(from: &reader, lastClientId: clientId)
         } catch {
             connection.memory.release(frame.count)
-            return close("a malformed request header: \(error)")
+            return close("malformed request header: \(error)")
         }
         guard let key = header.apiKey else {
             connection.memory.release(frame.count)

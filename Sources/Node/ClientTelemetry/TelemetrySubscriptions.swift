@@ -57,8 +57,10 @@ package struct TelemetrySubscriptions: Sendable {
             do throws(PatternError) {
                 _ = try NamePattern(match.expression)
             } catch {
-                return "'\(match.expression)' is not a regular expression: \(error.reason). "
-                    + "Write ATTRIBUTE=EXPRESSION, such as client_id=shop-.*"
+                return """
+                    '\(match.expression)' is not a valid regular expression: \(error.reason). Use \
+                    ATTRIBUTE=EXPRESSION, such as client_id=shop-.*
+                    """
             }
         }
         return nil

@@ -211,7 +211,7 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
         switch chunk {
         case .failure(let error):
             replicas.node.logger.error(
-                "coordinator", message: "cannot read the log of a coordinator; trying again",
+                "coordinator", message: "cannot read the coordinator log; retrying",
                 fields: [("partition", "\(context.replica.id)"), ("reason", "\(error)")])
             reload(context, after: CoordinatorDriver.maxRetryDelay)
         case .success(let records):
@@ -417,7 +417,7 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
     /// Records that a write has finished, successfully or not, and starts any load that was waiting for it.
     private func finishWrite(_ partition: Int32) {
         guard let count = writesInFlight[partition].map({ $0 - 1 }) else {
-            preconditionFailure("only a write that has begun ends")
+            preconditionFailure("a write finished, but none was in flight")
         }
         writesInFlight[partition] = count > 0 ? count : nil
         if count <= 0, let context = contexts[partition], context.waitsForWrites { loadWhenWritten(context) }
@@ -426,7 +426,7 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
     /// The log lacks records that the coordinator has applied, so a new coordinator must read the log.
     private func handleFailure(_ error: AppendError, context: CoordinatorContext) {
         replicas.node.logger.warning(
-            "coordinator", message: "cannot append the records of a coordinator; reading its log again",
+            "coordinator", message: "cannot append coordinator records; reloading the coordinator log",
             fields: [("partition", "\(context.replica.id)"), ("reason", "\(error)")])
         if error == .notEnoughReplicas {
             for request in context.coordinator.abandon() {

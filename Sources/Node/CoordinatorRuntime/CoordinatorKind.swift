@@ -95,7 +95,7 @@ extension CoordinatorTopic {
                 created.errorCode != .none, created.errorCode != .topicAlreadyExists
             {
                 context.logger.error(
-                    "coordinator", message: "cannot create a topic that coordinators need",
+                    "coordinator", message: "cannot create an internal coordinator topic",
                     fields: [("topic", name), ("code", "\(created.errorCode)"), ("reason", created.errorMessage ?? "")])
             }
             completion()

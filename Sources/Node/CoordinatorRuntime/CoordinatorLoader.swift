@@ -103,7 +103,7 @@ struct CoordinatorLoader<Record: CoordinatorRecord>: Sendable {
 
     private func logSkippedRecord(_ reason: String, offset: Offset, logger: Logger) {
         logger.error(
-            "coordinator", message: "skipped a record of a coordinator: it cannot be read",
+            "coordinator", message: "skipped an unreadable coordinator record",
             fields: [("partition", "\(log.partition)"), ("offset", "\(offset)"), ("reason", reason)])
     }
 }

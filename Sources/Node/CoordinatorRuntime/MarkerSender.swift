@@ -157,7 +157,7 @@ final class MarkerSender {
                 // A newer coordinator has taken over and will complete the transaction.
                 untrack(transaction)
                 context.logger.warning(
-                    "coordinator", message: "a partition refused the end of a transaction",
+                    "coordinator", message: "a partition rejected a transaction marker",
                     fields: [
                         ("transactionalId", transaction.markers.transactionalId), ("partition", "\(entry.partition)"),
                         ("code", "\(code ?? .none)"),

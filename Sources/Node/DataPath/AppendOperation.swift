@@ -63,7 +63,7 @@ package final class AppendOperation {
         _ context: LoopContext, for caller: any Caller, count: Int, acks: Int16, timeoutMs: Int32, allowsZstd: Bool,
         checkTransaction: @escaping TransactionCheck, finish: @escaping (AppendOperation) -> Void
     ) {
-        precondition(count > 0, "the last result finishes an operation")
+        precondition(count > 0, "an append operation needs at least one partition")
         self.context = context
         self.caller = caller
         self.acks = acks

@@ -84,8 +84,10 @@ struct DelaySplit: Sendable {
         InvalidBatchError(
             kind: .tooLarge,
             message:
-                "Delayed records wait without compression: so each must fit into max.message.bytes, \(maxSize), and those of a batch"
-                + " into \(DelayedBatch.maxBytes) bytes.")
+                """
+                Delayed records are stored uncompressed. Each must fit within max.message.bytes (\(maxSize)), and \
+                the delayed records in a batch must not exceed \(DelayedBatch.maxBytes) bytes in total.
+                """)
     }
 
     /// The record's due time, or nil if it is not delayed.
@@ -102,17 +104,22 @@ struct DelaySplit: Sendable {
         }
         guard !batch.header.isTransactional else {
             throw invalid(
-                "A record of a transaction cannot be delayed: send it with a producer that has no transactional id.")
+                "Transactional records cannot be delayed. Use a producer without a transactional ID.")
         }
         guard !configuration.isCompacted else {
             throw invalid(
-                "A compacted topic takes no delayed records: an old value would replace a newer one. Use another topic."
+                """
+                Compacted topics do not accept delayed records, because an old value could replace a newer one. \
+                Use another topic.
+                """
             )
         }
         guard requested.milliseconds - now.milliseconds <= maxDelay else {
             throw invalid(
-                "The record asks to wait until \(TimeExpression.text(requested)), and may wait for"
-                    + " \(TimeExpression.text(.milliseconds(maxDelay))) (martlet.delay.max.ms of the brokers).")
+                """
+                The requested delivery time, \(TimeExpression.text(requested)), exceeds the maximum delay of \
+                \(TimeExpression.text(.milliseconds(maxDelay))) (broker setting martlet.delay.max.ms).
+                """)
         }
         return requested
     }

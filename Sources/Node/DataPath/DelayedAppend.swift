@@ -52,7 +52,7 @@ struct DelayedAppend {
         if let gap = context.node.blockedFeatures[.delaysAndIds] {
             guard gap.isConfirmed else { return requestRetry(of: parts.rest.header) }
             let error = InvalidBatchError(
-                kind: .invalid, message: "No record can be delayed until \(gap.enablingCondition).")
+                kind: .invalid, message: "Delayed delivery is unavailable until \(gap.enablingCondition).")
             return completion(.failed(AppendFailure(error, replica: replica)))
         }
         let resume = Confined(

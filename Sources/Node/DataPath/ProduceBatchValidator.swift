@@ -134,7 +134,7 @@ package struct ProduceBatchValidator {
     /// Validates the batch and returns it in the form to be stored.
     package func validate(_ records: ByteSlice?) throws(InvalidBatchError) -> RecordBatch {
         guard let validated = try validate(try singleBatch(records), limit: nil) else {
-            preconditionFailure("only a brief validation ends early")
+            preconditionFailure("only inline validation can be deferred")
         }
         return validated.batch
     }

@@ -47,7 +47,10 @@ extension Listeners {
         node.logger.warning(
             "connection",
             message:
-                "refused a connection: the process has nearly all files open that the system allows; raise the limit (ulimit -n, LimitNOFILE)",
+                """
+                refused a connection: the process is close to its open file limit; raise the limit (ulimit -n, \
+                LimitNOFILE)
+                """,
             fields: [("open", "\(files.count)"), ("limit", "\(files.limit)")], atMostEvery: .seconds(60))
         return false
     }
@@ -55,7 +58,7 @@ extension Listeners {
     /// Logs that a new connection was closed for exceeding `limit`.
     func logLimitExceeded(of host: String, on listener: ListenerDescriptor, beyond limit: ConnectionGate.Limit) {
         node.logger.warning(
-            "connection", message: "closed a new connection beyond \(limit.rawValue)",
+            "connection", message: "closed a new connection that exceeded \(limit.rawValue)",
             fields: [("address", host), ("listener", listener.name)], atMostEvery: .seconds(10))
     }
 

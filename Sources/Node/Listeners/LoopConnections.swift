@@ -154,14 +154,14 @@ package final class LoopConnections {
         else {
             return false
         }
-        longestIdle.close("a node needs its place (max.connections)")
+        longestIdle.close("evicted to admit an inter-node connection (max.connections)")
         return true
     }
 
     /// Closes the connections with these numbers and returns how many were found. The clients may reconnect.
     package func close(_ numbers: Set<UInt64>) -> Int {
         let matching = sortedConnections.filter { numbers.contains($0.number) }
-        for connection in matching { connection.close("somebody has closed it by the console or a command") }
+        for connection in matching { connection.close("closed by an operator from the console or CLI") }
         return matching.count
     }
 
@@ -173,7 +173,7 @@ package final class LoopConnections {
         for connection in sortedConnections { connection.drain() }
         _ = loop.schedule(at: loop.now + LoopConnections.drainTimeout) {
             for connection in self.sortedConnections {
-                connection.close("the node stops, and the peer has not read its responses in time")
+                connection.close("the node is shutting down, and the peer did not read its responses in time")
             }
         }
     }

@@ -78,7 +78,10 @@ package final class PerAddressConnectionLimits: Sendable {
                 logger.warning(
                     "connection",
                     message:
-                        "\(PerAddressConnectionLimits.settingName) names a host that cannot be found; the limit for others counts",
+                        """
+                        cannot resolve a host in \(PerAddressConnectionLimits.settingName); using its last known \
+                        addresses, or the default limit if there are none
+                        """,
                     fields: [("host", name), ("reason", "\(error)")])
             }
         }

@@ -43,7 +43,7 @@ package final class RequestMemory {
     }
 
     package func release(_ count: Int) {
-        precondition(count <= heldBytes, "only bytes that were held are released")
+        precondition(count <= heldBytes, "released more bytes than were reserved")
         heldBytes -= count
         if hasOversizedMessage, hasCapacity {
             hasOversizedMessage = false

@@ -7,36 +7,41 @@ import Raft
 
 extension KafkaMetricTable {
     static let quorum: [Metric] = [
-        .gauge("kafka_server_raftmetrics_current_state", by: "current_state", help: "1 for the role of this node.") {
+        .gauge(
+            "kafka_server_raftmetrics_current_state", by: "current_state",
+            help: "Always 1, labeled with this node's quorum role."
+        ) {
             sample in
             sample.quorum.map { [LabeledValue(stateName(of: $0), value: 1)] } ?? []
         },
-        raftGauge("current_leader", help: "Id of the leader; -1 if it is not known.") { Int($0.leader.rawValue) },
-        raftGauge("current_vote", help: "Id of the node that this one has voted for in the epoch; -1 for none.") {
+        raftGauge("current_leader", help: "ID of the quorum leader; -1 if unknown.") { Int($0.leader.rawValue) },
+        raftGauge("current_vote", help: "ID of the node that this node voted for in the current epoch; -1 if none.") {
             Int($0.votedFor.rawValue)
         },
-        raftGauge("current_epoch", help: "Epoch of the quorum.") { Int($0.epoch.rawValue) },
+        raftGauge("current_epoch", help: "Current quorum epoch.") { Int($0.epoch.rawValue) },
         raftGauge("high_watermark", help: "High watermark.") { Int($0.highWatermark.rawValue) },
-        raftGauge("log_end_offset", help: "End of the log on this node.") { Int($0.endOffset.rawValue) },
-        .gauge("kafka_server_raftmetrics_append_records_rate", help: "Records per second, on the leader.") {
+        raftGauge("log_end_offset", help: "Metadata log end offset on this node.") { Int($0.endOffset.rawValue) },
+        .gauge(
+            "kafka_server_raftmetrics_append_records_rate", help: "Metadata records appended per second by the leader."
+        ) {
             $0.quorum?.role == .leader ? $0.recent.metadataRate : 0
         },
         .gauge(
             "kafka_server_raftmetrics_fetch_records_rate",
-            help: "Records per second that a follower or observer has fetched."
+            help: "Metadata records fetched per second by a follower or observer."
         ) {
             $0.quorum?.role == .leader ? 0 : $0.recent.metadataRate
         },
         .gauge(
             "kafka_server_raftmetrics_commit_latency_avg",
-            help: "Milliseconds until records were committed, since the last scrape."
+            help: "Average metadata commit latency in milliseconds since the last scrape."
         ) {
             $0.recent.commitMilliseconds
         },
-        channelCounter("incoming_byte", help: "Bytes from other nodes of the quorum.") { $0.receivedBytes },
-        channelCounter("outgoing_byte", help: "Bytes to other nodes of the quorum.") { $0.sentBytes },
-        channelCounter("request", help: "Requests to other nodes of the quorum.") { $0.requestCount },
-        channelCounter("response", help: "Responses of other nodes of the quorum.") { $0.responseCount },
+        channelCounter("incoming_byte", help: "Bytes received from other quorum nodes.") { $0.receivedBytes },
+        channelCounter("outgoing_byte", help: "Bytes sent to other quorum nodes.") { $0.sentBytes },
+        channelCounter("request", help: "Requests sent to other quorum nodes.") { $0.requestCount },
+        channelCounter("response", help: "Responses received from other quorum nodes.") { $0.responseCount },
     ]
 
     private static func raftGauge(_ name: String, help: String, read: @escaping @Sendable (QuorumStatus) -> Int)

@@ -30,15 +30,15 @@ package enum KafkaMetricTable {
     // MARK: Traffic
 
     private static let traffic: [Metric] = [
-        topicCounter("bytesin", help: "Bytes of records from producers.") { $0.receivedBytes },
-        topicCounter("bytesout", help: "Bytes of records that consumers have fetched.") { $0.sentBytes },
-        topicCounter("messagesin", help: "Records from producers.") { $0.receivedRecords },
-        topicCounter("totalproducerequests", help: "Partitions in requests of producers.") { $0.appends },
-        topicCounter("failedproducerequests", help: "Partitions in requests of producers that got an error.") {
+        topicCounter("bytesin", help: "Record bytes received from producers.") { $0.receivedBytes },
+        topicCounter("bytesout", help: "Record bytes fetched by consumers.") { $0.sentBytes },
+        topicCounter("messagesin", help: "Records received from producers.") { $0.receivedRecords },
+        topicCounter("totalproducerequests", help: "Produce requests, counted once per partition.") { $0.appends },
+        topicCounter("failedproducerequests", help: "Failed produce requests, counted once per partition.") {
             $0.failedAppends
         },
-        topicCounter("totalfetchrequests", help: "Partitions in requests of consumers.") { $0.fetches },
-        topicCounter("failedfetchrequests", help: "Partitions in requests of consumers that got an error.") {
+        topicCounter("totalfetchrequests", help: "Consumer fetch requests, counted once per partition.") { $0.fetches },
+        topicCounter("failedfetchrequests", help: "Failed consumer fetch requests, counted once per partition.") {
             $0.failedFetches
         },
         .counter("kafka_network_requestmetrics_requests_total", by: "request", help: "Requests by API.") { sample in
@@ -46,7 +46,7 @@ package enum KafkaMetricTable {
         },
         .gauge(
             "kafka_network_requestmetrics_totaltimems", by: "request", "quantile",
-            help: "Milliseconds from the arrival of a request to its response, since the last scrape."
+            help: "Total request latency in milliseconds since the last scrape."
         ) { sample in
             timedRequests.flatMap { kind, name in
                 [0.5, 0.75, 0.95, 0.98, 0.99, 0.999].map { quantile in
@@ -55,7 +55,7 @@ package enum KafkaMetricTable {
                 }
             }
         },
-        .counter("kafka_network_requestmetrics_totaltimems_count", by: "request", help: "Requests with a response.") {
+        .counter("kafka_network_requestmetrics_totaltimems_count", by: "request", help: "Completed requests.") {
             sample in
             timedRequests.map { LabeledValue($0.name, value: sample.counters.times.histogram($0.kind).count) }
         },
@@ -79,33 +79,38 @@ package enum KafkaMetricTable {
         .gauge("kafka_server_replicamanager_partitioncount", help: "Replicas on this node.") {
             $0.partitions.all.count
         },
-        .gauge("kafka_server_replicamanager_leadercount", help: "Replicas on this node that lead.") {
+        .gauge("kafka_server_replicamanager_leadercount", help: "Partitions led by this node.") {
             $0.partitions.leaderCount
         },
         .gauge(
-            "kafka_server_replicamanager_underreplicatedpartitions", help: "Led partitions with replicas out of sync."
+            "kafka_server_replicamanager_underreplicatedpartitions",
+            help: "Under-replicated partitions led by this node."
         ) {
             $0.partitions.underReplicatedCount
         },
         .gauge(
             "kafka_server_replicamanager_underminisrpartitioncount",
-            help: "Led partitions with too few replicas in sync."
+            help: "Partitions led by this node whose ISR is smaller than min.insync.replicas."
         ) {
             $0.partitions.underMinIsrCount
         },
         .gauge(
             "kafka_server_replicamanager_atminisrpartitioncount",
-            help: "Led partitions with just enough replicas in sync."
+            help: "Partitions led by this node whose ISR size equals min.insync.replicas."
         ) {
             $0.partitions.atMinIsrCount
         },
-        .counter("kafka_server_replicamanager_isrshrinks_total", help: "Replicas that left an in-sync set.") {
+        .counter("kafka_server_replicamanager_isrshrinks_total", help: "ISR shrinks in partitions led by this node.") {
             $0.replicas.inSyncChanges.shrinkCount
         },
-        .counter("kafka_server_replicamanager_isrexpands_total", help: "Replicas that joined an in-sync set.") {
+        .counter("kafka_server_replicamanager_isrexpands_total", help: "ISR expansions in partitions led by this node.")
+        {
             $0.replicas.inSyncChanges.expansionCount
         },
-        .gauge("kafka_server_replicafetchermanager_maxlag", help: "Records that the slowest follower lacks.") {
+        .gauge(
+            "kafka_server_replicafetchermanager_maxlag",
+            help: "Maximum follower lag, in records, across partitions led by this node."
+        ) {
             $0.partitions.maxFollowerLag
         },
         .gauge("kafka_server_socket_server_metrics_connection_count", by: "listener", help: "Open connections.") {
@@ -113,26 +118,27 @@ package enum KafkaMetricTable {
             sample.connections.map { LabeledValue($0.key, value: $0.value) }
         },
         .gauge(
-            "kafka_network_socketserver_networkprocessoravgidle_percent", help: "Idle part of the event loops' time."
+            "kafka_network_socketserver_networkprocessoravgidle_percent",
+            help: "Fraction of time the event loops were idle."
         ) {
             $0.recent.idleRatio
         },
         .gauge(
             "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
-            help: "Idle part of the event loops' time: they handle requests, too."
+            help: "Fraction of time the event loops, which also handle requests, were idle."
         ) {
             $0.recent.idleRatio
         },
-        .gauge("kafka_server_kafkaserver_linux_disk_read_bytes", help: "Bytes that the process read from disks.") {
+        .gauge("kafka_server_kafkaserver_linux_disk_read_bytes", help: "Bytes read from disk by the process.") {
             $0.usage?.diskReadBytes
         },
-        .gauge("kafka_server_kafkaserver_linux_disk_write_bytes", help: "Bytes that the process wrote to disks.") {
+        .gauge("kafka_server_kafkaserver_linux_disk_write_bytes", help: "Bytes written to disk by the process.") {
             $0.usage?.diskWrittenBytes
         },
     ]
 
     private static let log: [Metric] = [
-        .gauge("kafka_log_logmanager_offlinelogdirectorycount", help: "Log directories that have failed.") { sample in
+        .gauge("kafka_log_logmanager_offlinelogdirectorycount", help: "Offline log directories.") { sample in
             sample.replicas.local.directories.count { $0.health.isOffline }
         },
         .gauge(
@@ -141,12 +147,14 @@ package enum KafkaMetricTable {
         ) {
             $0.partitions.lateTransactionCount
         },
-        replicaGauge("kafka_log_log_size", help: "Bytes of the log.") { $0.size },
-        leaderGauge("kafka_cluster_partition_replicascount", help: "Replicas of the partition.") { $1.replicaCount },
-        leaderGauge("kafka_cluster_partition_underminisr", help: "1 with too few replicas in sync.") {
+        replicaGauge("kafka_log_log_size", help: "Log size in bytes.") { $0.size },
+        leaderGauge("kafka_cluster_partition_replicascount", help: "Number of replicas of the partition.") {
+            $1.replicaCount
+        },
+        leaderGauge("kafka_cluster_partition_underminisr", help: "1 if the ISR is smaller than min.insync.replicas.") {
             $1.isUnderMinIsr ? 1 : 0
         },
-        leaderGauge("kafka_cluster_partition_atminisr", help: "1 with just enough replicas in sync.") {
+        leaderGauge("kafka_cluster_partition_atminisr", help: "1 if the ISR size equals min.insync.replicas.") {
             $1.isAtMinIsr ? 1 : 0
         },
     ]
@@ -157,22 +165,21 @@ package enum KafkaMetricTable {
         },
         .gauge(
             "kafka_controller_kafkacontroller_offlinepartitionscount",
-            help: "Partitions without a leader, on the active controller."
+            help: "Partitions without a leader. Reported by the active controller."
         ) {
             $0.node.isActiveController ? $0.cluster.partitionsWithoutLeader : 0
         },
-        .gauge("kafka_controller_kafkacontroller_activebrokercount", help: "Brokers that serve.") {
+        .gauge("kafka_controller_kafkacontroller_activebrokercount", help: "Active brokers.") {
             $0.cluster.brokers["active"]
         },
-        .gauge("kafka_controller_kafkacontroller_fencedbrokercount", help: "Brokers that are fenced.") {
+        .gauge("kafka_controller_kafkacontroller_fencedbrokercount", help: "Fenced brokers.") {
             $0.cluster.brokers["fenced"]
         },
-        .gauge("kafka_controller_kafkacontroller_lastappliedrecordlagms", help: "Age of the metadata in milliseconds.")
-        {
+        .gauge("kafka_controller_kafkacontroller_lastappliedrecordlagms", help: "Metadata lag in milliseconds.") {
             $0.quorum.map { Int($0.lag.wholeMilliseconds) }
         },
         .counter(
-            "kafka_controller_controllerstats_uncleanleaderelections_total", help: "Elections of replicas out of sync."
+            "kafka_controller_controllerstats_uncleanleaderelections_total", help: "Unclean leader elections."
         ) {
             $0.quorum?.uncleanElections
         },
@@ -197,14 +204,18 @@ package enum KafkaMetricTable {
     }
 
     private static let topics: [Metric] = [
-        .gauge("kafka_broker_info", by: "id", "address", help: "1 for each broker, on the active controller.") {
+        .gauge("kafka_broker_info", by: "id", "address", help: "1 for each broker. Reported by the active controller.")
+        {
             sample -> [LabeledValue<Int>] in
             guard sample.node.isActiveController else { return [] }
             return sample.replicas.image.brokers.values.sorted { $0.id < $1.id }.map { broker in
                 LabeledValue("\(broker.id)", broker.endpoints.first.map { "\($0.host):\($0.port)" } ?? "", value: 1)
             }
         },
-        .gauge("kafka_topic_partitions", by: "topic", help: "Partitions of the topic, on the active controller.") {
+        .gauge(
+            "kafka_topic_partitions", by: "topic",
+            help: "Number of partitions in the topic. Reported by the active controller."
+        ) {
             sample -> [LabeledValue<Int>] in
             guard sample.node.isActiveController else { return [] }
             return sample.replicas.image.topics.values.sorted { $0.name < $1.name }.prefix(maxPartitions)
@@ -216,12 +227,13 @@ package enum KafkaMetricTable {
         leaderGauge("kafka_topic_partition_oldest_offset", help: "Log start offset.") { partition, _ in
             Int(partition.startOffset.rawValue)
         },
-        leaderGauge("kafka_topic_partition_replicas", help: "Replicas of the partition.") { $1.replicaCount },
-        leaderGauge("kafka_topic_partition_in_sync_replica", help: "Replicas in sync.") { $1.inSyncCount },
-        leaderGauge("kafka_topic_partition_under_replicated_partition", help: "1 with replicas out of sync.") {
+        leaderGauge("kafka_topic_partition_replicas", help: "Number of replicas of the partition.") { $1.replicaCount },
+        leaderGauge("kafka_topic_partition_in_sync_replica", help: "Number of in-sync replicas.") { $1.inSyncCount },
+        leaderGauge("kafka_topic_partition_under_replicated_partition", help: "1 if the partition is under-replicated.")
+        {
             $1.isUnderReplicated ? 1 : 0
         },
-        leaderGauge("kafka_topic_partition_leader_is_preferred", help: "1 if the first replica leads.") {
+        leaderGauge("kafka_topic_partition_leader_is_preferred", help: "1 if the preferred replica is the leader.") {
             $1.isPreferred ? 1 : 0
         },
     ]
@@ -229,7 +241,7 @@ package enum KafkaMetricTable {
     private static let groups: [Metric] = [
         .gauge(
             "kafka_consumergroup_current_offset", by: "consumergroup", "topic", "partition",
-            help: "Offset that the group has committed."
+            help: "Committed offset of the consumer group."
         ) { sample in
             sample.lags.compactMap { lag in
                 lag.committed.map { offset in
@@ -240,7 +252,7 @@ package enum KafkaMetricTable {
         },
         .gauge(
             "kafka_consumergroup_lag", by: "consumergroup", "topic", "partition",
-            help: "Records that the group has not committed."
+            help: "Consumer lag in records."
         ) { sample in
             sample.lags.map {
                 LabeledValue($0.group, $0.partition.topic, "\($0.partition.partition)", value: $0.records)

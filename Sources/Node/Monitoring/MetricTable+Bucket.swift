@@ -57,29 +57,29 @@ private typealias Counts = @Sendable (BucketSample.Traffic) -> [BucketRequest.Op
 
 extension MetricTable {
     static let bucket: [Metric] = [
-        byOperation("requests", help: "Requests to the bucket.") { $0.requests },
-        byOperation("errors", help: "Requests to the bucket that have failed.") { $0.errors },
-        byOperation("bytes", help: "Bytes of records that were written to the bucket, and read from it.") { $0.bytes },
+        byOperation("requests", help: "Tiered storage requests.") { $0.requests },
+        byOperation("errors", help: "Failed tiered storage requests.") { $0.errors },
+        byOperation("bytes", help: "Record bytes written to and read from tiered storage.") { $0.bytes },
         .gauge(
             "martlet_bucket_problem_seconds", by: "cause", "remedy",
-            help: "For how long the broker has had a problem with the bucket."
+            help: "How long a tiered storage problem has lasted on this broker."
         ) {
             ($0.bucket?.problems ?? []).map { LabeledValue($0.cause, $0.remedy, value: $0.age) }
         },
         .gauge(
             "martlet_bucket_size_bytes", by: "topic",
-            help: "Bytes in the bucket, of the partitions that this node leads."
+            help: "Bytes in tiered storage for partitions led by this node."
         ) {
             $0.byTopic(\.bytes)
         },
         .gauge(
-            "martlet_bucket_pending_bytes", by: "topic", help: "Bytes of sealed segments that wait for their upload."
+            "martlet_bucket_pending_bytes", by: "topic", help: "Bytes in sealed segments awaiting upload."
         ) {
             $0.byTopic(\.pendingBytes)
         },
         .gauge(
             "martlet_bucket_lateness_seconds", by: "topic",
-            help: "For how long a record has been older than martlet.remote.roll.ms without its upload."
+            help: "How long the oldest pending upload has been overdue (beyond martlet.remote.roll.ms)."
         ) { $0.byTopic(\.lateness) },
         .gauge(
             "martlet_bucket_unreadable_records", by: "topic",
@@ -89,20 +89,25 @@ extension MetricTable {
         },
         .gauge(
             "martlet_bucket_foreign_writers", by: "topic",
-            help: "Writers of ignored objects, from a copy of this cluster."
+            help: "Writers from a copy of this cluster whose objects are being ignored."
         ) {
             $0.byTopic(\.foreignWriters)
         },
-        .gauge("martlet_bucket_missing_records", by: "topic", help: "Offsets that neither the disk nor the bucket has.")
-        {
+        .gauge(
+            "martlet_bucket_missing_records", by: "topic",
+            help: "Offsets missing from both local disk and tiered storage."
+        ) {
             $0.byTopic(\.missing)
         },
-        .gauge("martlet_bucket_cache_bytes", help: "Disk space of records that were read from the bucket.") {
+        .gauge("martlet_bucket_cache_bytes", help: "Disk space used by the tiered storage read cache.") {
             $0.bucket?.cacheBytes
         },
-        .gauge("martlet_bucket_waiting_reads", help: "Pieces that readers wait for.") { $0.bucket?.waitingReads },
+        .gauge("martlet_bucket_waiting_reads", help: "Reads waiting for a download from tiered storage.") {
+            $0.bucket?.waitingReads
+        },
         .gauge(
-            "martlet_bucket_unknown_topics", help: "Topics in the bucket that the cluster neither has nor has deleted."
+            "martlet_bucket_unknown_topics",
+            help: "Topics in the bucket that do not exist in the cluster and are not recorded as deleted."
         ) {
             $0.bucket?.unknownTopics
         },
@@ -120,20 +125,20 @@ extension MetricTable {
 
 extension KafkaMetricTable {
     static let bucket: [Metric] = [
-        counter("copyrequests", operation: .write, help: "Requests that write objects.") { $0.requests },
-        counter("copyerrors", operation: .write, help: "Requests that have failed to write objects.") { $0.errors },
-        counter("copybytes", operation: .write, help: "Bytes of records that were uploaded.") { $0.bytes },
-        counter("fetchrequests", operation: .read, help: "Requests that read objects.") { $0.requests },
-        counter("fetcherrors", operation: .read, help: "Requests that have failed to read objects.") { $0.errors },
-        counter("fetchbytes", operation: .read, help: "Bytes of records that were read from the bucket.") { $0.bytes },
-        counter("deleterequests", operation: .delete, help: "Requests that delete objects.") { $0.requests },
-        counter("deleteerrors", operation: .delete, help: "Requests that have failed to delete objects.") { $0.errors },
-        gauge("copylagbytes", help: "Bytes of sealed segments that wait for their upload.") { $0.pendingBytes },
-        gauge("copylagsegments", help: "Sealed segments that wait for their upload.") { $0.pendingSegments },
-        gauge("deletelagbytes", help: "Bytes of objects that wait for their deletion.") { $0.deletedBytes },
-        gauge("deletelagsegments", help: "Objects that wait for their deletion.") { $0.deletedObjects },
-        gauge("logsizebytes", help: "Bytes in the bucket.") { $0.bytes },
-        gauge("logmetadatacount", help: "Objects with records.") { $0.objects },
+        counter("copyrequests", operation: .write, help: "Tiered storage write requests.") { $0.requests },
+        counter("copyerrors", operation: .write, help: "Failed tiered storage write requests.") { $0.errors },
+        counter("copybytes", operation: .write, help: "Record bytes uploaded to tiered storage.") { $0.bytes },
+        counter("fetchrequests", operation: .read, help: "Tiered storage read requests.") { $0.requests },
+        counter("fetcherrors", operation: .read, help: "Failed tiered storage read requests.") { $0.errors },
+        counter("fetchbytes", operation: .read, help: "Record bytes read from tiered storage.") { $0.bytes },
+        counter("deleterequests", operation: .delete, help: "Tiered storage delete requests.") { $0.requests },
+        counter("deleteerrors", operation: .delete, help: "Failed tiered storage delete requests.") { $0.errors },
+        gauge("copylagbytes", help: "Bytes in sealed segments awaiting upload.") { $0.pendingBytes },
+        gauge("copylagsegments", help: "Sealed segments awaiting upload.") { $0.pendingSegments },
+        gauge("deletelagbytes", help: "Bytes in objects awaiting deletion.") { $0.deletedBytes },
+        gauge("deletelagsegments", help: "Objects awaiting deletion.") { $0.deletedObjects },
+        gauge("logsizebytes", help: "Bytes in tiered storage.") { $0.bytes },
+        gauge("logmetadatacount", help: "Data objects in tiered storage.") { $0.objects },
     ]
 
     private static func counter(

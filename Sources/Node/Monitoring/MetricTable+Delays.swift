@@ -15,25 +15,25 @@ package struct DelaySample: Sendable {
 
 extension MetricTable {
     static let delays: [Metric] = [
-        .gauge("martlet_delayed_records", help: "Delayed records that wait in the logs which this node leads.") {
+        .gauge("martlet_delayed_records", help: "Delayed records pending in delay logs led by this node.") {
             sample in
             sample.loops.reduce(0) { $0 + $1.delays.waitingCount }
         },
         .counter(
             "martlet_delayed_released_total",
-            help: "Delayed records that this node has brought to their topics or exchanges."
+            help: "Delayed records delivered to their topics or exchanges by this node."
         ) {
             $0.loops.reduce(0) { $0 + $1.delays.releasedCount }
         },
         .gauge(
             "martlet_delayed_lateness_seconds",
-            help: "For how long the first delayed record is due that has not reached its topic."
+            help: "How long the earliest undelivered delayed record has been overdue."
         ) {
             $0.loops.map(\.delays.lateness).max() ?? .zero
         },
         .counter(
             "martlet_dedup_dropped_total", by: "topic",
-            help: "Records that were not stored, since their martlet-id was known."
+            help: "Records dropped because their martlet-id was a duplicate."
         ) {
             $0.traffic.filter { $0.counts.droppedDuplicates > 0 }.map {
                 LabeledValue($0.topic, value: $0.counts.droppedDuplicates)
@@ -41,7 +41,10 @@ extension MetricTable {
         },
         .counter(
             "martlet_dedup_forgotten_total", by: "topic",
-            help: "Ids that were forgotten within martlet.dedup.window.ms, since a partition keeps a million."
+            help: """
+                Deduplication IDs evicted before martlet.dedup.window.ms elapsed, because a partition keeps at \
+                most one million.
+                """
         ) {
             $0.traffic.filter { $0.counts.evictedIds > 0 }.map {
                 LabeledValue($0.topic, value: $0.counts.evictedIds)

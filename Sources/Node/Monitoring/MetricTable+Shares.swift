@@ -7,7 +7,10 @@ extension MetricTable {
         .gauge(
             "martlet_share_records", by: "group", "topic", "state",
             help:
-                "Records that a share group has not done: acquired by members, available, delayed, or archiving (waiting for dead letters)."
+                """
+                Unfinished share group records by state: acquired, available, delayed, or archiving (waiting to \
+                be dead-lettered).
+                """
         ) { sample in
             sample.shares.flatMap { share in
                 share.records.sorted { $0.key < $1.key }.map {
@@ -18,15 +21,15 @@ extension MetricTable {
         .gauge(
             "martlet_share_next_try_seconds", by: "group", "topic",
             help:
-                "Time until members get records again, if all that the group may have unfinished wait for their next try; else 0."
+                "Time until delivery resumes if a partition's whole in-flight window is in retry backoff; otherwise 0."
         ) { sample in sample.shares.map { LabeledValue($0.group, $0.topic, value: $0.nextAttemptDelay) } },
         .gauge(
             "martlet_share_unwritten_dead_letters", by: "group", "topic",
-            help: "Records that wait since their dead letters could not be written."
+            help: "Records blocked because they could not be written to the dead-letter topic."
         ) { sample in sample.shares.map { LabeledValue($0.group, $0.topic, value: $0.unwrittenDeadLetterCount) } },
         .gauge(
             "martlet_queue_stalled_seconds", by: "topic", "operation",
-            help: "How long an operation of a queue or share group has made no progress."
+            help: "How long a queue or share group operation has made no progress."
         ) { sample in
             let stalls = sample.loops.flatMap { $0.shares.stalls + ($0.shares.amqp?.stalls ?? []) }
             let longest = Dictionary(
@@ -37,31 +40,34 @@ extension MetricTable {
         },
         .gauge(
             "martlet_share_waiting_records", by: "group", "topic",
-            help: "Records that wait for a member of a share group, delayed ones included: the length of a queue."
+            help: "Queue length: records awaiting delivery to a share group, including delayed records."
         ) { sample in sample.shares.map { LabeledValue($0.group, $0.topic, value: $0.waitingCount) } },
         .gauge(
             "martlet_share_failed_without_dead_letters", by: "group", "topic",
             help:
-                "Records that were given up after their last delivery, and got no dead letters; until an hour after the last one."
+                """
+                Records discarded after their last delivery attempt without being dead-lettered. Reported for an \
+                hour after the most recent one.
+                """
         ) { sample in
             let all = sample.loops.flatMap(\.shares.failures).sorted { $0.key.lexicographicallyPrecedes($1.key) }
             return all.prefix(NodeSample.maxShares).map { LabeledValue($0.key[0], $0.key[1], value: $0.value) }
         },
         .counter(
             "martlet_share_given_up_total", by: "cause",
-            help: "Records that were given up without dead letters: rejected, failed, expired, or by overflow."
+            help: "Records discarded without being dead-lettered, by cause: rejected, failed, expired, or overflow."
         ) { sample in
             sample.shareCounters.discarded.sorted { $0.key < $1.key }.map { LabeledValue($0.key, value: $0.value) }
         },
-        .gauge("martlet_share_sessions", help: "Members of share groups that fetch from this node.") { sample in
+        .gauge("martlet_share_sessions", help: "Share group members fetching from this node.") { sample in
             sample.loops.reduce(0) { $0 + $1.shares.sessionCount }
         },
-        .counter("martlet_share_deliveries_total", help: "Records that members of share groups got.") {
+        .counter("martlet_share_deliveries_total", help: "Records delivered to share group members.") {
             $0.shareCounters.delivered
         },
         .counter(
             "martlet_share_acknowledgements_total", by: "type",
-            help: "Records by type of acknowledgement; expired if there was none before the lock ended."
+            help: "Records by acknowledgement type; expired means that the acquisition lock timed out first."
         ) { sample in
             let counters = sample.shareCounters
             return [
@@ -69,12 +75,12 @@ extension MetricTable {
                 ("renew", counters.renewed), ("expired", counters.expired),
             ].map { LabeledValue($0, value: $1) }
         },
-        .counter("martlet_share_dead_letters_total", help: "Records that were written to dead-letter topics.") {
+        .counter("martlet_share_dead_letters_total", help: "Records written to dead-letter topics.") {
             $0.shareCounters.deadLetters
         },
         .counter(
             "martlet_share_dead_letter_failures_total",
-            help: "Attempts to write dead letters that failed. The records wait for the next one."
+            help: "Failed writes to dead-letter topics. The records are kept and the write is retried."
         ) { $0.shareCounters.failedDeadLetters },
     ]
 }

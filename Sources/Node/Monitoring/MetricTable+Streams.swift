@@ -7,7 +7,7 @@ extension MetricTable {
     static let streams: [Metric] = [
         .gauge(
             "martlet_streams_tasks", by: "group", "role",
-            help: "Tasks that the members of a streams group have, by their role."
+            help: "Tasks assigned to the members of a streams group, by role."
         ) {
             sample in
             sample.streamsGroups.flatMap { group in
@@ -16,7 +16,7 @@ extension MetricTable {
         },
         .gauge(
             "martlet_streams_not_ready_seconds", by: "group", "reason",
-            help: "Time for which a streams group has members and no tasks, since its topics do not fit its topology."
+            help: "How long a streams group has had members but no tasks because its topics do not match its topology."
         ) { sample in
             sample.streamsGroups.compactMap { group in
                 group.problem.map { LabeledValue(group.group, $0.reason, value: sample.now - $0.since) }

@@ -30,36 +30,37 @@ package enum MetricTable {
     }
 
     private static let traffic: [Metric] = [
-        .counter("martlet_received_bytes_total", help: "Bytes of requests.") { $0.counters.bytesIn },
+        .counter("martlet_received_bytes_total", help: "Request bytes received.") { $0.counters.bytesIn },
         .gauge("martlet_connections", help: "Open connections.") { $0.connections.reduce(0) { $0 + $1.value } },
-        .gauge("martlet_listener_connections", by: "listener", help: "Open connections of each listener.") { sample in
+        .gauge("martlet_listener_connections", by: "listener", help: "Open connections per listener.") { sample in
             sample.connections.map { LabeledValue($0.key, value: $0.value) }
         },
         .gauge(
             "martlet_certificate_remaining_days", by: "listener",
-            help: "Whole days until the certificate of a listener expires."
+            help: "Whole days until the listener's certificate expires."
         ) { sample in
             sample.encryptedListeners.map { LabeledValue($0.name, value: $0.remainingDays(at: sample.node.wallClock)) }
         },
         .counter(
             "martlet_failed_handshakes_total", by: "listener",
-            help: "Clients that could not begin an encrypted connection."
+            help: "Failed TLS handshakes."
         ) { sample in
             sample.encryptedListeners.map { LabeledValue($0.name, value: $0.failedHandshakeCount) }
         },
-        .counter("martlet_connections_accepted_total", help: "Connections since the start.") {
+        .counter("martlet_connections_accepted_total", help: "Connections accepted since startup.") {
             $0.counters.connectionsAccepted
         },
         .counter(
-            "martlet_connections_delayed_total", help: "Connections that had to wait, since too many came in a second."
+            "martlet_connections_delayed_total", help: "Connections delayed by a connection creation rate limit."
         ) {
             $0.counters.delayedConnections
         },
-        .counter("martlet_connections_refused_total", by: "limit", help: "Connections that were closed beyond a limit.")
+        .counter("martlet_connections_refused_total", by: "limit", help: "Connections rejected for exceeding a limit.")
         { sample in
             sample.counters.refusedConnections.sorted { $0.key < $1.key }.map { LabeledValue($0.key, value: $0.value) }
         },
-        .counter("martlet_logins_total", by: "listener", "mechanism", "result", help: "Logins of clients.") { sample in
+        .counter("martlet_logins_total", by: "listener", "mechanism", "result", help: "Client authentication attempts.")
+        { sample in
             sample.counters.authentications.sorted {
                 ($0.key.listener, $0.key.mechanism) < ($1.key.listener, $1.key.mechanism)
             }.map {
@@ -69,13 +70,13 @@ package enum MetricTable {
         },
         .counter(
             "martlet_login_sessions_ended_total", by: "listener",
-            help: "Connections whose login ended before the client logged in again."
+            help: "Connections whose session expired before the client reauthenticated."
         ) { sample in
             sample.counters.expiredSessions.sorted { $0.key < $1.key }.map { LabeledValue($0.key, value: $0.value) }
         },
         .counter(
             "martlet_refused_rights_total", by: "operation", "resource",
-            help: "Rights that requests of clients needed and lacked."
+            help: "Authorization failures by operation and resource type."
         ) { sample in
             sample.authorizationFailures.map {
                 LabeledValue($0.operation.name.lowercased(), $0.type.name.lowercased(), value: $0.count)
@@ -84,16 +85,19 @@ package enum MetricTable {
         .gauge(
             "martlet_request_bytes_held",
             help:
-                "Bytes of requests without a response, also of those that have arrived in part; `queued.max.request.bytes` limits them."
+                """
+                Bytes held by in-flight requests, including partially received ones. Limited by \
+                `queued.max.request.bytes`.
+                """
         ) { $0.loops.reduce(0) { $0 + $1.requestBytes } },
-        .counter("martlet_topic_received_bytes_total", by: "topic", help: "Bytes of records from producers.") {
+        .counter("martlet_topic_received_bytes_total", by: "topic", help: "Record bytes received from producers.") {
             sample in
             sample.traffic.map { LabeledValue($0.topic, value: $0.counts.receivedBytes) }
         },
-        .counter("martlet_topic_records_total", by: "topic", help: "Records from producers.") { sample in
+        .counter("martlet_topic_records_total", by: "topic", help: "Records received from producers.") { sample in
             sample.traffic.map { LabeledValue($0.topic, value: $0.counts.receivedRecords) }
         },
-        .counter("martlet_topic_sent_bytes_total", by: "topic", help: "Bytes of records that consumers have fetched.") {
+        .counter("martlet_topic_sent_bytes_total", by: "topic", help: "Record bytes fetched by consumers.") {
             sample in
             sample.traffic.map { LabeledValue($0.topic, value: $0.counts.sentBytes) }
         },
@@ -105,24 +109,24 @@ package enum MetricTable {
         },
         .counter(
             "martlet_request_errors_total", by: "api", "error",
-            help: "Errors in responses; each partition, topic or group counts."
+            help: "Errors in responses, counted once per partition, topic or group."
         ) { sample in
             sample.errors.map { LabeledValue("\($0.api)", "\($0.code)", value: $0.count) }
         },
-        .counter("martlet_throttled_requests_total", by: "api", help: "Requests after which the client had to wait.") {
+        .counter("martlet_throttled_requests_total", by: "api", help: "Throttled requests.") {
             sample in
             sample.throttled.map { LabeledValue("\($0.api)", value: $0.count) }
         },
         .counter(
             "martlet_throttle_seconds_total", by: "api",
-            help: "Time that clients had to wait: for a quota, or a full disk."
+            help: "Time that clients were throttled because of a quota or low disk space."
         ) {
             sample in
             sample.throttled.map { LabeledValue("\($0.api)", value: $0.time) }
         },
         .histogram(
             "martlet_request_seconds", by: "kind",
-            help: "Time from the arrival of a request until its response has left."
+            help: "Time from receiving a request until its response is sent."
         ) {
             sample in
             RequestKind.allCases.map { LabeledHistogram("\($0)", value: sample.counters.times.histogram($0)) }
@@ -130,8 +134,10 @@ package enum MetricTable {
         .histogram(
             "martlet_request_phase_seconds", by: "kind", "phase",
             help:
-                "Parts of the time of requests: behind other requests (queue), at work (local), waiting for replicas or records (remote), "
-                + "and leaving (send)."
+                """
+                Request latency by phase: waiting behind other requests (queue), processing (local), waiting for \
+                replicas or records (remote), and sending the response (send).
+                """
         ) { sample in
             RequestKind.allCases.flatMap { kind in
                 RequestPhase.allCases.map {
@@ -139,25 +145,25 @@ package enum MetricTable {
                 }
             }
         },
-        .counter("martlet_reactor_busy_seconds_total", by: "reactor", help: "Time in which an event loop did not wait.")
-        { sample in
+        .counter("martlet_reactor_busy_seconds_total", by: "reactor", help: "Time that the event loop was busy.") {
+            sample in
             sample.loops.map { LabeledValue("\($0.index)", value: Duration.nanoseconds($0.counters.busyNanoseconds)) }
         },
     ]
 
     private static let logs: [Metric] = [
         .gauge("martlet_partitions", help: "Replicas on this node.") { $0.partitions.all.count },
-        .gauge("martlet_partitions_led", help: "Replicas on this node that lead.") { $0.partitions.leaderCount },
-        .gauge("martlet_log_bytes", help: "Bytes of all segments.") { $0.partitions.logBytes },
-        .gauge("martlet_log_unsynced_bytes", help: "Bytes that were appended and are not known to be on the disk.") {
+        .gauge("martlet_partitions_led", help: "Partitions led by this node.") { $0.partitions.leaderCount },
+        .gauge("martlet_log_bytes", help: "Total size of all log segments in bytes.") { $0.partitions.logBytes },
+        .gauge("martlet_log_unsynced_bytes", help: "Bytes appended but not yet synced to disk.") {
             $0.partitions.unsyncedBytes
         },
-        .gauge("martlet_log_unsynced_age_seconds", help: "How long the oldest bytes have waited for a sync.") {
+        .gauge("martlet_log_unsynced_age_seconds", help: "Age of the oldest data not yet synced to disk.") {
             $0.now - ($0.partitions.unsyncedSince ?? $0.now)
         },
         .gauge(
             "martlet_log_missing_records", by: "partition", "offsets",
-            help: "Offsets whose records were here once and are gone."
+            help: "Offsets whose records this replica has lost."
         ) { sample in
             sample.replicas.local.recovery.missingRecords.map {
                 LabeledValue("\($0.id)", "\($0.missing)", value: $0.missing.count)
@@ -172,20 +178,25 @@ package enum MetricTable {
     ]
 
     private static let directories: [Metric] = [
-        .counter("martlet_folder_syncs_total", by: "folder", help: "Syncs for acknowledgements.") { sample in
+        .counter("martlet_folder_syncs_total", by: "folder", help: "Disk syncs performed to acknowledge writes.") {
+            sample in
             sample.syncs.map { LabeledValue($0.directory, value: $0.syncs.count.load(ordering: .relaxed)) }
         },
-        .histogram("martlet_log_sync_seconds", by: "folder", help: "Time of each sync for acknowledgements.") {
+        .histogram(
+            "martlet_log_sync_seconds", by: "folder", help: "Latency of disk syncs performed to acknowledge writes."
+        ) {
             sample in
             sample.syncs.map { LabeledHistogram($0.directory, value: $0.syncs.latencies) }
         },
-        .gauge("martlet_folder_size_bytes", by: "folder", help: "Bytes of the logs in the directory.") { sample in
+        .gauge(
+            "martlet_folder_size_bytes", by: "folder", help: "Total size of the logs in the log directory, in bytes."
+        ) { sample in
             sample.directorySizes.map { LabeledValue($0.directory, value: $0.size) }
         },
-        .gauge("martlet_folder_free_bytes", by: "folder", help: "Free bytes of the disk.") { sample in
+        .gauge("martlet_folder_free_bytes", by: "folder", help: "Free disk space in bytes.") { sample in
             perDirectory(sample) { $0.freeBytes.load(ordering: .relaxed) }
         },
-        .gauge("martlet_folder_disk_bytes", by: "folder", help: "Size of the disk.") { sample in
+        .gauge("martlet_folder_disk_bytes", by: "folder", help: "Disk capacity in bytes.") { sample in
             perDirectory(sample) { $0.diskBytes.load(ordering: .relaxed) }
         },
         .gauge("martlet_folder_full", by: "folder", help: "1 while appends are rejected because the disk is full.") {
@@ -194,7 +205,7 @@ package enum MetricTable {
         },
         .gauge(
             "martlet_folder_nearly_full", by: "folder",
-            help: "1 while producers are throttled because the disk gets full."
+            help: "1 while producers are throttled because disk space is low."
         ) {
             sample in
             perDirectory(sample) { $0.isLowOnSpace && !$0.isRejecting }
@@ -210,7 +221,7 @@ package enum MetricTable {
         },
         .counter(
             "martlet_folder_throttled_total", by: "folder",
-            help: "Responses that throttled a producer because the disk gets full."
+            help: "Responses that throttled a producer because disk space was low."
         ) { sample in
             perDirectory(sample) { $0.throttledCount.load(ordering: .relaxed) }
         },

@@ -17,52 +17,63 @@ package enum RabbitMetricTable {
     private static let identity: [Metric] = [
         .gauge(
             "rabbitmq_identity_info", by: "rabbitmq_node", "rabbitmq_cluster", "rabbitmq_cluster_permanent_id",
-            "rabbitmq_endpoint", help: "1, with the names of the node and of its cluster."
+            "rabbitmq_endpoint", help: "Always 1, labeled with the node and cluster names."
         ) { sample in
             let cluster = sample.node.identity.clusterId
             return [LabeledValue("martlet@\(sample.node.nodeId)", cluster, cluster, "aggregated", value: 1)]
         },
         .gauge(
-            "rabbitmq_build_info", by: "rabbitmq_version", "erlang_version", help: "1, with the version of the program."
+            "rabbitmq_build_info", by: "rabbitmq_version", "erlang_version",
+            help: "Always 1, labeled with the Martlet version."
         ) { _ in
             [LabeledValue("Martlet \(programVersion)", "none", value: 1)]
         },
-        .gauge("rabbitmq_erlang_uptime_seconds", help: "Time since the start of the process.") { sample in
+        .gauge("rabbitmq_erlang_uptime_seconds", help: "Process uptime in seconds.") { sample in
             sample.usage.map { (sample.node.wallClock.milliseconds - $0.startedAt.milliseconds) / 1000 }
         },
     ]
 
     private static let resources: [Metric] = [
-        .gauge("rabbitmq_process_resident_memory_bytes", help: "Memory of the process.") { $0.usage?.residentBytes },
-        .gauge("rabbitmq_resident_memory_limit_bytes", help: "Memory that the process may use.") {
+        .gauge("rabbitmq_process_resident_memory_bytes", help: "Resident memory size in bytes.") {
+            $0.usage?.residentBytes
+        },
+        .gauge("rabbitmq_resident_memory_limit_bytes", help: "Memory available to the process, in bytes.") {
             $0.node.environment.memoryBytes
         },
-        .gauge("rabbitmq_process_open_fds", help: "Open files of the process.") { $0.openFiles?.count },
-        .gauge("rabbitmq_process_max_fds", help: "Files that the system lets the process open.") {
+        .gauge("rabbitmq_process_open_fds", help: "Number of open file descriptors.") { $0.openFiles?.count },
+        .gauge("rabbitmq_process_max_fds", help: "Maximum number of open file descriptors.") {
             $0.openFiles?.limit
         },
-        .gauge("rabbitmq_disk_space_available_bytes", help: "Free bytes of the fullest disk.") {
+        .gauge("rabbitmq_disk_space_available_bytes", help: "Free bytes on the fullest disk.") {
             $0.replicas.fullestDisk?.free
         },
-        .gauge("rabbitmq_disk_space_available_limit_bytes", help: "Free bytes at which publishers wait.") {
+        .gauge(
+            "rabbitmq_disk_space_available_limit_bytes",
+            help: "Free disk space below which publishers are blocked, in bytes."
+        ) {
             $0.replicas.fullestDisk?.reserve
         },
-        .gauge("rabbitmq_alarms_memory_used_watermark", help: "1 while publishers wait for memory.") {
+        .gauge("rabbitmq_alarms_memory_used_watermark", help: "1 while publishers are blocked by the memory alarm.") {
             $0.amqpOrIdle.hasMemoryAlarm
         },
-        .gauge("rabbitmq_alarms_free_disk_space_watermark", help: "1 while publishers wait for room on a disk.") {
+        .gauge(
+            "rabbitmq_alarms_free_disk_space_watermark", help: "1 while publishers are blocked by the disk space alarm."
+        ) {
             $0.amqpOrIdle.hasDiskAlarm
         },
-        .gauge("rabbitmq_alarms_file_descriptor_limit", help: "1 while connections are refused for lack of files.") {
+        .gauge(
+            "rabbitmq_alarms_file_descriptor_limit",
+            help: "1 while connections are refused because of the file descriptor limit."
+        ) {
             $0.openFiles.map { !$0.hasCapacityForClients }
         },
-        .gauge("rabbitmq_unreachable_cluster_peers_count", help: "Brokers that are fenced.") {
+        .gauge("rabbitmq_unreachable_cluster_peers_count", help: "Fenced brokers.") {
             $0.cluster.brokers["fenced"]
         },
     ]
 
     private static let clients: [Metric] = [
-        .gauge("rabbitmq_connections", help: "Open connections of AMQP.") { $0.amqpOrIdle.connections },
+        .gauge("rabbitmq_connections", help: "Open AMQP connections.") { $0.amqpOrIdle.connections },
         .gauge("rabbitmq_channels", help: "Open channels.") { $0.amqpOrIdle.channels },
         .gauge("rabbitmq_consumers", help: "Consumers.") { $0.amqpOrIdle.consumers },
         .gauge("rabbitmq_global_consumers", by: "protocol", help: "Consumers.") { [amqp($0.amqpOrIdle.consumers)] },
@@ -73,17 +84,21 @@ package enum RabbitMetricTable {
 
     private static let queues: [Metric] = [
         .gauge("rabbitmq_queues", help: "Queues that this node leads.") { $0.amqpOrIdle.queues.count },
-        messages("rabbitmq_queue_messages_ready", help: "Messages that wait for a consumer.") { $0.ready },
-        messages("rabbitmq_queue_messages_unacked", help: "Messages that consumers hold.") { $0.unacknowledged },
-        messages("rabbitmq_queue_messages", help: "Messages that are ready or held.") { $0.ready + $0.unacknowledged },
-        .gauge("rabbitmq_queue_consumers", by: "vhost", "queue", help: "Consumers of a queue.") {
+        messages("rabbitmq_queue_messages_ready", help: "Messages ready for delivery.") { $0.ready },
+        messages("rabbitmq_queue_messages_unacked", help: "Messages delivered but not yet acknowledged.") {
+            $0.unacknowledged
+        },
+        messages("rabbitmq_queue_messages", help: "Sum of ready and unacked messages.") {
+            $0.ready + $0.unacknowledged
+        },
+        .gauge("rabbitmq_queue_consumers", by: "vhost", "queue", help: "Consumers per queue.") {
             $0.amqpOrIdle.perQueue(\.consumers)
         },
     ]
 
     private static let events: [Metric] =
         AmqpSample.Event.allCases.map { event in
-            let help = "The events '\(event.rawValue.replacing("_", with: " "))' since the start of the node."
+            let help = "Total '\(event.rawValue.replacing("_", with: " "))' events since the node started."
             guard event.isMessageEvent else {
                 return .counter("rabbitmq_\(event.rawValue)_total", help: help) { $0.amqpOrIdle[event] }
             }
@@ -92,16 +107,18 @@ package enum RabbitMetricTable {
             }
         } + [
             .counter(
-                "rabbitmq_global_messages_delivered_total", by: "protocol", help: "Messages that clients have got."
+                "rabbitmq_global_messages_delivered_total", by: "protocol", help: "Messages delivered to clients."
             ) {
                 [amqp($0.amqpOrIdle[.delivered, .deliveredAutoAck, .getManualAck, .getAutoAck])]
             },
-            .counter("rabbitmq_channel_messages_unroutable_dropped_total", help: "Messages that no queue has got.") {
+            .counter(
+                "rabbitmq_channel_messages_unroutable_dropped_total", help: "Unroutable messages that were dropped."
+            ) {
                 $0.amqpOrIdle[.dropped]
             },
             .counter(
                 "rabbitmq_channel_messages_unroutable_returned_total",
-                help: "Messages that no queue has got, and that went back."
+                help: "Unroutable messages that were returned to the publisher."
             ) {
                 $0.amqpOrIdle[.returned]
             },
@@ -118,7 +135,8 @@ package enum RabbitMetricTable {
         }
     }
 
-    private static let sizes = Metric("rabbitmq_message_size_bytes", kind: .histogram, help: "Message body sizes.") { node in
+    private static let sizes = Metric("rabbitmq_message_size_bytes", kind: .histogram, help: "Message body sizes.") {
+        node in
         let sample = node.amqpOrIdle
         // Formatted as Prometheus 3 normalizes them, which is what the dashboard queries.
         let bounds = ["100.0", "1000.0", "10000.0", "100000.0", "1e+06", "1e+07", "5e+07", "1e+08", "+Inf"]

@@ -80,7 +80,7 @@ final class AlterPartitionSender {
     }
 
     private func handleResponse(_ changes: [Change], response: AlterPartitionResponse?) {
-        precondition(isRequestInFlight, "one request for in-sync sets is in flight at a time")
+        precondition(isRequestInFlight, "received an AlterPartition response with no request in flight")
         isRequestInFlight = false
         var mustRetry = false
         for change in changes {

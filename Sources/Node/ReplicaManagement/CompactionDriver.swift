@@ -60,7 +60,7 @@ final class CompactionDriver {
     }
 
     private func handleSearchResult(_ run: CompactionRun?) {
-        precondition(isSearching, "one search for a log to compact runs at a time")
+        precondition(isSearching, "a compaction search finished, but none was running")
         isSearching = false
         guard let run else { return }
         advance(run)
@@ -173,7 +173,7 @@ extension LocalReplicas {
         } catch {
             if case .file = error {} else { log.recordUncleanable() }
             logger.error(
-                "log", message: "cannot compact a log; it keeps all its records",
+                "log", message: "cannot compact a log; its records are retained",
                 fields: [("partition", "\(log.partition)"), ("reason", "\(error)")])
         }
     }

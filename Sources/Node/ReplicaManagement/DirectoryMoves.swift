@@ -51,7 +51,8 @@ final class DirectoryMoves {
     private var stepsInFlight = 0 {
         didSet {
             precondition(
-                (0...maxConcurrentSteps).contains(stepsInFlight), "each step ends once, and at most `stepsMax` run")
+                (0...maxConcurrentSteps).contains(stepsInFlight),
+                "the number of steps in flight must be between 0 and maxConcurrentSteps")
         }
     }
 
@@ -136,7 +137,7 @@ final class DirectoryMoves {
 
     private func fail(_ id: TopicPartition, error: StorageError) {
         service.node.logger.error(
-            "log", message: "a folder move failed; the replica stays in its log directory",
+            "log", message: "a log directory move failed; the replica stays in its current directory",
             fields: [("partition", "\(id)"), ("reason", "\(error)")])
         let confinedSelf = Confined(self, to: loop)
         service.node.environment.pool.run { [replicas, loop] in

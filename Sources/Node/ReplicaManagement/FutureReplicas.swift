@@ -63,7 +63,7 @@ package struct FutureReplicas: Sendable {
                 return try beginMoveLocked(id, path: path)
             } catch {
                 local.logger.error(
-                    "log", message: "cannot begin a folder move",
+                    "log", message: "cannot start a log directory move",
                     fields: [("partition", "\(id)"), ("reason", "\(error)")])
                 return .kafkaStorageError
             }
@@ -119,7 +119,7 @@ package struct FutureReplicas: Sendable {
         log.pauseCompaction(true)
         let isCurrent = local.state.withLock { state in
             guard state.replicas[id]?.partition === existing.partition else { return false }
-            precondition(state.futures.byPartition[id] == nil, "a replica has one future replica")
+            precondition(state.futures.byPartition[id] == nil, "the replica already has a future replica")
             state.futures.byPartition[id] = FutureReplica(
                 log: copy, logDirectory: logDirectory, replica: existing.partition)
             return true
@@ -175,7 +175,7 @@ package struct FutureReplicas: Sendable {
                 after: .zero)
         } catch {
             local.logger.error(
-                "log", message: "cannot remove the copy of an ended folder move",
+                "log", message: "cannot remove the future replica of an abandoned log directory move",
                 fields: [("partition", "\(id)"), ("reason", "\(error)")])
         }
     }
@@ -203,7 +203,7 @@ package struct FutureReplicas: Sendable {
             else { return nil }
             precondition(
                 existing.directory !== future.logDirectory,
-                "a future replica is in another log directory than its replica")
+                "a future replica must not share a log directory with its source")
             return future
         }
     }
@@ -354,7 +354,10 @@ package struct FutureReplicas: Sendable {
             guard copy.endOffset == future.log.endOffset else {
                 throw StorageError.corrupt(
                     path: directory, position: 0,
-                    reason: "the copy was closed at \(future.log.endOffset) and ends at \(copy.endOffset)")
+                    reason: """
+                        the future replica was closed at offset \(future.log.endOffset) but ends at \
+                        \(copy.endOffset) after reopening
+                        """)
             }
             return copy
         } catch {
@@ -419,7 +422,10 @@ package struct FutureReplicas: Sendable {
             return local.logger.warning(
                 "log",
                 message:
-                    "ignored the copy of a folder move: the cluster has no such replica here; delete the directory yourself",
+                    """
+                    ignored a future replica: its partition is not assigned to this node; delete the directory \
+                    manually
+                    """,
                 fields: [("folder", directory)])
         }
         let configuration = local.configuration(of: topic, image: image)
@@ -432,14 +438,17 @@ package struct FutureReplicas: Sendable {
             return local.logger.warning(
                 "log",
                 message:
-                    "ignored the copy of a folder move: it is incomplete and its log is missing; delete the directory yourself",
+                    """
+                    ignored a future replica: it is incomplete and its source log is missing; delete the \
+                    directory manually
+                    """,
                 fields: [("folder", directory)])
         }
         try logDirectory.rename(directory, to: logDirectory.directory(of: id))
         try logDirectory.clearCompleteMarker(logDirectory.directory(of: id))
         local.load(id, image: image, directory: logDirectory, checkpoints: checkpoints, configuration: configuration)
         local.logger.warning(
-            "log", message: "completed a folder move that the last stop had interrupted",
+            "log", message: "completed a log directory move that was interrupted by the last shutdown",
             fields: [("partition", "\(id)"), ("to", logDirectory.path)])
     }
 
@@ -465,7 +474,7 @@ package struct FutureReplicas: Sendable {
             if case .file = error { throw error }
             // The original log is intact, and a client can request the move again.
             local.logger.error(
-                "log", message: "removed a damaged copy and cancelled its folder move",
+                "log", message: "removed a damaged future replica and canceled its log directory move",
                 fields: [("partition", "\(id)"), ("reason", "\(error)")])
             discardDirectory(directory, of: id, logDirectory: logDirectory)
         }

@@ -49,7 +49,10 @@ final class IncompleteLeaders {
                 waitingSince[entry.partition.id] = loop.now
                 service.node.logger.warning(
                     "log",
-                    message: "this replica is to lead but lacks records: checking whether other replicas have them",
+                    message: """
+                        this replica was elected leader but is missing records; checking whether other replicas \
+                        have them
+                        """,
                     fields: [("partition", "\(entry.partition.id)")])
             }
             for id in otherReplicas(of: entry.partition, image: image) where image.brokers[id]?.isFenced == false {
@@ -79,7 +82,7 @@ final class IncompleteLeaders {
     }
 
     private func finishCheck(_ waiting: [PendingLeader], logEnds: [NodeId: [TopicPartition: ReplicaLogEnd]]) {
-        precondition(isChecking, "one check of the other replicas runs at a time")
+        precondition(isChecking, "a replica check finished, but none was running")
         isChecking = false
         let image = service.image
         for (partition, missing) in waiting {
@@ -134,7 +137,7 @@ final class IncompleteLeaders {
                 return
             }
             self.service.node.logger.warning(
-                "log", message: "another replica has the missing records and becomes leader",
+                "log", message: "another replica has the missing records; transferring leadership to it",
                 fields: [("partition", "\(partition.id)"), ("leader", "\(other)")])
             let lost = LocalReplicas.DirectoryAssignment(
                 topicId: partition.topicId, partition: partition.id.partition, directory: BrokerImage.lostDirectory)

@@ -64,7 +64,7 @@ extension LocalReplicas {
             return true
         } catch {
             logger.error(
-                "log", message: "cannot write the checkpoints of the log directories; trying again later",
+                "log", message: "cannot write log directory checkpoints; will retry",
                 fields: [("reason", "\(error)")])
             return false
         }

@@ -89,8 +89,10 @@ extension LocalReplicas {
         logger.warning(
             "log",
             message:
-                "renamed a directory that had the log of another partition, since its own partition was deleted; check the kept copy and"
-                + " delete it yourself",
+                """
+                renamed a deleted partition's directory because it contains another partition's log; inspect the \
+                renamed directory and delete it manually
+                """,
             fields: [("partition", "\(id)"), ("kept", backupPath)])
     }
 
@@ -108,7 +110,7 @@ extension LocalReplicas {
             try writeCleanerCheckpoint()
         } catch {
             logger.error(
-                "log", message: "cannot write the checkpoints of the log directories", fields: [("reason", "\(error)")])
+                "log", message: "cannot write log directory checkpoints", fields: [("reason", "\(error)")])
         }
     }
 }

@@ -68,7 +68,7 @@ extension LocalReplicas {
         }
         state.withLock { _ = $0.directoriesMissingCheckpoints.insert(ObjectIdentifier(directory)) }
         logger.error(
-            "log", message: "a checkpoint cannot be read: the node starts without it",
+            "log", message: "cannot read a checkpoint file; starting without it",
             fields: [
                 ("file", directory.path + "/" + file.name), ("reason", file.reason), ("effect", file.effect),
                 ("kept", backupPath),
@@ -101,7 +101,7 @@ extension LocalReplicas {
                     throw .malformed(
                         path: directory.directory(of: id),
                         reason:
-                            "it has a log of the topic \(other.name): stop the node and give the directories their right names"
+                            "it contains a log of topic \(other.name); stop the node and correct the directory names"
                     )
                 }
                 return ignore(id, in: directory, reason: "it belongs to a deleted topic of the same name")
@@ -168,7 +168,8 @@ extension LocalReplicas {
         if case .corrupt = quarantined.reason {
             let repair = "martlet log repair \(quarantined.logDirectory.path.shellQuoted)"
             fields.append(
-                ("help", "if no other replica leads and fills the log anew: stop the broker and run \(repair)"))
+                ("help", "if the log cannot be replicated again from another leader, stop the broker and run \(repair)")
+            )
         }
         logger.error("log", message: "quarantined", fields: fields, bypassRateLimit: true)
     }
@@ -214,7 +215,7 @@ extension LocalReplicas {
         let other = isAssigned ? existing.directory : directory
         if !removePartiallyCreatedLog(of: id, in: other) {
             logger.error(
-                "log", message: "ignored a log: another log directory has the right one",
+                "log", message: "ignored a duplicate log: the current one is in another log directory",
                 fields: [("partition", "\(id)"), ("folder", other.path)])
         }
         return isAssigned

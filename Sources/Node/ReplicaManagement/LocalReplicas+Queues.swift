@@ -27,7 +27,7 @@ extension LocalReplicas {
                 stale.contains($0.topicId) || $0.hasCompletedRecords || $0.log.hasSegmentsBelowStart
             }
             let trimmed = due.sorted { $0.id < $1.id }.filter { queue in
-                logFailure("cannot delete the done records of a queue", id: queue.id) { () throws(StorageError) in
+                logFailure("cannot delete consumed records from a queue", id: queue.id) { () throws(StorageError) in
                     try trimQueue(queue, shouldRoll: stale.contains(queue.topicId), loop: loop)
                 } == true
             }

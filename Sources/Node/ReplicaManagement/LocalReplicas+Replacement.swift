@@ -39,7 +39,9 @@ extension LocalReplicas {
             state.recovery.recordReplacement(of: id, topicId: quarantined.topicId, end: end)
         }
         logger.warning(
-            "log", message: "a damaged log is filled anew from its leader; check the kept copy and delete it yourself",
+            "log",
+            message:
+                "replacing a damaged log by replicating from the leader; inspect the saved copy and delete it manually",
             fields: [
                 ("partition", "\(id)"), ("leader", "\(partition.leader)"), ("kept", backupPath),
                 ("reason", "\(quarantined.reason)"),

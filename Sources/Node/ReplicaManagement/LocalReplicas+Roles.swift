@@ -34,7 +34,10 @@ extension LocalReplicas {
         logger.error(
             "broker",
             message:
-                "another process has registered with this node.id: this one leads no partition any more; stop one of them",
+                """
+                another process has registered with this node.id, so this process no longer leads any partition; \
+                stop one of them
+                """,
             fields: [("node", "\(localId)")])
         for replica in allReplicas() { replica.partition.resign() }
     }
@@ -48,7 +51,7 @@ extension LocalReplicas {
     func applyRole(
         _ partition: PartitionImage, replica: Partition, configuration: TopicConfiguration
     ) {
-        precondition(partition.replicas.contains(localId), "only an assigned replica gets a role")
+        precondition(partition.replicas.contains(localId), "the replica must be assigned to this node")
         replica.log.configuration = LogConfiguration(configuration, of: replica.id, topicId: replica.topicId)
         let window = configuration.dedupWindowMilliseconds
         replica.setDeduplicationRules(
@@ -67,7 +70,7 @@ extension LocalReplicas {
             }
         } catch {
             logger.error(
-                "log", message: "cannot prepare a log for its role; the replica neither leads nor follows",
+                "log", message: "cannot prepare a log to become leader or follower; the replica is inactive",
                 fields: [("partition", "\(replica.id)"), ("reason", "\(error)")])
             return replica.resign()
         }

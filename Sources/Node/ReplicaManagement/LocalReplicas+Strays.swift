@@ -61,7 +61,10 @@ extension LocalReplicas {
             let target = try logDirectory.renameStray(directory, of: id, id: Uuid.random(using: &random))
             logger.warning(
                 "log",
-                message: "renamed a stray replica: the cluster has no such replica here; delete the directory yourself",
+                message: """
+                    renamed a stray replica: its partition is not assigned to this node; delete the directory \
+                    manually
+                    """,
                 fields: [("partition", "\(id)"), ("folder", target)])
             return true
         } catch {

@@ -39,7 +39,7 @@ package struct UploadedRecords: Sendable {
 extension LocalReplicas {
     /// Returns the offset below which local retention would delete segments, or nil if none have expired.
     package func expiredLocalEnd(of uploaded: UploadedRecords) -> Offset? {
-        logFailure("cannot check a log for segments that the bucket has", id: uploaded.replica.id) {
+        logFailure("cannot check local retention for uploaded segments", id: uploaded.replica.id) {
             () throws(StorageError) in
             try uploaded.expiredEnd(at: maintenance.time())
         } ?? nil
@@ -50,7 +50,7 @@ extension LocalReplicas {
     package func removeLocalCopies(of all: [UploadedRecords], appendingOn loop: any EventLoop) {
         let now = maintenance.time()
         let due = all.compactMap { uploaded -> (UploadedRecords, Offset)? in
-            let end = logFailure("cannot check a log for segments that the bucket has", id: uploaded.replica.id) {
+            let end = logFailure("cannot check local retention for uploaded segments", id: uploaded.replica.id) {
                 () throws(StorageError) in
                 try localExpiry(of: uploaded, now: now, loop: loop)
             }
@@ -60,7 +60,7 @@ extension LocalReplicas {
         // bucket.
         guard !due.isEmpty, tryWritingCheckpoints() else { return }
         for (uploaded, end) in due {
-            _ = logFailure("cannot delete segments that the bucket has", id: uploaded.replica.id) {
+            _ = logFailure("cannot delete local copies of uploaded segments", id: uploaded.replica.id) {
                 () throws(StorageError) in
                 let log = uploaded.replica.log
                 let files = uploaded.replica.log.fileSystem
@@ -129,7 +129,8 @@ extension LocalReplicas {
     /// Drops the tiered records from the log if tiered storage has been disabled for the topic.
     func dropTieredRecordsIfDisabled(_ replica: Partition, configuration: TopicConfiguration) {
         guard configuration.tiering == nil, replica.log.view.hasRemoteRecords else { return }
-        _ = logFailure("cannot give up the records in the bucket", id: replica.id) { () throws(StorageError) in
+        _ = logFailure("cannot drop tiered records from the log after tiered storage was disabled", id: replica.id) {
+            () throws(StorageError) in
             try replica.log.abandonRemoteRecords()
         }
         scheduleCheckpoint()

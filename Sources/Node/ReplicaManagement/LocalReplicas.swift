@@ -75,7 +75,7 @@ package final class LocalReplicas: Sendable {
             didSet {
                 precondition(
                     Set(compactions.map(\.log.partition)).count == compactions.count,
-                    "a log has one compaction at a time")
+                    "a log must not have concurrent compactions")
             }
         }
         var futures = FutureReplicas.State()
@@ -220,14 +220,14 @@ package final class LocalReplicas: Sendable {
                     if let known { known } else {
                         try openReplica(id, topicId: topic.id, partition: partition, configuration: configuration)
                     }
-                precondition(replica.topicId == topic.id, "a topic never gets the log of another one with its name")
+                precondition(replica.topicId == topic.id, "the log belongs to another topic with the same name")
                 reconcileDirectory(of: id, topicId: topic.id, partition: partition)
                 applyRole(partition, replica: replica, configuration: configuration)
                 replicas[index] = replica
             } catch {
                 if error.isTransient { state.withLock { _ = $0.topicsToRetry.insert(topic.id) } }
                 logger.error(
-                    "log", message: "cannot open the log of a replica",
+                    "log", message: "cannot open a replica's log",
                     fields: [("partition", "\(id)"), ("reason", "\(error)")])
             }
         }
@@ -253,7 +253,7 @@ package final class LocalReplicas: Sendable {
                 }
             } catch {
                 logger.error(
-                    "log", message: "cannot create the logs of a topic",
+                    "log", message: "cannot create a topic's logs",
                     fields: [("topic", topic.name), ("reason", "\(error)")])
             }
         }
@@ -366,7 +366,10 @@ package final class LocalReplicas: Sendable {
             logger.error(
                 "log",
                 message:
-                    "ignored an impossible log start offset: the log has no such record; deleted records can be read again",
+                    """
+                    ignored an invalid log start offset that is outside the log; deleted records may be readable \
+                    again
+                    """,
                 fields: [("partition", "\(log.partition)"), ("start", "\(start)"), ("end", "\(log.endOffset)")],
                 bypassRateLimit: true)
         }
@@ -379,7 +382,7 @@ package final class LocalReplicas: Sendable {
         logger.warning(
             "log",
             message: recovery.cause == nil
-                ? "truncated a log at a gap between its segments" : "truncated the torn end of a log",
+                ? "truncated a log at a gap between its segments" : "truncated a torn write at the end of a log",
             fields: fields, bypassRateLimit: true)
     }
 

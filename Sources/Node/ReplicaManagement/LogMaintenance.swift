@@ -55,7 +55,10 @@ package final class LogMaintenance: Sendable {
             logger.warning(
                 "log",
                 message:
-                    "the wall clock has jumped ahead: retention and delayed records ignore the jump for an hour; check the clock of this machine",
+                    """
+                    the wall clock has jumped ahead: retention and delayed delivery will ignore the jump for an \
+                    hour; check the system clock
+                    """,
                 fields: [("wall", "\(environment.clock.wallClock)"), ("expected", "\(time)")])
         }
         return time
@@ -185,7 +188,7 @@ extension LocalReplicas {
             try writeCheckpoints(of: directory)
         } catch {
             return logger.error(
-                "log", message: "cannot write the checkpoints of a log directory; keeping its old segments",
+                "log", message: "cannot write a log directory's checkpoints; keeping its old segments",
                 fields: [("folder", directory.path), ("reason", "\(error)")])
         }
         for partition in trimmed {

@@ -68,7 +68,7 @@ package struct MissingRecordRecovery: Sendable {
             local.state.withLock { _ = $0.misplaced.insert(id) }
             throw .malformed(
                 path: log.directory,
-                reason: "it has the log of \(other): stop the node and give the directories their right names")
+                reason: "it contains the log of \(other); stop the node and correct the directory names")
         }
         let expected = PreviousLogState(
             fingerprint: checkpoints.fingerprints?[id], recoveryPoint: checkpoints.previousEnd(of: id),
@@ -91,7 +91,7 @@ package struct MissingRecordRecovery: Sendable {
             guard case .malformed(let path, let reason) = error else { throw error }
             let backupPath = try MissingRecords.backUpUnreadable(in: log.directory, fileSystem: log.fileSystem)
             local.logger.error(
-                "log", message: "cannot read which records are missing; checking with the other replicas",
+                "log", message: "cannot read the missing-records file; checking with the other replicas",
                 fields: [("partition", "\(log.partition)"), ("file", path), ("reason", reason), ("kept", backupPath)],
                 bypassRateLimit: true)
             markPossiblyIncomplete(log, topicId: topicId)
@@ -104,7 +104,8 @@ package struct MissingRecordRecovery: Sendable {
         local.logger.error(
             "log",
             message: missing.state == .accepted
-                ? "records are missing, and no replica has them" : "records that were here are missing",
+                ? "records are missing and could not be recovered from another replica"
+                : "previously stored records are missing",
             fields: [("partition", "\(id)"), ("offsets", "\(missing)"), ("folder", directory)], bypassRateLimit: true)
     }
 
@@ -146,7 +147,7 @@ package struct MissingRecordRecovery: Sendable {
         for directory in local.directories {
             guard let epoch = directory.previousBrokerEpoch, let newest, epoch < newest else { continue }
             local.logger.error(
-                "log", message: "the log directory is older than the last stop of the node: its logs may lack records",
+                "log", message: "the log directory predates the node's last shutdown; its logs may be missing records",
                 fields: [("folder", directory.path), ("epoch", "\(epoch)"), ("last", "\(newest)")])
             for entry in local.allReplicas() where entry.directory === directory {
                 markPossiblyIncomplete(entry.partition.log, topicId: entry.partition.topicId)
@@ -204,7 +205,7 @@ package struct MissingRecordRecovery: Sendable {
         local.state.withLock { $0.recovery.incomplete[replica.id] = nil }
         try MissingRecords.removeFile(in: replica.log.directory, fileSystem: replica.log.fileSystem)
         local.logger.info(
-            "log", message: "the log has its missing records again",
+            "log", message: "recovered the log's missing records",
             fields: [("partition", "\(replica.id)"), ("offsets", "\(missing)")])
     }
 
@@ -243,7 +244,7 @@ package struct MissingRecordRecovery: Sendable {
             state.recovery.incomplete[replica.id]?.isWaitingToLead = false
         }
         local.logger.warning(
-            "log", message: "the log lacks records: fetching them from the leader",
+            "log", message: "the log is missing records; fetching them from the leader",
             fields: [("partition", "\(replica.id)"), ("from", "\(log.endOffset)")])
         return true
     }
@@ -276,7 +277,9 @@ package struct MissingRecordRecovery: Sendable {
             state.recovery.incomplete[id]?.isWaitingToLead = false
         }
         local.logger.error(
-            "log", message: "no replica has the missing records: the partition continues without them",
+            "log",
+            message:
+                "the missing records were not recovered from another replica: the partition continues without them",
             fields: [("partition", "\(id)"), ("offsets", "\(missing)")], bypassRateLimit: true)
         return true
     }

@@ -103,7 +103,7 @@ extension ReplicaService {
             guard case .success(let response) = result, !response.errorCode.isError else {
                 self.node.logger.error(
                     "broker",
-                    message: "cannot report the log directories of replicas to the controller; trying again later",
+                    message: "cannot report replica directory assignments to the controller; will retry",
                     fields: [("reason", result.reason(\.errorCode))])
                 return completion(false)
             }

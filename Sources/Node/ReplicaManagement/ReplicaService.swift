@@ -159,7 +159,7 @@ package final class ReplicaService: Sendable {
             let before = self.view
             let view = self.local.apply(next.image ?? before.image, changedTopics: next.changedTopics, before: before)
             let observers = self.state.withLock { state in
-                precondition(state.isApplying && state.view === before, "one image is applied at a time")
+                precondition(state.isApplying && state.view === before, "metadata images must be applied one at a time")
                 state.view = view
                 return state.observers
             }
@@ -180,7 +180,7 @@ package final class ReplicaService: Sendable {
 
     private func finishApplying(_ affected: Set<Uuid>?, completions: [Confined<() -> Void>]) {
         let next = state.withLock { state in
-            precondition(state.isApplying, "the application of an image ends once")
+            precondition(state.isApplying, "finished applying a metadata image, but none was in progress")
             defer { state.pendingView = nil }
             state.isApplying = state.pendingView != nil
             return state.pendingView

@@ -139,7 +139,8 @@ final class BucketClient {
         if case .put = request, failures[.write]?.isUploadFailure == true { return }
         guard failures.removeValue(forKey: request.operation) != nil else { return }
         context.logger.info(
-            "bucket", message: "the bucket works again", fields: [("operation", request.operation.rawValue)],
+            "bucket", message: "bucket requests are succeeding again",
+            fields: [("operation", request.operation.rawValue)],
             atMostEvery: .seconds(10))
     }
 
@@ -164,7 +165,7 @@ final class BucketClient {
             ("operation", operation.rawValue), ("topic", topic), ("reason", error.detail), ("help", error.remedy),
         ]
         context.logger.warning(
-            "bucket", message: "a request to the bucket has failed, and is tried again: \(error.cause)",
+            "bucket", message: "a bucket request failed and will be retried: \(error.cause)",
             fields: fields.filter { !$0.1.isEmpty }, atMostEvery: .seconds(30))
     }
 

@@ -247,7 +247,8 @@ final class Catalog {
             return bucket.send(.delete("topics/\(id)")) { [self] isDeleted in
                 guard isDeleted else { return completion(false) }
                 service.context.logger.info(
-                    "bucket", message: "deleted the objects that a topic has given up", fields: [("id", "\(id)")])
+                    "bucket", message: "purged the objects of a topic that was deleted or is no longer tiered",
+                    fields: [("id", "\(id)")])
                 service.alterClusterSetting(
                     TieringConfiguration.removalPrefix + "\(id)", operation: .delete, value: nil, completion: completion
                 )

@@ -63,7 +63,8 @@ final class ChunkCache {
                 != .refused
         else {
             service.bucket.recordFailure(
-                BucketError(.localFailure, detail: "\(directory.path) has no room for records from the bucket"),
+                BucketError(
+                    .localFailure, detail: "\(directory.path) has no space to cache records from tiered storage"),
                 of: .read, topic: "")
             return nil
         }

@@ -194,12 +194,12 @@ final class Downloads {
                 for request in running.removeValue(forKey: part) ?? [] { resumed.append(request) }
                 startPending()
             case .success(.failure(let error)):
-                failDamaged(part, object: object, entry: entry, reason: "its facts are damaged: \(error)")
+                failDamaged(part, object: object, entry: entry, reason: "its metadata is damaged: \(error)")
             case .failure(let error):
                 // The listing triggered by the first failure shows whether the whole object is gone.
                 let isLost = error.kind == .notFound && exchange(&entry.damaged, with: object.name) == object.name
                 if isLost {
-                    failDamaged(part, object: object, entry: entry, reason: "its facts are missing")
+                    failDamaged(part, object: object, entry: entry, reason: "its metadata is missing")
                 } else {
                     fail(part, entry: entry, error: error)
                 }
@@ -215,7 +215,7 @@ final class Downloads {
             if !join(request, part: part) {
                 service.context.loop.runNext {
                     self.failDamaged(
-                        part, object: object, entry: request.entry, reason: "it is shorter than its facts say")
+                        part, object: object, entry: request.entry, reason: "it is shorter than its metadata specifies")
                 }
             }
             return true
@@ -290,7 +290,8 @@ final class Downloads {
     private func failDamaged(_ part: DownloadKey, object: ObjectList.Object, entry: TieredReplica, reason: String) {
         let fields = [("object", entry.remote.directory.log(object.name)), ("reason", reason)]
         service.context.logger.error(
-            "bucket", message: "an object is damaged: readers get an error there", fields: entry.logFields + fields)
+            "bucket", message: "an object is damaged: fetches of the affected offsets will fail",
+            fields: entry.logFields + fields)
         if entry.damaged == part.name {
             let offsets = running[part]?.map(\.item.offset).min() ?? object.name.base
             entry.remote.state.withLock { $0.missing.append(offsets..<object.usableEnd) }

@@ -47,7 +47,11 @@ final class Listings {
         if let since = entry.awaitsBucketSince, service.now - since > Listings.maxUncleanWait {
             entry.awaitsBucketSince = nil
             service.context.logger.warning(
-                "bucket", message: "an unclean leader starts without the records that only the bucket may have",
+                "bucket",
+                message: """
+                    timed out checking the bucket after an unclean election; leading without any records that \
+                    exist only in tiered storage
+                    """,
                 fields: entry.logFields)
             restart(entry, initialState: nil) {}
         } else if !entry.requests.isEmpty || awaitsBucket {
@@ -119,7 +123,7 @@ final class Listings {
         guard !entry.foreignEnds.isEmpty, !service.ownership.isReadOnly else { return }
         let patterns = entry.foreignEnds.keys.map { "\(entry.remote.directory.logs)*-\($0)*" }.sorted().prefix(10)
         service.context.logger.warning(
-            "bucket", message: "ignoring objects that a copy of this cluster has written",
+            "bucket", message: "ignoring objects written by a copy of this cluster",
             fields: entry.logFields + [("objects", patterns.joined(separator: " "))],
             atMostEvery: .seconds(60))
     }
@@ -191,7 +195,8 @@ final class Listings {
         let missing = entry.gaps.filter { now - $0.since >= Listings.gapConfirmationDelay }.map(\.offsets)
         if let first = missing.first {
             logGap(
-                first, text: "records are neither on the disk nor in the bucket: readers get an error there",
+                first,
+                text: "records are missing from both local disk and the bucket: fetches of these offsets will fail",
                 entry: entry)
         }
         entry.remote.state.withLock {
@@ -224,7 +229,10 @@ final class Listings {
             service.context.logger.warning(
                 "bucket",
                 message:
-                    "a restored topic has objects of unknown writers; repeat the restore with this release's martlet command",
+                    """
+                    a restored topic has objects from unknown writers; repeat the restore with this release's \
+                    martlet command
+                    """,
                 fields: entry.logFields, atMostEvery: .seconds(60))
             return finish(entry)
         }
@@ -288,12 +296,12 @@ final class Listings {
         } completion: { result in
             if case .failure(let error) = result {
                 context.logger.error(
-                    "bucket", message: "cannot begin a log behind its records in the bucket",
+                    "bucket", message: "cannot resume a log after its records in tiered storage",
                     fields: entry.logFields + [("reason", "\(error)")])
             } else if let initialState, initialState.offset > .zero, !replica.log.needsBucketCheck {
                 let fields = [("start", "\(initialState.startOffset)"), ("end", "\(initialState.offset)")]
                 context.logger.info(
-                    "bucket", message: "an empty log goes on behind its records in the bucket",
+                    "bucket", message: "resumed a log after its records in tiered storage",
                     fields: entry.logFields + fields)
             }
             context.replicas.reapplyImage()

@@ -110,14 +110,19 @@ final class Ownership {
         guard case .foreign = state else {
             return (
                 "it is not the one that this cluster has written to, so nothing is uploaded or deleted",
-                "correct its name and rsm.config.key.prefix; if its records are gone for good: martlet cluster unset \(key)",
+                """
+                correct its name and rsm.config.key.prefix; if its records are gone for good: martlet cluster \
+                unset \(key)
+                """,
                 age
             )
         }
         return (
             "another cluster with the same id owns it, so nothing is uploaded or deleted",
-            "if that cluster is gone for good: martlet cluster restore, with --keep-local if this cluster's own data is to stay; "
-                + "otherwise use another rsm.config.key.prefix",
+            """
+            if that cluster is gone for good: martlet cluster restore, with --keep-local if this cluster's own \
+            data is to stay; otherwise use another rsm.config.key.prefix
+            """,
             age
         )
     }
@@ -207,7 +212,8 @@ final class Ownership {
     ) {
         if conditions.isEmpty, !exchange(&hasWarnedOfConditions, with: true) {
             service.context.logger.warning(
-                "bucket", message: "the store rejects conditional writes, so the owner object is written without them")
+                "bucket",
+                message: "the object store rejects conditional writes, so the owner object is written unconditionally")
         }
         let rejections: Set<BucketError.Kind> = conditions.isEmpty ? [] : [.conditionFailed, .notImplemented]
         service.bucket.send(
@@ -258,7 +264,7 @@ extension BucketService {
             if let response, response.errorCode.isError, !response.errorCode.isRetriable {
                 let fields = [("key", key), ("reason", response.errorMessage ?? response.errorCode.message)]
                 context.logger.warning(
-                    "bucket", message: "the controller refuses a change of the cluster's settings", fields: fields,
+                    "bucket", message: "the controller rejected a cluster setting change", fields: fields,
                     atMostEvery: .seconds(60))
             }
             completion(response?.errorCode == ErrorCode.none)

@@ -98,7 +98,7 @@ final class RemoteLog: RemoteRecords {
         guard let gap = state.withLock({ $0.missing.first { $0.overlaps(range) } }) else { return }
         throw .corrupt(
             path: directory.logs, position: 0,
-            reason: "no object has the offsets \(gap.lowerBound) to \(gap.upperBound + -1)")
+            reason: "no object contains offsets \(gap.lowerBound) to \(gap.upperBound + -1)")
     }
 
     private func cacheMiss(for item: RemoteItem, ahead: Int = 0) -> StorageError {

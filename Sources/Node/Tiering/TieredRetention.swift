@@ -170,7 +170,10 @@ final class TieredRetention {
                     service.context.logger.warning(
                         "bucket",
                         message:
-                            "uploaded records are missing from the bucket; they stay on disk and are uploaded again",
+                            """
+                            uploaded records are missing from the bucket; keeping them on disk and uploading them \
+                            again
+                            """,
                         fields: entry.logFields + [("offset", "\(end)")], atMostEvery: .seconds(30))
                 }
                 completion(end)

@@ -142,7 +142,7 @@ final class Uploads {
             isPreparing = false
             if case .failure(let error) = result, error != .closed {
                 node.logger.error(
-                    "bucket", message: "cannot read records for their upload",
+                    "bucket", message: "cannot read records for upload",
                     fields: entry.logFields + [("reason", "\(error)")])
             }
             // Followers of an older release would delete their copies of skipped records.

@@ -159,7 +159,11 @@ final class DelayLogLeader {
                 guard generation == self.generation else { return completion(nil) }
                 if case .failure(let error) = result, replica.leaderEpoch == epoch {
                     context.logger.warning(
-                        "log", message: "cannot read delayed records; they wait until this node or another leader can",
+                        "log",
+                        message: """
+                            cannot read delayed records; delivery is paused until this node or another leader can \
+                            read them
+                            """,
                         fields: [("partition", "\(replica.id)"), ("reason", "\(error)")], atMostEvery: .seconds(30))
                 }
                 completion(try? result.get())
@@ -297,7 +301,9 @@ private final class LogScanTask<Work: LogScan>: Sendable {
     }
 
     private func runStep() -> Result<Work, LogReadError>? {
-        guard var scan = work.withLock({ $0.take() }) else { preconditionFailure("one piece is read at a time") }
+        guard var scan = work.withLock({ $0.take() }) else {
+            preconditionFailure("only one scan step may run at a time")
+        }
         do throws(LogReadError) {
             let isLast = try scan.advance(in: replica.log)
             guard replica.leaderEpoch == epoch else { throw .storage(.closed) }

@@ -203,7 +203,10 @@ extension DelayLogLeader {
                     let offsets = state.pendingOffsets(wanted.found.entries, of: target)
                     if offsets.count > capacity || !wanted.found.isComplete {
                         problem =
-                            "A waiting log cancels 100,000 records at once, and a million in all: try again, or cancel all of the topic."
+                            """
+                            Cancellation is limited to 100,000 records per request and 1,000,000 in total for \
+                            each delay log: try again, or cancel all of the topic's delayed records.
+                            """
                     }
                     let taken = Array(offsets.prefix(max(0, capacity)))
                     count += taken.count

@@ -212,7 +212,7 @@ extension LoggedBatch {
             batch.hasValidChecksum
         else {
             throw .storage(
-                .malformed(path: "offset \(header.baseOffset)", reason: "the checksum of the batch is wrong"))
+                .malformed(path: "offset \(header.baseOffset)", reason: "batch checksum mismatch"))
         }
         return batch
     }

@@ -113,7 +113,7 @@ package final class LoopDelays {
                 topic.errorCode != .topicAlreadyExists
             {
                 context.logger.warning(
-                    "log", message: "cannot create the topic in which delayed records wait",
+                    "log", message: "cannot create the internal topic for delayed records",
                     fields: [("topic", day.topic), ("reason", topic.errorMessage ?? topic.errorCode.message)],
                     atMostEvery: .seconds(10))
             }
@@ -177,7 +177,7 @@ package final class LoopDelays {
         let operation = AppendOperation(
             context, for: InternalCaller(context), count: 1, acks: -1, timeoutMs: LoopDelays.releaseTimeoutMs,
             allowsZstd: true,
-            checkTransaction: { _, _, _, _ in preconditionFailure("no transaction has delayed records") }
+            checkTransaction: { _, _, _, _ in preconditionFailure("delayed records must not be transactional") }
         ) { operation in
             switch operation.parts[0].result {
             case .stored: completion(.done)
@@ -198,7 +198,9 @@ package final class LoopDelays {
         let finish = Confined(timed.finish, to: loop)
         let owner = loops[context.node.environment.loops.count - 1]
         owner.confinement.post {
-            guard let logs = owner.value.logs else { preconditionFailure("the last loop has the waiting logs") }
+            guard let logs = owner.value.logs else {
+                preconditionFailure("the last event loop must own the delay logs")
+            }
             body(logs) { value in finish.confinement.post { finish.value(value) } }
         }
     }

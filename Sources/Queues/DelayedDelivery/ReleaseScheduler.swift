@@ -173,12 +173,12 @@ final class ReleaseScheduler {
         var backoff = backoff
         let delay = backoff.next()
         if backoff.failures > 20 {
-            let name = context.view.topic(target.id).map { "\($0.name)-\(target.partition)" } ?? "an exchange of AMQP"
+            let name = context.view.topic(target.id).map { "\($0.name)-\(target.partition)" } ?? "an AMQP exchange"
             let reason =
                 reply == .refused
-                ? "it is a full queue" : "it has no leader, too few replicas in sync, or no room on a disk"
+                ? "the target queue is full" : "the target has no leader, too few in-sync replicas, or a full disk"
             context.logger.warning(
-                "log", message: "delayed records are due, and their target does not take them; trying again",
+                "log", message: "cannot deliver delayed records that are due; retrying",
                 fields: [("target", name), ("reason", reason)], atMostEvery: .seconds(30))
         }
         log.after(delay) { [self, backoff] in

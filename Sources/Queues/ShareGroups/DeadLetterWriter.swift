@@ -76,7 +76,10 @@ final class DeadLetterWriter {
         context.logger.warning(
             "share",
             message:
-                "a dead letter has no content, since the record is too large: raise max.message.bytes of the topic",
+                """
+                dead-lettering a record without its content because it is too large; increase max.message.bytes \
+                on the dead-letter topic
+                """,
             fields: [("topic", topic), ("record", "\(partition.replica.id) \(offset)"), ("group", partition.group.id)],
             atMostEvery: .seconds(30))
     }
@@ -100,7 +103,7 @@ final class DeadLetterWriter {
         if let problem = context.node.configuration.problem(
             withDeadLettersOf: [DeadLetterWriter.topicSetting: name], cluster: cluster)
         {
-            retry("the topic may take no dead letters: \(problem.reason)")
+            retry("the configured dead-letter topic is not allowed: \(problem.reason)")
             return nil
         }
         guard let topic = context.view.topic(name) else {
@@ -112,7 +115,11 @@ final class DeadLetterWriter {
                 context.view.image.configuration(.topic, name: name)[TopicKeys.errorsDeadletterqueueGroupEnable.name]
                     ?? "false")
         else {
-            retry("the topic \(name) takes no dead letters: set its errors.deadletterqueue.group.enable to true")
+            retry(
+                """
+                topic \(name) is not enabled as a dead-letter topic: set its errors.deadletterqueue.group.enable \
+                to true
+                """)
             return nil
         }
         let index = partition.key.partition % Int32(clamping: max(1, topic.image.partitions.count))
@@ -126,7 +133,10 @@ final class DeadLetterWriter {
     private func createTopic(_ name: String) {
         guard context.replicas.setting(BrokerKeys.errorsDeadletterqueueAutoCreateTopicsEnable) else {
             return retry(
-                "there is no topic \(name): create it, or set errors.deadletterqueue.auto.create.topics.enable to true")
+                """
+                topic \(name) does not exist: create it, or set errors.deadletterqueue.auto.create.topics.enable \
+                to true
+                """)
         }
         var topic = CreateTopicsRequest.CreatableTopic(automatic: name, on: context.node.configuration)
         topic.configs = [("errors.deadletterqueue.group.enable", "true"), ("message.timestamp.type", "CreateTime")].map
@@ -186,7 +196,7 @@ final class DeadLetterWriter {
             count = max(1, Int(range.upperBound - range.lowerBound + 1) / 2)
             isBusy = false
             writeNext()
-        default: retry("the topic \(topic) refused them: \(code.message)")
+        default: retry("the write to topic \(topic) failed: \(code.message)")
         }
     }
 
@@ -197,8 +207,10 @@ final class DeadLetterWriter {
             partition.group.localGroups.counters.failedDeadLetters += 1
             context.logger.warning(
                 "share",
-                message: "cannot write dead letters; trying again. Until then their records count against"
-                    + " share.partition.max.record.locks",
+                message: """
+                    cannot write dead letters; retrying. Until the write succeeds, the records count against \
+                    share.partition.max.record.locks
+                    """,
                 fields: [("group", partition.group.id), ("partition", "\(partition.replica.id)"), ("reason", reason)],
                 atMostEvery: .seconds(30))
         }

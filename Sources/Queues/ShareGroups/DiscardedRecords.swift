@@ -38,7 +38,10 @@ struct DiscardedRecords {
             partition.context.logger.warning(
                 "share",
                 message:
-                    "gave up records after their last delivery, and the group keeps no dead letters: set its \(DeadLetterWriter.topicSetting)",
+                    """
+                    discarded records that reached the delivery limit because the group has no dead-letter topic; \
+                    set \(DeadLetterWriter.topicSetting) on the group to keep such records
+                    """,
                 fields: [("group", id), ("partition", "\(topicPartition)"), ("offsets", "\(records.range)")],
                 atMostEvery: .seconds(10))
         }

@@ -62,13 +62,19 @@ extension SharePartitionLeader {
         let settings = window.settings
         guard settings.maxInFlight <= settings.maxUnfinished else {
             return
-                "new records wait, since the stored state of the group has room for \(settings.maxUnfinished) unfinished records"
-                + " in the partition (max.message.bytes of __share_group_state)"
+                """
+                new records are not being delivered because the group's stored state is limited to \
+                \(settings.maxUnfinished) in-flight records per partition (max.message.bytes of \
+                __share_group_state)
+                """
         }
         let maxDelayed = min(settings.maxDelayed, settings.maxUnfinished - settings.maxInFlight)
-        let delayed = settings.retry.exemptsDelayedRecords ? " and \(maxDelayed) delayed ones" : ""
+        let delayed = settings.retry.exemptsDelayedRecords ? " and \(maxDelayed) records awaiting retry" : ""
         return
-            "new records wait, since the group has reached its limit of \(settings.maxInFlight) unfinished records\(delayed)"
-            + " in the partition (share.partition.max.record.locks)"
+            """
+            new records are not being delivered because the group has reached its limit of \
+            \(settings.maxInFlight) in-flight records\(delayed) in the partition \
+            (share.partition.max.record.locks)
+            """
     }
 }

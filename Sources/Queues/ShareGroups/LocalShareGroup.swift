@@ -203,7 +203,7 @@ final class LocalShareGroup {
         var remaining = acknowledgements.count
         for (index, partitionAcks) in acknowledgements.enumerated() {
             acknowledge(partitionAcks, holders: holders, client: client) { result in
-                assert(results[index] == nil, "an acknowledgement has one result")
+                assert(results[index] == nil, "an acknowledgement must complete only once")
                 results[index] = result
                 remaining -= 1
                 guard remaining == 0 else { return }

@@ -155,7 +155,7 @@ final class SharePartitionLeader {
 
     private func logLoadFailure(_ code: ErrorCode) {
         context.logger.warning(
-            "share", message: "cannot find where a share group is in a partition; trying again",
+            "share", message: "cannot load the share partition state; retrying",
             fields: [("group", group.id), ("partition", "\(replica.id)"), ("code", "\(code)")],
             atMostEvery: .seconds(10))
     }
@@ -210,7 +210,10 @@ final class SharePartitionLeader {
             context.logger.warning(
                 "share",
                 message:
-                    "a share group was ahead of its log, which has probably lost records; new records at these offsets are delivered",
+                    """
+                    a share group was ahead of the partition log, which has probably lost records; new records at \
+                    these offsets will be delivered
+                    """,
                 fields: [
                     ("group", group.id), ("partition", "\(replica.id)"), ("offsets", "\(end)-\(stored.endOffset - 1)"),
                 ], bypassRateLimit: true)
@@ -355,7 +358,7 @@ final class SharePartitionLeader {
     }
 
     private func send(_ write: ShareWrite) {
-        precondition(inFlightCompletions.isEmpty, "one write of a window is in flight at a time")
+        precondition(inFlightCompletions.isEmpty, "only one state write may be in flight per share partition")
         inFlightCompletions = pendingCompletions
         pendingCompletions = []
         lastWrite = loop.now
@@ -370,7 +373,7 @@ final class SharePartitionLeader {
 
     private func finishWrite(_ code: ErrorCode) {
         guard !isClosed else { return }
-        precondition(window.isWriting, "a write ends once")
+        precondition(window.isWriting, "a state write must complete only once")
         let finished = inFlightCompletions
         inFlightCompletions = []
         let result = ShareResult(code.forShareAcknowledge)
@@ -390,7 +393,7 @@ final class SharePartitionLeader {
             if !wasConfirmed { group.serveParked() }
         } else {
             context.logger.warning(
-                "share", message: "cannot store the state of a share partition; trying again",
+                "share", message: "cannot store the share partition state; retrying",
                 fields: [("group", group.id), ("partition", "\(replica.id)"), ("code", "\(code)")],
                 atMostEvery: .seconds(10))
             isWaitingToRetry = true
@@ -540,10 +543,12 @@ extension ShareResult {
         case .notHeld(let offset):
             self.init(
                 .invalidRecordState,
-                message: "The member does not have the record at offset \(offset), or has acknowledged it already.")
+                message:
+                    "The record at offset \(offset) is not acquired by this member, or has already been acknowledged.")
         case .renewalDisabled:
             self.init(
-                .invalidRecordState, message: "The group renews no locks: share.renew.acknowledge.enable is false.")
+                .invalidRecordState,
+                message: "Lock renewal is disabled for this group: share.renew.acknowledge.enable is false.")
         }
     }
 }

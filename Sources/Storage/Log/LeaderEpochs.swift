@@ -29,7 +29,9 @@ package struct LeaderEpochs: Hashable, Sendable {
             else {
                 return
             }
-            precondition(before.epoch < last.epoch && before.start <= last.start, "the epochs of a log only rise")
+            precondition(
+                before.epoch < last.epoch && before.start <= last.start,
+                "leader epochs must increase and their start offsets must not decrease")
         }
     }
 
@@ -94,10 +96,10 @@ package struct LeaderEpochs: Hashable, Sendable {
         for line in lines {
             guard let epoch = Int32(line[0]), let start = Int64(line[1]), epoch >= 0, (0..<Int64.max).contains(start)
             else {
-                throw .malformed(path: path, reason: "an entry is not an epoch and an offset")
+                throw .malformed(path: path, reason: "an entry has an invalid epoch or offset")
             }
             guard entries.last.map({ $0.epoch.rawValue < epoch && $0.start.rawValue <= start }) ?? true else {
-                throw .malformed(path: path, reason: "the epochs or their offsets do not rise")
+                throw .malformed(path: path, reason: "the epochs or their start offsets are out of order")
             }
             entries.append(Entry(epoch: LeaderEpoch(epoch), start: Offset(start)))
         }

@@ -161,7 +161,7 @@ extension PartitionLog {
         if let outOfOrderOffset = plan.outOfOrderOffset {
             throw .malformed(
                 path: directory,
-                reason: "a batch has offset \(outOfOrderOffset), and the log goes on at offset \(plan.endOffset)")
+                reason: "cannot append a batch at offset \(outOfOrderOffset): the log end offset is \(plan.endOffset)")
         }
         try truncateFailedWrite()
         var segment = activeSegment
@@ -233,7 +233,7 @@ extension PartitionLog {
     /// Seals a rolled segment. If its indexes cannot be written, they stay in memory, and the next startup rebuilds the
     /// files.
     private func seal(_ segment: Segment, tail: LogTail) {
-        precondition(segment.base == tail.segmentBase, "the segment that ends is the one that was written")
+        precondition(segment.base == tail.segmentBase, "the segment being sealed must match the log tail")
         segment.setSealedSize(tail.segmentSize)
         do {
             try segment.writeIndexes(endingWith: tail.nextTimeEntry())
@@ -246,9 +246,10 @@ extension PartitionLog {
     /// Publishes a new empty segment, which also exposes the plan's preceding batches, `entries`.
     private func publishSegment(_ segment: Segment, after entries: ArraySlice<Entry> = []) {
         readers.withLock { readers in
-            precondition(segment.base >= readers.published.end, "a segment begins at the end of the log or behind it")
+            precondition(
+                segment.base >= readers.published.end, "a new segment must start at or after the log end offset")
             readers.recordEpochs(of: entries)
-            precondition(segment.base >= readers.published.active.base, "segments are in the order of their offsets")
+            precondition(segment.base >= readers.published.active.base, "segments must be ordered by base offset")
             readers.published.segments.append(segment)
             readers.published.end = segment.base
             readers.published.activeSize = 0

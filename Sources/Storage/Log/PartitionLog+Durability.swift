@@ -99,7 +99,7 @@ extension PartitionLog {
 
     /// The caller must hold `maintenanceLock` to exclude a concurrent truncation.
     func raiseRecoveryPoint(to offset: Offset) {
-        precondition(offset <= endOffset, "a recovery point lies in the log")
+        precondition(offset <= endOffset, "the recovery point must not exceed the log end offset")
         atomicRecoveryPoint.max(offset.rawValue, ordering: .acquiringAndReleasing)
     }
 

@@ -98,7 +98,7 @@ extension PartitionLog {
             builder.leaderEpoch = epochs.latest ?? LeaderEpoch(0)
             builder.lastOffsetDelta = Int32(clamping: offset - base - 1)
             guard let batch = (try? builder.finish()).flatMap(RecordBatch.init) else {
-                preconditionFailure("a batch without compression can be made")
+                preconditionFailure("failed to encode an empty uncompressed batch")
             }
             var plan = planReplicated([batch], at: now)
             do throws(StorageError) {

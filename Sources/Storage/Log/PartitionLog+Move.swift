@@ -16,7 +16,7 @@ extension PartitionLog {
         try withMaintenanceLock { () throws(StorageError) in
             try truncateFailedWrite()
             let copy = try withGateClosed(open)
-            precondition(copy.endOffset == endOffset, "a copy ends where its log does")
+            precondition(copy.endOffset == endOffset, "the copy must have the same end offset as the log")
             let tail = copy.writer.withLock { $0.tail }
             let closedAt = copy.durability.withLock { $0.closedAt }
             let location = copy.location

@@ -13,7 +13,7 @@ extension PartitionLog {
     /// recovery point, log start offset and cleaner checkpoints before the next append.
     package func truncateFully(startingAt offset: Offset) throws(StorageError) {
         guard SegmentFiles.validBaseOffsets.contains(offset) else {
-            throw .malformed(path: directory, reason: "no log can begin at offset \(offset)")
+            throw .malformed(path: directory, reason: "invalid log start offset \(offset)")
         }
         try resetToEmpty { () throws(StorageError) in
             (

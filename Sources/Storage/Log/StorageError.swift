@@ -20,7 +20,7 @@ package enum StorageError: Error, Hashable, Sendable, CustomStringConvertible {
         case .corrupt(let path, let position, let reason): "\(path) is corrupt at byte \(position): \(reason)"
         case .malformed(let path, let reason): "\(path): \(reason)"
         case .closed: "the log is closed"
-        case .notDownloaded: "the records have not come from the bucket yet"
+        case .notDownloaded: "the records have not been downloaded from tiered storage yet"
         }
     }
 }

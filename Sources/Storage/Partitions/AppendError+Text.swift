@@ -3,14 +3,15 @@
 extension AppendError: CustomStringConvertible {
     package var description: String {
         switch self {
-        case .notLeader: "this node does not lead the partition any more"
-        case .notEnoughReplicas: "fewer replicas are in sync than min.insync.replicas"
-        case .notEnoughReplicasAfterAppend: "fewer replicas have the records than min.insync.replicas"
-        case .outOfOrderSequence: "the sequence number of the producer is out of order"
-        case .fencedProducerEpoch: "a newer producer has the same id"
-        case .fencedCoordinatorEpoch: "a newer coordinator ended the transaction"
+        case .notLeader: "this node is no longer the partition leader"
+        case .notEnoughReplicas: "the number of in-sync replicas is below min.insync.replicas"
+        case .notEnoughReplicasAfterAppend:
+            "the records were written, but the number of in-sync replicas fell below min.insync.replicas"
+        case .outOfOrderSequence: "the producer's sequence number is out of order"
+        case .fencedProducerEpoch: "the producer was fenced by a newer producer with the same ID"
+        case .fencedCoordinatorEpoch: "the transaction coordinator was fenced by a newer coordinator"
         case .transactionIsOpen: "the producer has a transaction open, and the record does not belong to it"
-        case .transactionIsUnknown: "the coordinator of the transaction has not confirmed it"
+        case .transactionIsUnknown: "the transaction has not been verified by its coordinator"
         case .earlierBatchFailed: "an earlier batch must be retried first"
         case .queueIsFull: "the queue is full"
         case .idIsInTransaction: "an open transaction has a record with the same martlet-id"

@@ -121,7 +121,7 @@ extension Partition {
     func handOverLane(on loop: any EventLoop, appendsFirst: Bool = false) {
         enum Next { case none, other(@Sendable () -> Void), append([AppendRequest], LeaderEpoch, isChecked: Bool) }
         let next = state.withLock { state -> Next in
-            assert(state.isLaneHeld, "only the user of the lane passes it on")
+            assert(state.isLaneHeld, "the append lane must be held to hand it over")
             if !state.laneWaiters.isEmpty, !appendsFirst || state.queue.isEmpty || state.leader == nil {
                 return .other(state.laneWaiters.removeFirst())
             }
@@ -288,7 +288,7 @@ extension Partition.State {
     /// Parks an appended request until its records are committed, or synced.
     fileprivate mutating func park(_ request: AppendRequest, result: AppendResult, end: Offset) {
         if request.acks == -1 {
-            assert(commitWaiters.last?.requiredOffset ?? end <= end, "requests wait in the order of their offsets")
+            assert(commitWaiters.last?.requiredOffset ?? end <= end, "parked requests must be in offset order")
             commitWaiters.append(
                 Partition.CommitWaiter(requiredOffset: end, result: result, completion: request.completion))
         } else {

@@ -178,7 +178,8 @@ final class Deduplicator: Sendable {
             return .append(reduced)
         } catch {
             // The batch was already validated, so the compression codec must have run out of memory.
-            return .reject(.storage(.malformed(path: "", reason: "cannot read the ids of a batch: \(error)")))
+            return .reject(
+                .storage(.malformed(path: "", reason: "cannot read the deduplication IDs of a batch: \(error)")))
         }
     }
 }

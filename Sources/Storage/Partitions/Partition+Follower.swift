@@ -238,7 +238,7 @@ extension Partition {
             return (.outdated, .release)
         }
         // Becoming leader requires the lane, so the high watermark never decreases on a leader.
-        precondition(state.withLock { $0.leader == nil }, "only the log of a follower is truncated")
+        precondition(state.withLock { $0.leader == nil }, "a leader's log must not be truncated")
         var isTruncated = false
         do throws(StorageError) {
             try task.body(log)

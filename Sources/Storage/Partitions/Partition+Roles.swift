@@ -63,7 +63,7 @@ extension Partition {
             guard state.roleGeneration == generation else { return false }
             precondition(
                 state.isLaneHeld && state.follower == nil,
-                "a replica begins to lead with the lane, and not while it follows")
+                "becoming leader requires the append lane and no follower state")
             state.leader = leader
             return true
         }
@@ -91,7 +91,7 @@ extension Partition {
                 guard state.roleGeneration == generation else { return }
                 precondition(
                     state.isLaneHeld && state.leader == nil,
-                    "a replica begins to follow with the lane, and not while it leads")
+                    "becoming follower requires the append lane and no leader state")
                 state.follower = follower
             }
         }
@@ -145,7 +145,7 @@ extension Partition {
                 state.laneWaiters.append { body(true) }
                 return false
             }
-            assert(state.laneWaiters.isEmpty, "nobody waits for a lane that is free")
+            assert(state.laneWaiters.isEmpty, "a free append lane must have no waiters")
             state.isLaneHeld = true
             return true
         }
@@ -155,7 +155,7 @@ extension Partition {
     /// Releases the lane or hands it to the next waiter. May be called from any thread.
     func releaseLane(on loop: any EventLoop) {
         let hasMore = state.withLock { state in
-            assert(state.isLaneHeld, "only the user of the lane releases it")
+            assert(state.isLaneHeld, "the append lane must be held to release it")
             state.isLaneHeld = state.hasPendingWork
             return state.isLaneHeld
         }

@@ -101,7 +101,7 @@ extension PartitionLeader {
     }
 
     private mutating func propose(_ members: [NodeId], eligible: [NodeId: Int64]) -> InSyncProposal {
-        precondition(pending == nil, "one proposal is in flight at a time")
+        precondition(pending == nil, "only one ISR proposal may be in flight")
         for id in members where !isInMaximalInSyncSet(id) { proposed.append(id) }
         for index in followers.indices where isInMaximalInSyncSet(followers[index].id) {
             followers[index].isJoining = false

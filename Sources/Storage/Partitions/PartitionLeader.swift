@@ -16,7 +16,7 @@ package struct PartitionLeader: Hashable, Sendable {
     /// The log end offset at the start of this epoch. A follower that has not reached it may still diverge.
     package let epochStart: Offset
     package internal(set) var partitionEpoch: Int32 {
-        didSet { precondition(partitionEpoch > oldValue, "the partition epoch only rises") }
+        didSet { precondition(partitionEpoch > oldValue, "the partition epoch must increase") }
     }
     /// The committed ISR, including this node.
     package internal(set) var inSync: [NodeId]
@@ -34,8 +34,9 @@ package struct PartitionLeader: Hashable, Sendable {
     /// `highWatermark <= max(localEnd, epochStart)`.
     package private(set) var highWatermark: Offset {
         didSet {
-            precondition(highWatermark >= oldValue, "the high watermark of a leader does not fall within its epoch")
-            precondition(highWatermark <= max(localEnd, epochStart), "the high watermark is at most the log end offset")
+            precondition(highWatermark >= oldValue, "the high watermark must not decrease within a leader epoch")
+            precondition(
+                highWatermark <= max(localEnd, epochStart), "the high watermark must not exceed the log end offset")
         }
     }
     /// The other assigned replicas, sorted by ID.

@@ -56,7 +56,9 @@ package final class SyncQueue: Sendable {
 
     private func runRound() {
         let group = state.withLock { state in
-            assert(state.isRunning && !state.pending.isEmpty, "one round of syncs runs at a time")
+            assert(
+                state.isRunning && !state.pending.isEmpty,
+                "a sync round must be marked as running and have pending partitions")
             let pending = state.pending
             state.pending = []
             return pending

@@ -23,7 +23,7 @@ extension RecordBatch {
         plain records: [PlainRecord], at baseOffset: Offset, epoch: LeaderEpoch, timestamp: Timestamp, isControl: Bool,
         transaction: (producerId: Int64, epoch: Int16)? = nil
     ) {
-        precondition(!records.isEmpty, "a batch has at least one record")
+        precondition(!records.isEmpty, "a batch must have at least one record")
         let capacity = records.reduce(0) { $0 + 32 + ($1.key?.count ?? 0) + ($1.value?.count ?? 0) }
         var builder = RecordBatchBuilder(baseOffset: baseOffset, capacity: capacity)
         builder.leaderEpoch = epoch

@@ -70,7 +70,7 @@ extension RecordBatch {
             selection.isEmpty
             ? emptied()
             : try encoded(keeping: selection, deleteHorizon: nil, maxDecompressedBytes: .max, adding: extraHeader)
-        guard var created = RecordBatch(bytes) else { preconditionFailure("a batch that was just encoded is one") }
+        guard var created = RecordBatch(bytes) else { preconditionFailure("failed to parse a newly encoded batch") }
         created.hasTtl = hasTtl
         return created
     }

@@ -83,7 +83,7 @@ package struct RecordBatchBuilder: ~Copyable {
     /// Returns the batch uncompressed. The caller must have kept its size within the limit.
     package consuming func finishUncompressed() -> RecordBatch {
         guard let bytes = try? finish(), let batch = RecordBatch(bytes) else {
-            preconditionFailure("an uncompressed batch that was just built is one")
+            preconditionFailure("failed to encode an uncompressed batch")
         }
         return batch
     }

@@ -49,7 +49,7 @@ package enum RecordDelay {
         guard let delay = text(value).flatMap(milliseconds) else {
             throw InvalidDelayHeader(
                 delayHeader, value: value,
-                expected: "a time such as 30s or 2h, a number of milliseconds, or level1 to level18")
+                expected: "a duration such as 30s or 2h, a number of milliseconds, or level1 to level18")
         }
         let isWithinSkew = (now.milliseconds - maxSkewMilliseconds...now.milliseconds + maxSkewMilliseconds).contains(
             sent.milliseconds)

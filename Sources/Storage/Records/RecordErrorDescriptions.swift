@@ -18,9 +18,9 @@ extension RecordError: CustomStringConvertible {
         case .compression(let error): "\(error)"
         case .malformed(let index, let error): "record \(index) of the batch cannot be decoded: \(error)"
         case .negativeCount(let count): "the batch has a record count of \(count)"
-        case .impossibleOffset(let offset): "a record cannot have offset \(offset)"
+        case .impossibleOffset(let offset): "invalid batch base offset \(offset)"
         case .tooFew(let claimed, let found): "the batch has \(found) records, but its header says \(claimed)"
-        case .tooMany(let claimed): "the batch has more than the \(claimed) records of its header"
+        case .tooMany(let claimed): "the batch has more than the \(claimed) records declared in its header"
         }
     }
 }

@@ -7,7 +7,7 @@ import Environment
 
 enum Digest {
     private static let failure = BucketError(
-        .localFailure, detail: "OpenSSL 3 is not installed, or has no MD5 and SHA-256")
+        .localFailure, detail: "OpenSSL 3 is not installed or does not provide MD5 and SHA-256")
 
     static func hex(_ bytes: [UInt8]) -> String { bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() }
 

@@ -152,7 +152,8 @@ package final class S3Bucket: Bucket {
             guard let token = XmlText(body[...])["NextContinuationToken"] else { break }
             continuation = [("continuation-token", token)]
         }
-        throw BucketError(.serverFailure, detail: "the pages of a list are empty, and do not end")
+        throw BucketError(
+            .serverFailure, detail: "the object listing is incomplete, but the object store returns only empty pages")
     }
 
     private func upload(_ name: String, upload: BucketRequest.Upload) throws(BucketError) {
@@ -202,7 +203,7 @@ package final class S3Bucket: Bucket {
         if let failure { throw BucketError(.localFailure, detail: "\(failure)") }
         _ = try result.get()
         guard count == range.count else {
-            throw BucketError(.other, detail: "the response has \(count) bytes of \(name), not \(range.count)")
+            throw BucketError(.other, detail: "expected \(range.count) bytes of \(name), but received \(count)")
         }
     }
 
@@ -253,7 +254,10 @@ package final class S3Bucket: Bucket {
         logger.warning(
             "bucket",
             message:
-                "the clocks of the store and of this machine differ: requests have the time of the store now; set both by NTP",
+                """
+                clock skew detected between this machine and the object store; signing requests with the store's \
+                time. Synchronize both clocks with NTP
+                """,
             fields: [("seconds", "\(found / 1000)")], atMostEvery: .seconds(60))
         return true
     }

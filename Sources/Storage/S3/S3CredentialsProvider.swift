@@ -90,7 +90,7 @@ final class S3CredentialsProvider: Sendable {
                     S3CredentialsProvider.retryInterval)
             state.expiresAt = resolved.lifetime.map { now + $0 } ?? now + S3CredentialsProvider.rereadInterval
             if exchange(&state.source, with: resolved.source) != resolved.source {
-                logger.info("bucket", message: "found a key", fields: [("source", resolved.source)])
+                logger.info("bucket", message: "loaded S3 credentials", fields: [("source", resolved.source)])
             }
         } else if case .success(let previous) = state.result, now < state.expiresAt {
             return .success(previous)
@@ -112,7 +112,7 @@ final class S3CredentialsProvider: Sendable {
         }
         if let id = settings["AWS_ACCESS_KEY_ID"] {
             guard let secret = settings["AWS_SECRET_ACCESS_KEY"] else {
-                throw BucketError(.noCredentials, detail: "AWS_ACCESS_KEY_ID is set, and AWS_SECRET_ACCESS_KEY is not")
+                throw BucketError(.noCredentials, detail: "AWS_ACCESS_KEY_ID is set, but AWS_SECRET_ACCESS_KEY is not")
             }
             return ResolvedCredentials(
                 key: AccessKey(id: id, secret: secret, token: settings["AWS_SESSION_TOKEN"]), source: "the environment")
@@ -125,13 +125,13 @@ final class S3CredentialsProvider: Sendable {
                 .noCredentials,
                 detail: "\(path) has no section [\(profile)] with aws_access_key_id and aws_secret_access_key")
         }
-        return ResolvedCredentials(key: key, source: "[\(profile)] of \(path)")
+        return ResolvedCredentials(key: key, source: "profile [\(profile)] in \(path)")
     }
 
     private func fileContents(of path: String) throws(BucketError) -> String {
         do {
             guard let content = try InputFile.contents(of: path, limit: 1 << 20) else {
-                throw BucketError(.noCredentials, detail: "it is larger than 1 MiB")
+                throw BucketError(.noCredentials, detail: "the file is larger than 1 MiB")
             }
             return try decodeText(content.array)
         } catch {
@@ -152,7 +152,10 @@ final class S3CredentialsProvider: Sendable {
             throw BucketError(
                 .noCredentials,
                 detail:
-                    "the store has a custom endpoint, so set AWS_ENDPOINT_URL_STS to the service that may receive the web identity token"
+                    """
+                    the object store has a custom endpoint; set AWS_ENDPOINT_URL_STS to the STS endpoint that \
+                    should receive the web identity token
+                    """
             )
         }
         let form = [
@@ -168,14 +171,16 @@ final class S3CredentialsProvider: Sendable {
         let response = try fetch(request, address: address)
         let fields = XmlText(response.body[...])
         return try parseTemporaryCredentials(
-            response, source: "the web identity in \(path)", tokenField: "SessionToken"
+            response, source: "the web identity token in \(path)", tokenField: "SessionToken"
         ) { fields[$0] }
     }
 
     private func fromContainerRole() throws(BucketError) -> ResolvedCredentials {
         let relative = settings["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"].map { "http://169.254.170.2" + $0 }
         guard let address = settings["AWS_CONTAINER_CREDENTIALS_FULL_URI"] ?? relative else {
-            throw BucketError(.noCredentials, detail: "the container has no AWS_CONTAINER_CREDENTIALS_FULL_URI")
+            throw BucketError(
+                .noCredentials,
+                detail: "neither AWS_CONTAINER_CREDENTIALS_FULL_URI nor AWS_CONTAINER_CREDENTIALS_RELATIVE_URI is set")
         }
         var request = WebTransfer("GET", address: address)
         var token = settings["AWS_CONTAINER_AUTHORIZATION_TOKEN"]
@@ -184,7 +189,7 @@ final class S3CredentialsProvider: Sendable {
         }
         request.headers = token.map { [("authorization", $0)] } ?? []
         request.bypassesProxy = true
-        return try parseRoleResponse(try fetch(request, address: address), source: "the role of the container")
+        return try parseRoleResponse(try fetch(request, address: address), source: "the container role")
     }
 
     private func fromInstanceRole() throws(BucketError) -> ResolvedCredentials {
@@ -205,7 +210,7 @@ final class S3CredentialsProvider: Sendable {
         let name = String(decoding: try get("GET", roles, header).body, as: UTF8.self).prefix { !$0.isNewline }
         return try parseRoleResponse(
             try get("GET", roles + Signature.percentEncoded(String(name), keeping: "+=,@"), header),
-            source: "the role of the instance")
+            source: "the instance role")
     }
 
     private func fetch(_ request: WebTransfer, address: String) throws(BucketError) -> WebTransfer.Response {
@@ -220,7 +225,10 @@ final class S3CredentialsProvider: Sendable {
         guard response.status == 200 else {
             throw BucketError(
                 .noCredentials,
-                detail: "\(address) gives no key: \(BucketError(status: response.status, body: response.body).detail)")
+                detail: """
+                    \(address) returned no credentials: \
+                    \(BucketError(status: response.status, body: response.body).detail)
+                    """)
         }
         return response
     }
@@ -236,7 +244,7 @@ final class S3CredentialsProvider: Sendable {
         _ response: WebTransfer.Response, source: String, tokenField: String, field: (String) -> String?
     ) throws(BucketError) -> ResolvedCredentials {
         guard let id = field("AccessKeyId"), let secret = field("SecretAccessKey") else {
-            throw BucketError(.noCredentials, detail: "the response for \(source) has no key")
+            throw BucketError(.noCredentials, detail: "the response for \(source) contains no credentials")
         }
         // Use the server's time, because the local clock may be wrong.
         let now = response.headers["date"].flatMap { Timestamp(httpDate: $0) } ?? clock.wallClock

@@ -54,7 +54,7 @@ extension BucketResponse {
         guard let more = page["IsTruncated"],
             String(decoding: body.suffix(100), as: UTF8.self).contains("</ListBucketResult>")
         else {
-            throw BucketError(.other, detail: "the response is no list of S3")
+            throw BucketError(.other, detail: "the response is not a valid S3 object listing")
         }
         hasMore = more == "true"
         for entry in page.elements("Contents") + page.elements("CommonPrefixes") {
@@ -62,7 +62,7 @@ extension BucketResponse {
                 let size = Int(entry["Size"] ?? "0"),
                 size >= 0
             else {
-                throw BucketError(.other, detail: "an entry of the list has no name or no size")
+                throw BucketError(.other, detail: "an entry in the object listing has a missing or invalid key or size")
             }
             listed.append((String(name.dropFirst(prefix.count)), size))
         }

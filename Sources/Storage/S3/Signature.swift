@@ -49,7 +49,10 @@ package struct Signature {
         var secret = Array(("AWS4" + key.secret).utf8)
         for step in scope + [stringToSign] { secret = try Digest.hmac(secret, bytes: Array(step.utf8)) }
         let fields =
-            "Credential=\(key.id)/\(scope.joined(separator: "/")), SignedHeaders=\(names), Signature=\(Digest.hex(secret))"
+            """
+            Credential=\(key.id)/\(scope.joined(separator: "/")), SignedHeaders=\(names), \
+            Signature=\(Digest.hex(secret))
+            """
         return signed + [("authorization", "AWS4-HMAC-SHA256 " + fields)]
     }
 

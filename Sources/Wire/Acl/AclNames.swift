@@ -49,9 +49,9 @@ extension AclDecision {
         switch self {
         case .superUser: "super user"
         case .allowed(let rule), .denied(let rule): "\(rule)"
-        case .noRules(true): "no rule for the resource; allow.everyone.if.no.acl.found is true"
-        case .noRules(false): "no rule for the resource"
-        case .notAllowed: "no rule allows it"
+        case .noRules(true): "no ACL for the resource; allow.everyone.if.no.acl.found is true"
+        case .noRules(false): "no ACL for the resource"
+        case .notAllowed: "no ACL allows it"
         }
     }
 }

@@ -15,7 +15,7 @@ extension Channel {
     /// Starts connecting. Must be called exactly once.
     package func open() {
         loop.assertInside()
-        precondition(state == .connecting && transport == nil, "a channel is opened once")
+        precondition(state == .connecting && transport == nil, "a channel must be opened only once")
         let deadline = loop.now + settings.setupTimeout
         setupTimer = loop.schedule(at: deadline) { [weak self] in
             guard let self else { return }

@@ -211,7 +211,7 @@ package final class Channel: TransportHandler {
         guard frame.count >= 4 else { return .malformed(address, "a response has only \(frame.count) bytes") }
         let id = frame.load(Int32.self, at: 0)
         guard let entry = inFlight.remove(id) else {
-            return .malformed(address, "a response has correlation id \(id), which is not that of the oldest request")
+            return .malformed(address, "correlation ID \(id) does not match the oldest in-flight request")
         }
         if !hasResponse, state == .ready {
             hasResponse = true

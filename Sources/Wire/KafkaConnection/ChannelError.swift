@@ -60,7 +60,7 @@ package enum ChannelError: Error, Hashable, Sendable, CustomStringConvertible {
         case .closed(let address, .failed(let error)): "the connection to \(address) failed: \(error)"
         case .unanswered(let address, let key): "\(address) closed the connection instead of responding to \(key)"
         case .timedOut(let address, let key): "\(address) did not respond to \(key) in time"
-        case .unsupported(let key): "the broker does not support \(key) in a version that this client supports"
+        case .unsupported(let key): "the broker does not support \(key) in any version that this client can use"
         case .full: "too many requests are waiting for one broker"
         case .malformed(let address, let reason): "\(address) sent an invalid response: \(reason)"
         }

@@ -33,7 +33,7 @@ package struct ErrorCode: RawRepresentable, Hashable, Sendable, CustomStringConv
     /// Whether a client should refresh its metadata before retrying.
     package var refreshesMetadata: Bool { row?.refreshesMetadata ?? false }
     /// A human-readable message.
-    package var message: String { row?.message ?? "An error that this release does not know." }
+    package var message: String { row?.message ?? "Unknown error code." }
     /// Kafka's name for the error, such as `NOT_COORDINATOR`.
     package var description: String { row?.name ?? "ERROR_\(rawValue)" }
 }

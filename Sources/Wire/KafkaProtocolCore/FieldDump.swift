@@ -111,7 +111,7 @@ extension RecordsField: Dumpable {
         switch self {
         case .none: .null
         case .bytes(let slice): .records(slice)
-        case .chunks: .text("\(count) bytes in pieces")
+        case .chunks: .text("\(count) bytes in chunks")
         }
     }
 }

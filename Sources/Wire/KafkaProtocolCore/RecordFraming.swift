@@ -32,7 +32,7 @@ extension MetadataRecord {
     package func encoded(version: Int16) -> ByteSlice { MetadataRecord.encode(message, version: version) }
 
     private static func encode(_ message: some MetadataMessage, version: Int16) -> ByteSlice {
-        precondition(type(of: message).versions.contains(version), "a record is written in a version that it has")
+        precondition(type(of: message).versions.contains(version), "unsupported record version")
         let type = UInt32(truncatingIfNeeded: type(of: message).recordType)
         let size = 1 + sizeOfUnsignedVarint(type) + sizeOfUnsignedVarint(UInt32(truncatingIfNeeded: version))
         var writer = ByteWriter(capacity: size + message.encodedSize(version: version))
@@ -76,7 +76,7 @@ extension RecordKeyMessage {
 extension RecordValueMessage {
     /// Encodes the value, prefixed with its version.
     package func encodedValue(version: Int16) -> ByteSlice {
-        precondition(Self.versions.contains(version), "a record is written in a version that it has")
+        precondition(Self.versions.contains(version), "unsupported record version")
         var writer = ByteWriter(capacity: 2 + encodedSize(version: version))
         writer.writeInteger(version)
         write(to: &writer, version: version)

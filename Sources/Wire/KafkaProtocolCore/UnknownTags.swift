@@ -68,7 +68,8 @@ package struct TagReader {
     @inline(never)
     package func end(_ reader: inout ByteReader, _ field: StaticString) throws(DecodeError) {
         guard reader.position == start + size else {
-            throw reader.failure(.invalidValue("tag \(tag) of \(size) bytes took \(reader.position - start)"), field)
+            throw reader.failure(
+                .invalidValue("tag \(tag) declares \(size) bytes, but its value has \(reader.position - start)"), field)
         }
     }
 

@@ -9,7 +9,7 @@ extension Principal {
         let count = name.utf8.count
         guard count <= Principal.maxNameBytes else {
             throw SecurityError(
-                "the name of the user has \(count) bytes; at most \(Principal.maxNameBytes) are allowed")
+                "the user name has \(count) bytes; at most \(Principal.maxNameBytes) are allowed")
         }
         self.init(user: name)
     }

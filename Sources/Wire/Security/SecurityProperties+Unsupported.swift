@@ -20,13 +20,15 @@ extension SecurityProperties {
         "ssl.secure.random.implementation", "ssl.trustmanager.algorithm",
     ]
 
-    private static let javaClassError = "a class of Java cannot be loaded; remove the key"
+    private static let javaClassError = "Java classes cannot be loaded; remove this setting"
     private static let openSslModuleError =
-        "modules of OpenSSL are chosen in its own configuration, openssl.cnf; remove the key"
+        "OpenSSL engines and providers are configured in openssl.cnf; remove this setting"
 
     private static let assertionError =
-        "tokens are asked for by a client id and a secret, and not by an assertion; remove the key, or give a token in"
-        + " sasl.oauthbearer.token"
+        """
+        OAuth assertions are unsupported; remove this setting, and use a client ID and secret or set \
+        sasl.oauthbearer.token
+        """
 
     /// Unsupported settings, each with the error message to report.
     package static let unsupported: [String: String] = [

@@ -107,7 +107,7 @@ extension TokenValidator {
         node.logger.warning(
             "configuration",
             message:
-                "anybody can log in as any user: martlet.oauthbearer.accept.unsigned=true accepts tokens without a signature",
+                "anyone can authenticate as any user: martlet.oauthbearer.accept.unsigned=true accepts unsigned tokens",
             fields: [("listener", listener)])
     }
 }

@@ -56,12 +56,12 @@ final class ListenerNetworks: ListenerSecurity {
                 ) { peer, reason in
                     state.value.withLock { $0.failureCounts[listener, default: 0] += 1 }
                     logger.warning(
-                        "connection", message: "a client could not begin an encrypted connection",
+                        "connection", message: "TLS handshake with a client failed",
                         fields: [("listener", listener), ("peer", peer.host), ("reason", "\(reason)")],
                         atMostEvery: .seconds(10))
                 }
             } catch {
-                throw .refused("the listener \(listener) cannot have TLS: \(error)")
+                throw .refused("cannot configure TLS on listener \(listener): \(error)")
             }
         }
         self.tlsNetworks = tlsNetworks
@@ -77,7 +77,7 @@ final class ListenerNetworks: ListenerSecurity {
                 guard let account = try SaslAccount(environment, node: node, listener: listener) else { continue }
                 networks[listener] = SaslNetwork(tlsNetworks[listener] ?? environment.network, account: account)
             } catch {
-                throw .refused("this node cannot log in at the listener \(listener) of others: \(error)")
+                throw .refused("cannot configure authentication to other nodes on listener \(listener): \(error)")
             }
         }
         return networks
@@ -170,10 +170,10 @@ final class ListenerNetworks: ListenerSecurity {
             if !skipsValidation, let previous { try validateReplacement(next, after: previous, listener: listener) }
             state.value.withLock { $0.contexts[listener] = next }
             tlsNetworks[listener]?.replace(server: next.server, client: next.client)
-            logger.info("broker", message: "read the certificates again", fields: [("listener", listener)])
+            logger.info("broker", message: "reloaded the certificates", fields: [("listener", listener)])
         } catch {
             logger.error(
-                "broker", message: "cannot read the certificates again; the former ones stay in use",
+                "broker", message: "cannot reload the certificates; the previous ones remain in use",
                 fields: [("listener", listener), ("reason", "\(error)")])
         }
     }
@@ -182,7 +182,7 @@ final class ListenerNetworks: ListenerSecurity {
         for listener in Set(settings.keys.compactMap { ListenerKey($0)?.listener }).union(tlsNetworks.keys).sorted() {
             guard let previous = state.value.withLock({ $0.contexts[listener] }) else {
                 let key = settings.keys.sorted().first { ListenerKey($0)?.listener == listener } ?? listener
-                return "\(key): \(listener) is no listener of this broker with TLS"
+                return "\(key): \(listener) is not a TLS listener on this broker"
             }
             do throws(SecurityError) {
                 try validateReplacement(
@@ -207,7 +207,7 @@ final class ListenerNetworks: ListenerSecurity {
             throw SecurityError(rejection)
         }
         if next.client.hasTruststore, !previous.client.hasTruststore {
-            throw SecurityError("the listener \(listener) has no trust store; one can only be added with a restart")
+            throw SecurityError("listener \(listener) has no trust store; adding one requires a restart")
         }
         // During a rolling change, nodes with old and new certificates must be able to connect to each other.
         guard node.hasQuorumPeers, node.outboundMechanism(for: listener) != nil, let oldServer = previous.server,
@@ -220,7 +220,7 @@ final class ListenerNetworks: ListenerSecurity {
             try TlsContext.verifyHandshake(client: previous.client, server: newServer)
         } catch {
             throw SecurityError(
-                "nodes with the present and with the new certificates could not connect to each other: \(error)")
+                "nodes using the current and the new certificates would be unable to connect to each other: \(error)")
         }
     }
 }

@@ -40,7 +40,10 @@ package struct PrincipalRules: Sendable {
                     let replacement = PrincipalRules.consumeField(&rest)
                 else {
                     throw SecurityError(
-                        "'\(start)' lacks a /; expected RULE:PATTERN/REPLACEMENT/, and \\/ for a / in them")
+                        """
+                        '\(start)' is missing a /; expected RULE:PATTERN/REPLACEMENT/, with any literal / escaped \
+                        as \\/
+                        """)
                 }
                 let compiled = try PrincipalRules.checked { () throws(PatternError) in try JavaPattern(pattern) }
                 let parts = try PrincipalRules.parts(replacement, groupCount: compiled.groupCount)
@@ -48,7 +51,11 @@ package struct PrincipalRules: Sendable {
                 if letterCase != .unchanged { rest = rest.dropFirst() }
                 rules.append(.pattern(compiled, parts, letterCase))
             } else {
-                throw SecurityError("'\(start)' is no rule; expected DEFAULT or RULE:PATTERN/REPLACEMENT/, in capitals")
+                throw SecurityError(
+                    """
+                    '\(start)' is not a valid rule; expected DEFAULT or RULE:PATTERN/REPLACEMENT/, with the \
+                    keyword in uppercase
+                    """)
             }
             let space = rest.prefix(while: \.isWhitespace)
             rest = rest[space.endIndex...]
@@ -57,7 +64,8 @@ package struct PrincipalRules: Sendable {
             }
         }
         guard !rules.isEmpty else {
-            throw SecurityError("there is no rule, so that nobody could connect; expected DEFAULT")
+            throw SecurityError(
+                "the rule list is empty, so no client could connect; specify at least one rule, such as DEFAULT")
         }
     }
 
@@ -96,7 +104,7 @@ package struct PrincipalRules: Sendable {
             }
             guard group <= groupCount else {
                 guard groupCount > 0 else {
-                    throw SecurityError("'\(replacement)' names a group, and the expression has none")
+                    throw SecurityError("'\(replacement)' refers to a capture group, but the pattern has none")
                 }
                 text.append(next)
                 continue
@@ -125,7 +133,7 @@ package struct PrincipalRules: Sendable {
                 decoding: try PrincipalRules.replaced(bytes, pattern: pattern, parts: parts), as: UTF8.self)
             return letterCase == .lower ? user.lowercased() : letterCase == .upper ? user.uppercased() : user
         }
-        throw SecurityError("no rule of ssl.principal.mapping.rules is for the certificate of \(name)")
+        throw SecurityError("no rule in ssl.principal.mapping.rules matches the certificate subject \(name)")
     }
 
     private static func checked<Value>(_ body: () throws(PatternError) -> Value) throws(SecurityError) -> Value {

@@ -9,10 +9,10 @@ import Security
 
 enum AmqpAccess {
     static let users = CommandSpec(
-        name: "user", summary: "Set, list and delete users of AMQP, and their tags.",
+        name: "user", summary: "Manage AMQP users and their tags.",
         subcommands: [setUser, listUsers, deleteUser])
     static let permissions = CommandSpec(
-        name: "rights", summary: "Say what users may do.",
+        name: "rights", summary: "Manage user permissions.",
         subcommands: [setPermissions, listPermissions, deletePermissions])
 
     // MARK: Users
@@ -21,24 +21,25 @@ enum AmqpAccess {
         name: "set", aliases: ["add", "create"], summary: "Create a user, or change its password or its tags.",
         arguments: "NAME",
         details: """
-            Such a user logs in by AMQP and at the management API, and not by Kafka's protocol. A new one without --password-file gets
-            a password that is printed, which is the only time that it is shown. What no option names stays as it is. A user of martlet
-            user create keeps its password, and gets only tags here.
+            AMQP users can authenticate over AMQP and to the management API, but not over the Kafka protocol.
+            By default, a new user gets a generated password, which is printed only once. Anything you do not
+            specify is left unchanged. For a user created with martlet user create, this command sets only the
+            tags and keeps the password.
             """,
         options: [
             OptionSpec(
                 "--password-file", value: "FILE",
                 help: "Read the password from the first line of a file; - is standard input."),
-            OptionSpec("--new-password", "Make another password, and print it."),
-            OptionSpec("--no-password", "Let the user log in by a certificate alone."),
+            OptionSpec("--new-password", "Generate a new password and print it."),
+            OptionSpec("--no-password", "Allow certificate authentication only."),
             OptionSpec(
                 "--tags", value: "TAG,…",
                 choices: ["administrator", "monitoring", "policymaker", "management", "impersonator"],
                 help:
-                    "Its roles in the management API: administrator, monitoring, policymaker, management; '' for none."),
+                    "Management API roles: administrator, monitoring, policymaker, management; '' for none."),
         ],
         examples: [
-            ("martlet amqp user set alice", "create a user, and print its new password"),
+            ("martlet amqp user set alice", "create a user and print the generated password"),
             (
                 "martlet amqp user set keda --tags monitoring --password-file secret.txt",
                 "let an autoscaler see all queues"
@@ -49,7 +50,10 @@ enum AmqpAccess {
         let name = try arguments.required(0, name: "NAME")
         guard arguments.positional.count == 1 else {
             throw UsageError(
-                description: "expected only a name; others can see arguments, so a password comes by --password-file")
+                description: """
+                    expected only a name; pass the password with --password-file, because arguments are visible \
+                    to other users
+                    """)
         }
         guard ["--password-file", "--new-password", "--no-password"].count(where: arguments.has) <= 1 else {
             throw UsageError(description: "expected only one of --password-file, --new-password and --no-password")
@@ -65,7 +69,7 @@ enum AmqpAccess {
         if let password = suppliedPassword ?? generated {
             // Only the hash is sent to the broker.
             guard let salted = SaltedPassword(.sha256, password: Array(password.utf8)) else {
-                throw Failure("passwords need OpenSSL: install libssl3")
+                throw Failure("password hashing requires OpenSSL: install libssl3")
             }
             fields.append(("password_hash", .string(Base64.encode(salted.bytes))))
         } else if arguments.has("--no-password") {
@@ -74,19 +78,19 @@ enum AmqpAccess {
         try session.send(.put, path: ["users", name], fields: fields)
         if existingUser == nil {
             session.printDiagnostic(
-                "created user \(name.printable); martlet amqp rights set lets it into a virtual host")
+                "created user \(name.printable); grant access to a virtual host with martlet amqp rights set")
         }
         if let generated { try TextTable.printText(generated + "\n") }
     }
 
     private static let listUsers = CommandSpec(
-        name: "list", aliases: ["ls"], summary: "List all users that can log in by AMQP, with their tags.",
+        name: "list", aliases: ["ls"], summary: "List all users that can authenticate over AMQP, with their tags.",
         options: CommandSpec.listOptions,
-        examples: [("martlet amqp user list", "print them, also those of martlet user")]
+        examples: [("martlet amqp user list", "list users, including those created with martlet user")]
     ) { try $0.printList(["users"], .field("name", heading: "USER"), .field("tags")) }
 
     private static let deleteUser = CommandSpec(
-        name: "delete", aliases: ["rm"], summary: "Delete a user with its rights, which ends its connections.",
+        name: "delete", aliases: ["rm"], summary: "Delete a user and its permissions, and close its connections.",
         arguments: "NAME", examples: [("martlet amqp user delete alice", "delete a user")]
     ) { arguments in
         let name = try arguments.only("NAME")
@@ -96,23 +100,24 @@ enum AmqpAccess {
     // MARK: Permissions
 
     private static let setPermissions = CommandSpec(
-        name: "set", summary: "Give a user rights in a virtual host.", arguments: "USER CONFIGURE WRITE READ",
+        name: "set", summary: "Set a user's permissions in a virtual host.", arguments: "USER CONFIGURE WRITE READ",
         details: """
-            Each right is a regular expression for the names of queues and exchanges, as in rabbitmqctl set_permissions. It may match
-            anywhere in a name; an empty one matches nothing. martlet amqp user set or martlet user create makes the user.
+            Each permission is a regular expression for queue and exchange names, as in rabbitmqctl
+            set_permissions. It can match anywhere in a name; an empty one matches nothing. Create the user
+            with martlet amqp user set or martlet user create.
 
-            With --exchange the arguments are USER WRITE READ: expressions for the routing keys that the user may publish with and bind
-            by at this topic exchange, as in rabbitmqctl set_topic_permissions.
+            With --exchange, the arguments are USER WRITE READ: regular expressions for the routing keys that
+            the user may publish and bind with on that topic exchange, as in rabbitmqctl set_topic_permissions.
             """,
         options: [
             CommandSpec.virtualHostOption,
-            OptionSpec("--exchange", value: "NAME", help: "Set topic rights at this exchange."),
+            OptionSpec("--exchange", value: "NAME", help: "Set topic permissions on this exchange."),
         ],
         examples: [
-            ("martlet amqp rights set alice '.*' '.*' '.*'", "let alice do everything in /"),
+            ("martlet amqp rights set alice '.*' '.*' '.*'", "give alice full access to the virtual host /"),
             (
                 #"martlet amqp rights set alice --exchange amq.topic '^eu\.' '.*'"#,
-                "allow her to publish there only with such keys"
+                "restrict the routing keys that alice can publish with"
             ),
         ]
     ) { arguments in
@@ -130,9 +135,9 @@ enum AmqpAccess {
     }
 
     private static let listPermissions = CommandSpec(
-        name: "list", aliases: ["ls"], summary: "List the rights of all users.",
-        options: CommandSpec.virtualHostListOptions + [OptionSpec("--topics", "List topic rights.")],
-        examples: [("martlet amqp rights list", "print them for all virtual hosts")]
+        name: "list", aliases: ["ls"], summary: "List the permissions of all users.",
+        options: CommandSpec.virtualHostListOptions + [OptionSpec("--topics", "List topic permissions.")],
+        examples: [("martlet amqp rights list", "list permissions in all virtual hosts")]
     ) { arguments in
         let listsTopicPermissions = arguments.has("--topics")
         let path =
@@ -145,14 +150,14 @@ enum AmqpAccess {
     }
 
     private static let deletePermissions = CommandSpec(
-        name: "delete", summary: "Take the rights of a user away, which ends its connections.", arguments: "USER",
+        name: "delete", summary: "Revoke a user's permissions and close its connections.", arguments: "USER",
         options: [
             CommandSpec.virtualHostOption,
-            OptionSpec("--exchange", value: "NAME", help: "Delete only its topic rights at this exchange."),
+            OptionSpec("--exchange", value: "NAME", help: "Delete only the topic permissions on this exchange."),
             OptionSpec(
-                "--topics", "Delete only its topic rights, at all exchanges. All routing keys are allowed then."),
+                "--topics", "Delete only the topic permissions, on all exchanges. This allows all routing keys."),
         ],
-        examples: [("martlet amqp rights delete alice", "keep alice out of /")]
+        examples: [("martlet amqp rights delete alice", "revoke alice's access to the virtual host /")]
     ) { arguments in
         let exchange = Array(arguments.all("--exchange").suffix(1))
         let list = exchange.isEmpty && !arguments.has("--topics") ? "permissions" : "topic-permissions"

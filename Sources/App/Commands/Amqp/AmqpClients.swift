@@ -12,8 +12,8 @@ enum AmqpClients {
     }
 
     static let connections = CommandSpec(
-        name: "connections", summary: "List the connections of clients.", options: CommandSpec.virtualHostListOptions,
-        examples: [("martlet amqp connections", "print those of all brokers")]
+        name: "connections", summary: "List client connections.", options: CommandSpec.virtualHostListOptions,
+        examples: [("martlet amqp connections", "list connections on all brokers")]
     ) { arguments in
         try arguments.printList(
             path("connections", arguments: arguments), .field("name"), .field("user"), .field("vhost"), .field("state"),
@@ -26,9 +26,9 @@ enum AmqpClients {
     private static func timestamp(_ milliseconds: Int64) -> Timestamp { Timestamp(milliseconds: milliseconds) }
 
     static let channels = CommandSpec(
-        name: "channels", summary: "List the channels, with their prefetch and what they hold.",
+        name: "channels", summary: "List channels with their prefetch and unacked message counts.",
         options: CommandSpec.virtualHostListOptions,
-        examples: [("martlet amqp channels", "find the worker that holds messages")]
+        examples: [("martlet amqp channels", "find the consumer that has unacked messages")]
     ) { arguments in
         try arguments.printList(
             path("channels", arguments: arguments), .field("name"), .field("user"), .field("vhost"),
@@ -39,8 +39,8 @@ enum AmqpClients {
     }
 
     static let consumers = CommandSpec(
-        name: "consumers", summary: "List the consumers of queues.", options: CommandSpec.virtualHostListOptions,
-        examples: [("martlet amqp consumers -p shop", "print those of one virtual host")]
+        name: "consumers", summary: "List queue consumers.", options: CommandSpec.virtualHostListOptions,
+        examples: [("martlet amqp consumers -p shop", "list consumers in one virtual host")]
     ) { arguments in
         try arguments.printList(
             ["consumers"] + arguments.virtualHostFilter, .field("queue.name", heading: "QUEUE", key: "queue"),
@@ -51,26 +51,27 @@ enum AmqpClients {
     }
 
     static let close = CommandSpec(
-        name: "close", summary: "Close connections of clients.", arguments: "[CONNECTION…]",
+        name: "close", summary: "Close client connections.", arguments: "[CONNECTION…]",
         details: """
-            A connection has the name that martlet amqp connections prints, or the client's address before its arrow. What it holds is
-            delivered again. Most clients connect again at once.
+            CONNECTION is a name shown by martlet amqp connections, or just the client address before the
+            arrow. Unacked messages are redelivered. Most clients reconnect immediately.
             """,
         options: [
-            OptionSpec("--user", value: "NAME", help: "Close those of this user."), OptionSpec("--all", "Close all."),
-            OptionSpec("-p", "--vhost", value: "NAME", help: "Only those of this virtual host."),
-            OptionSpec("--reason", value: "TEXT", help: "What the clients are told."), CommandSpec.yesOption,
+            OptionSpec("--user", value: "NAME", help: "Close this user's connections."),
+            OptionSpec("--all", "Close all connections."),
+            OptionSpec("-p", "--vhost", value: "NAME", help: "Only connections to this virtual host."),
+            OptionSpec("--reason", value: "TEXT", help: "The reason to send to the clients."), CommandSpec.yesOption,
         ],
         examples: [
             ("martlet amqp close 10.0.0.7:51234", "close one connection"),
-            ("martlet amqp close --user alice --reason 'new password' -y", "close all of a user"),
+            ("martlet amqp close --user alice --reason 'new password' -y", "close all of a user's connections"),
         ], run: runClose)
 
     @Sendable private static func runClose(_ arguments: Arguments) throws {
         let requestedNames = arguments.positional
         let user = arguments.value("--user")
         guard requestedNames.isEmpty == (user != nil || arguments.has("--all")) else {
-            throw UsageError(description: "expected either names of connections, or --user or --all")
+            throw UsageError(description: "expected either connection names, or --user or --all")
         }
         let session = try Session(arguments)
         let open = try session.fetch(path("connections", arguments: arguments)).items.filter {

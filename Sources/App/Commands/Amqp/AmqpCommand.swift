@@ -9,14 +9,14 @@ package import CommandKit
 
 package enum AmqpCommand {
     package static let spec = CommandSpec(
-        name: "amqp", summary: "Manage virtual hosts, users, policies and connections of AMQP.",
+        name: "amqp", summary: "Manage AMQP virtual hosts, users, policies and connections.",
         subcommands: [
             CommandSpec(
                 name: "vhost", summary: "Add, list and delete virtual hosts.",
                 subcommands: [addVirtualHost, listVirtualHosts, deleteVirtualHost]),
             AmqpAccess.users, AmqpAccess.permissions,
             CommandSpec(
-                name: "policy", summary: "Set limits for many queues at once.",
+                name: "policy", summary: "Manage queue and exchange policies.",
                 subcommands: [setPolicy, listPolicies, deletePolicy]),
             AmqpClients.connections, AmqpClients.channels, AmqpClients.consumers, AmqpClients.close,
             DefinitionImport.spec, export,
@@ -25,13 +25,13 @@ package enum AmqpCommand {
     // MARK: Virtual hosts
 
     private static let addVirtualHost = CommandSpec(
-        name: "add", aliases: ["create"], summary: "Add a virtual host, or change it.", arguments: "NAME",
+        name: "add", aliases: ["create"], summary: "Add or update a virtual host.", arguments: "NAME",
         options: [
-            OptionSpec("--description", value: "TEXT", help: "What it is for."),
-            OptionSpec("--tags", value: "TAG,…", help: "Its tags."),
+            OptionSpec("--description", value: "TEXT", help: "A description of the virtual host."),
+            OptionSpec("--tags", value: "TAG,…", help: "Tags for the virtual host."),
             OptionSpec(
                 "--default-queue-type", value: "TYPE", choices: QueueDeclareCommand.types,
-                help: "The type of queues whose clients name none. Default: classic."),
+                help: "The type of queues declared without one. Default: classic."),
         ],
         examples: [("martlet amqp vhost add shop", "add the virtual host shop")]
     ) { arguments in
@@ -49,7 +49,7 @@ package enum AmqpCommand {
 
     private static let listVirtualHosts = CommandSpec(
         name: "list", aliases: ["ls"], summary: "List the virtual hosts.", options: CommandSpec.listOptions,
-        examples: [("martlet amqp vhost list", "print them with their messages")]
+        examples: [("martlet amqp vhost list", "list virtual hosts with their message counts")]
     ) { arguments in
         try arguments.printList(
             ["vhosts"], .field("name"), .field("messages_ready", heading: "READY"),
@@ -58,7 +58,8 @@ package enum AmqpCommand {
     }
 
     private static let deleteVirtualHost = CommandSpec(
-        name: "delete", summary: "Delete a virtual host with its queues, messages and all else.", arguments: "NAME",
+        name: "delete", summary: "Delete a virtual host and everything in it, including queues and messages.",
+        arguments: "NAME",
         options: [CommandSpec.yesOption],
         examples: [("martlet amqp vhost delete shop -y", "delete it without confirmation")]
     ) { arguments in
@@ -70,7 +71,7 @@ package enum AmqpCommand {
     // MARK: Policies
 
     private static let operatorOption = OptionSpec(
-        "--operator", "Operator policies: limits that hold above those of policies.")
+        "--operator", "Use operator policies, whose limits take precedence over regular policies.")
 
     private static func policies(_ arguments: Arguments) -> String {
         arguments.has("--operator") ? "operator-policies" : "policies"
@@ -79,23 +80,28 @@ package enum AmqpCommand {
     private static let setPolicy = CommandSpec(
         name: "set", summary: "Set a policy.", arguments: "NAME PATTERN DEFINITION",
         details: """
-            The definition, an object of JSON, holds for all queues and exchanges whose names match the regular expression, as in
-            rabbitmqctl set_policy. Of several policies that match, only that with the highest priority counts.
+            DEFINITION is a JSON object. It applies to all queues and exchanges whose names match the regular
+            expression PATTERN, as in rabbitmqctl set_policy. If several policies match, only the one with the
+            highest priority applies.
             """,
         options: [
-            CommandSpec.virtualHostOption, OptionSpec("--priority", value: "N", help: "Its priority. Default: 0."),
+            CommandSpec.virtualHostOption,
+            OptionSpec("--priority", value: "N", help: "The policy's priority. Default: 0."),
             OptionSpec(
                 "--apply-to", value: "KIND",
                 choices: ["all", "queues", "classic_queues", "quorum_queues", "streams", "exchanges"],
-                help: "What it is for: queues, classic_queues, quorum_queues, streams, exchanges, or all (default)."),
+                help: "Apply to queues, classic_queues, quorum_queues, streams, exchanges, or all (default)."),
             operatorOption,
         ],
         examples: [
             (
                 #"martlet amqp policy set short '^jobs' '{"max-length": 1000}'"#,
-                "keep the newest thousand in each such queue"
+                "keep the newest 1000 messages in each matching queue"
             ),
-            (#"martlet amqp policy set week '' '{"max-age": "7D"}' --apply-to streams"#, "let all streams keep a week"),
+            (
+                #"martlet amqp policy set week '' '{"max-age": "7D"}' --apply-to streams"#,
+                "set a one-week retention on all streams"
+            ),
         ]
     ) { arguments in
         try arguments.requireAtMost(3)
@@ -104,7 +110,9 @@ package enum AmqpCommand {
         let text = try arguments.required(2, name: "DEFINITION")
         guard let definition = try? JsonReader.read(ByteSlice(text.utf8)), case .members = definition else {
             throw UsageError(
-                description: #"DEFINITION is no JSON; expected an object in quotes, such as '{"max-length": 1000}'"#)
+                description:
+                    #"DEFINITION is not a valid JSON object; expected an object in quotes, such as '{"max-length": 1000}'"#
+            )
         }
         let target = arguments.value("--apply-to") ?? (arguments.has("--operator") ? "queues" : "all")
         let fields: [(String, Json)] = [
@@ -117,7 +125,7 @@ package enum AmqpCommand {
     private static let listPolicies = CommandSpec(
         name: "list", aliases: ["ls"], summary: "List the policies.",
         options: CommandSpec.virtualHostListOptions + [operatorOption],
-        examples: [("martlet amqp policy list", "print them for all virtual hosts")]
+        examples: [("martlet amqp policy list", "list policies in all virtual hosts")]
     ) { arguments in
         try arguments.printList(
             [policies(arguments)] + arguments.virtualHostFilter, .field("vhost"), .field("name"), .field("pattern"),
@@ -127,7 +135,7 @@ package enum AmqpCommand {
     private static let deletePolicy = CommandSpec(
         name: "delete", summary: "Delete a policy.", arguments: "NAME",
         options: [CommandSpec.virtualHostOption, operatorOption],
-        examples: [("martlet amqp policy delete short", "delete the policy short of /")]
+        examples: [("martlet amqp policy delete short", "delete the policy 'short' in the virtual host /")]
     ) { arguments in
         let name = try arguments.only("NAME")
         try Session(arguments).send(.delete, path: [policies(arguments), arguments.virtualHost, name])
@@ -138,16 +146,17 @@ package enum AmqpCommand {
     private static let export = CommandSpec(
         name: "export", summary: "Print all definitions, as rabbitmqctl export_definitions does.",
         details: """
-            Each object has a line. Messages, temporary queues and the users of martlet user are not among them. The hashes of
-            passwords are there for who has ALTER_CONFIGS on the cluster: keep the file secret.
+            Prints one object per line. Messages, temporary queues and users created with martlet user are not
+            exported. Password hashes are included if you have the ALTER_CONFIGS permission on the cluster, so
+            keep the file secret.
             """,
         options: [
-            OptionSpec("-p", "--vhost", value: "NAME", help: "Only this virtual host, without users and rights.")
+            OptionSpec("-p", "--vhost", value: "NAME", help: "Only this virtual host, without users and permissions.")
         ],
         examples: [
             (
                 "martlet amqp export > definitions.json",
-                "save virtual hosts, users, rights, policies, exchanges and queues"
+                "save virtual hosts, users, permissions, policies, exchanges and queues"
             )
         ]
     ) { arguments in
@@ -163,7 +172,7 @@ package enum AmqpCommand {
             users.allSatisfy({ $0["password_hash"]?.text ?? "" == "" })
         {
             session.printDiagnostic(
-                "no user has a password in this file; it needs ALTER_CONFIGS on the cluster to see the hashes")
+                "the export contains no password hashes; exporting them requires ALTER_CONFIGS on the cluster")
         }
     }
 }

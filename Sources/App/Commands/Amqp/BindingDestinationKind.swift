@@ -18,12 +18,15 @@ enum BindingDestinationKind: String {
         CommandSpec(
             name: "bind",
             summary: self == .queue
-                ? "Let a queue get messages of an exchange." : "Let an exchange get those of another.",
+                ? "Bind a queue to an exchange." : "Bind an exchange to another exchange.",
             arguments: "\(names[0]) \(names[1]) [KEY]",
             details:
-                "KEY is a routing key, or a pattern for a topic exchange. A headers exchange compares the arguments instead.",
+                """
+                KEY is a routing key, or a pattern for a topic exchange. A headers exchange matches on the \
+                arguments instead.
+                """,
             options: [CommandSpec.argumentOption, CommandSpec.virtualHostOption],
-            examples: [("martlet \(rawValue) bind \(example)", "let it get the messages of orders whose keys match")]
+            examples: [("martlet \(rawValue) bind \(example)", "route matching messages from the exchange 'orders'")]
         ) { arguments in
             let (path, key, table) = try binding(arguments)
             try Session(arguments).send(
@@ -34,9 +37,9 @@ enum BindingDestinationKind: String {
     var unbind: CommandSpec {
         CommandSpec(
             name: "unbind", summary: "Delete a binding.", arguments: "\(names[0]) \(names[1]) [KEY]",
-            details: "--arg is needed only if several bindings have the key.",
+            details: "--arg is needed only if several bindings have the same key.",
             options: [CommandSpec.argumentOption, CommandSpec.virtualHostOption],
-            examples: [("martlet \(rawValue) unbind \(example)", "let it get these messages no more")]
+            examples: [("martlet \(rawValue) unbind \(example)", "stop routing these messages")]
         ) { arguments in
             let (path, key, table) = try binding(arguments)
             let session = try Session(arguments)
@@ -47,7 +50,8 @@ enum BindingDestinationKind: String {
                 Set(($0["arguments"]?.namedValues ?? []).map { [$0.name, $0.value.encoded] }) == requestedArguments
             }
             guard let found = exactMatch ?? (keyed.count == 1 && table.isEmpty ? keyed[0] : nil) else {
-                let others = all.isEmpty ? "" : "; there are these:" + BindingDestinationKind.table(of: all).dropLast()
+                let others =
+                    all.isEmpty ? "" : "; existing bindings:" + BindingDestinationKind.table(of: all).dropLast()
                 throw Failure(
                     "there is no binding with the key '\(key.printable)' and these arguments\(others)", code: .notFound)
             }

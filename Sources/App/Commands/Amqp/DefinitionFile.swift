@@ -30,7 +30,10 @@ struct DefinitionFile {
         document = try text.read()
         guard case .members(let fields) = document else {
             throw text.failure(
-                "expected an object with lists such as queues and exchanges, as rabbitmqctl export_definitions writes",
+                """
+                expected an object with lists such as queues and exchanges, as written by rabbitmqctl \
+                export_definitions
+                """,
                 at: 0)
         }
         for field in fields {
@@ -45,13 +48,13 @@ struct DefinitionFile {
                 let hint =
                     closest(to: field.name, known: DefinitionFile.listNames).map { "; did you mean \($0)?" } ?? ""
                 unknownKeys.append(
-                    (field.name, text.line(at: field.source.lowerBound), "Martlet has no such list\(hint)"))
+                    (field.name, text.line(at: field.source.lowerBound), "unsupported definition type\(hint)"))
             }
         }
         guard !lists.isEmpty else {
             let hint = unknownKeys.first.map { " ('\($0.name.printable)': \($0.note))" } ?? ""
             throw text.failure(
-                "these are no definitions: expected lists such as queues, exchanges, users and vhosts\(hint)", at: 0)
+                "not a definitions file: expected lists such as queues, exchanges, users and vhosts\(hint)", at: 0)
         }
         try chooseTarget(host)
     }
@@ -63,7 +66,10 @@ struct DefinitionFile {
             guard referenced.isEmpty, !objects.isEmpty else { return }
             target = document[DefinitionFile.originKey]?.text ?? "/"
             return notes.append(
-                "the file is that of one virtual host, and goes into '\((target ?? "").printable)'; -p names another")
+                """
+                importing a single-vhost export into '\((target ?? "").printable)'; use -p to choose another \
+                virtual host
+                """)
         }
         target = requestedHost
         let all = referenced.union((lists["vhosts"] ?? []).compactMap { $0["name"]?.text })
@@ -72,7 +78,7 @@ struct DefinitionFile {
             guard !referenced.isEmpty else { return }
             let known = all.sorted().map(\.printable).joined(separator: ", ")
             throw Failure(
-                "the file has no virtual host '\(requestedHost.printable)', but these: \(known)", code: .notFound)
+                "the file has no virtual host '\(requestedHost.printable)'; it contains: \(known)", code: .notFound)
         }
         for list in DefinitionFile.virtualHostLists { lists[list]?.removeAll { $0["vhost"]?.text ?? origin != origin } }
         lists["vhosts"] = (lists["vhosts"] ?? []).filter { $0["name"]?.text == origin }.map { host in
@@ -84,13 +90,13 @@ struct DefinitionFile {
                 })
         }
         if origin != requestedHost {
-            notes.append("the virtual host '\(origin.printable)' of the file goes into '\(requestedHost.printable)'")
+            notes.append("importing virtual host '\(origin.printable)' as '\(requestedHost.printable)'")
         }
         guard all.count > 1 else { return }
         let users = Set((lists["permissions"] ?? []).compactMap { $0["user"]?.text })
         lists["users"]?.removeAll { !users.contains($0.text(of: "name")) }
         lists["global_parameters"] = nil
-        notes.append("only '\(origin.printable)' is taken of the file, with the users that have rights there")
+        notes.append("importing only virtual host '\(origin.printable)' and the users that have permissions in it")
     }
 
     /// Returns the source and destination exchanges and queues of `bindings`.

@@ -9,31 +9,32 @@ import CommandKit
 
 struct DefinitionImport {
     static let spec = CommandSpec(
-        name: "import", summary: "Take over the definitions of rabbitmqctl export_definitions.", arguments: "FILE",
+        name: "import", summary: "Import definitions exported by rabbitmqctl export_definitions.", arguments: "FILE",
         details: """
-            Makes the virtual hosts, users with their passwords, rights, policies, exchanges, queues and bindings of the file; - is standard
-            input. Nothing is deleted, and no queue or exchange is changed, so that it can be run again. The plan comes first:
-              create, change  it will be done
-              keep            it is there, as the file has it
-              ignore          it means nothing to clients
-              skip            it has no counterpart in Martlet, is wrong, or contradicts what is there
-            The exit code is 1 if a step of the plan has failed, and with --strict also if one is skipped.
+            Creates the virtual hosts, users (with passwords), permissions, policies, exchanges, queues and
+            bindings in FILE; use - for standard input. Nothing is deleted and no existing queue or exchange is
+            changed, so the import is safe to rerun. The command first prints a plan with these actions:
+              create, change  will be applied
+              keep            already exists and matches the file
+              ignore          has no effect on clients
+              skip            is unsupported, is invalid, or conflicts with an existing definition
+            The exit code is 1 if a step fails or, with --strict, if a step would be skipped.
 
-            The file may have comments, and commas before closing brackets. With -p the file of one virtual host goes into that one; of a
-            file with several, only that one is taken, with its users.
+            The file may contain comments and trailing commas. With -p, a single-vhost file is imported into
+            the given virtual host; from a file with several, only that virtual host and its users are imported.
             """,
         options: [
             OptionSpec("-p", "--vhost", value: "NAME", help: "Import into this virtual host only."),
-            OptionSpec("--dry-run", "Print the plan, and change nothing."),
-            OptionSpec("--strict", "Fail, and change nothing, if anything would be skipped."),
+            OptionSpec("--dry-run", "Print the plan without changing anything."),
+            OptionSpec("--strict", "Fail without making changes if anything would be skipped."),
             OptionSpec("-v", "--verbose", "Print every step of the plan."), CommandSpec.yesOption,
             CommandSpec.outputOption,
         ],
         examples: [
-            ("martlet amqp import definitions.json --dry-run", "see what has no counterpart"),
+            ("martlet amqp import definitions.json --dry-run", "check for unsupported definitions"),
             (
                 "rabbitmqctl export_definitions - | martlet amqp import - -y",
-                "copy all definitions of a running RabbitMQ"
+                "copy all definitions from a running RabbitMQ broker"
             ),
         ]
     ) { arguments in
@@ -97,7 +98,9 @@ struct DefinitionImport {
         let failed = steps.filter { $0.action == "fail" }
         if isJson || !failed.isEmpty { try printSteps(isJson ? steps : failed, after: "\n") }
         let summary = "created \(count("create")) and changed \(count("change")) definitions\(skipped)"
-        guard failed.isEmpty else { throw Failure("\(summary); \(failed.count) failed, which another run tries again") }
+        guard failed.isEmpty else {
+            throw Failure("\(summary); \(failed.count) failed; run the command again to retry")
+        }
         session.printDiagnostic(summary)
     }
 
@@ -150,7 +153,7 @@ struct DefinitionImport {
                 results = try send([list: batch.map { objects[steps[$0].index] }], mode: "report")
             } catch {
                 Diagnostics.print(
-                    "stopped after \(doneCount) of \(pending.count) steps; run the command again to do the rest")
+                    "stopped after \(doneCount) of \(pending.count) steps; run the command again to continue")
                 throw error
             }
             // A planned step can still conflict with an earlier batch, or depend on a step that failed.
@@ -165,7 +168,7 @@ struct DefinitionImport {
             rest = rest.dropFirst(batch.count)
             let reached = doneCount + batch.count
             if reached / 1000 > doneCount / 1000 {
-                session.printDiagnostic("\(reached) of \(pending.count) steps are done")
+                session.printDiagnostic("\(reached) of \(pending.count) steps completed")
             }
         }
     }

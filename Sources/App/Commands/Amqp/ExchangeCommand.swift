@@ -9,7 +9,7 @@ import RecordCommands
 
 package enum ExchangeCommand {
     package static let spec = CommandSpec(
-        name: "exchange", summary: "Route messages to queues, as clients of AMQP do.",
+        name: "exchange", summary: "Manage AMQP exchanges and publish messages to them.",
         subcommands: [
             list, describe, declare, BindingDestinationKind.exchange.bind, BindingDestinationKind.exchange.unbind,
             publish, delete,
@@ -22,7 +22,7 @@ package enum ExchangeCommand {
 
     private static let list = CommandSpec(
         name: "list", aliases: ["ls"], summary: "List exchanges.", options: CommandSpec.virtualHostListOptions,
-        examples: [("martlet exchange list", "list those of all virtual hosts")]
+        examples: [("martlet exchange list", "list exchanges in all virtual hosts")]
     ) { arguments in
         try arguments.printList(
             ["exchanges"] + arguments.virtualHostFilter,
@@ -52,27 +52,29 @@ package enum ExchangeCommand {
         table.rows = attributes.map { [$0.0.replacing("_", with: " "), $0.1.nonEmptyCell] }
         try TextTable.printText(table.text(withHeadings: false) + BindingDestinationKind.table(of: bindings))
         if outgoing.isEmpty {
-            session.printDiagnostic("nothing is bound to it; martlet queue bind QUEUE EXCHANGE [KEY] binds a queue")
+            session.printDiagnostic(
+                "nothing is bound to this exchange; bind a queue with martlet queue bind QUEUE EXCHANGE [KEY]")
         }
     }
 
     private static let declare = CommandSpec(
-        name: "declare", aliases: ["create"], summary: "Create exchanges, unless they are there.",
-        arguments: "EXCHANGE…", details: "An exchange that exists with another type or other arguments is an error.",
+        name: "declare", aliases: ["create"], summary: "Create exchanges if they do not exist.",
+        arguments: "EXCHANGE…",
+        details: "Fails if an exchange already exists with a different type or different arguments.",
         options: [
             OptionSpec(
                 "--type", value: "TYPE", choices: ["direct", "fanout", "topic", "headers", "x-consistent-hash"],
                 help: "direct (default), fanout, topic, headers or x-consistent-hash."),
-            CommandSpec.argumentOption, OptionSpec("--internal", "Only other exchanges may send to it."),
-            OptionSpec("--auto-delete", "Delete it when its last binding has gone."),
-            OptionSpec("--transient", "Declare it as not durable, for clients that do so."),
+            CommandSpec.argumentOption, OptionSpec("--internal", "Accept messages only from other exchanges."),
+            OptionSpec("--auto-delete", "Delete the exchange when its last binding is removed."),
+            OptionSpec("--transient", "Declare the exchange as non-durable, to match clients that do."),
             CommandSpec.virtualHostOption,
         ],
         examples: [
-            ("martlet exchange declare orders --type topic", "route by patterns of keys"),
+            ("martlet exchange declare orders --type topic", "route by routing key pattern"),
             (
                 "martlet exchange declare mails --arg alternate-exchange=lost",
-                "send what has no queue to another exchange"
+                "send unroutable messages to an alternate exchange"
             ),
         ]
     ) { arguments in
@@ -92,8 +94,9 @@ package enum ExchangeCommand {
     private static let publish = CommandSpec(
         name: "publish", aliases: ["send"], summary: "Send messages to an exchange.", arguments: "EXCHANGE [FILE…]",
         details: """
-            Each line of standard input is a message, and so is each file. The key is the routing key. Messages are persistent, and each
-            waits until the one before is stored. The exit code is 1 if one has reached no queue.
+            Each line of standard input, or each FILE, is one message. The key is used as the routing key.
+            Messages are persistent, and each is sent only after the previous one is stored. The exit code is 1
+            if any message is unroutable.
             """,
         options: ProduceCommand.options.filter {
             ["-K", "--input", "--lines", "--text", "-D", "-k", "-H"].contains($0.names[0])
@@ -118,14 +121,17 @@ package enum ExchangeCommand {
         name: "delete", summary: "Delete exchanges with their bindings.", arguments: "EXCHANGE…",
         options: [
             OptionSpec("--if-exists", "Do not fail if an exchange does not exist."),
-            OptionSpec("--if-unused", "Fail if something is bound to it."), CommandSpec.virtualHostOption,
+            OptionSpec("--if-unused", "Fail if anything is bound to the exchange."), CommandSpec.virtualHostOption,
             CommandSpec.yesOption,
         ],
         examples: [("martlet exchange delete orders -y", "delete an exchange without confirmation")]
     ) { arguments in
         _ = try arguments.required(0, name: "EXCHANGE")
         try arguments.confirm(
-            "Delete \(arguments.positional.joined(separator: ", ").printable)\(arguments.virtualHostSuffix) with all bindings?"
+            """
+            Delete \(arguments.positional.joined(separator: ", ").printable)\(arguments.virtualHostSuffix) with \
+            all bindings?
+            """
         )
         let session = try Session(arguments)
         for name in arguments.positional {

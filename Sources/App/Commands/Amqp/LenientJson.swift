@@ -30,7 +30,7 @@ struct LenientJson {
                 throw failure("invalid JSON: a string has no closing quote", at: error.position - 1)
             }
             guard error.position < source.count else {
-                throw failure("invalid JSON: the file ends too early", at: source.count)
+                throw failure("invalid JSON: unexpected end of file", at: source.count)
             }
             let rest = String(decoding: source[error.position...].prefix(4), as: UTF8.self)
             // The parser reports a missing comma as a missing closing bracket.
@@ -76,7 +76,7 @@ struct LenientJson {
                 position = byte == UInt8(ascii: "\"") ? endOfString(at: position) : position + 1
             }
         }
-        guard previous != nil else { throw failure("there is no JSON: no line begins with {", at: 0) }
+        guard previous != nil else { throw failure("no JSON found: no line begins with {", at: 0) }
         return strict
     }
 

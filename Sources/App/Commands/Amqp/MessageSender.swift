@@ -16,7 +16,7 @@ final class MessageSender {
     private static let maxBodyBytes = 512 << 10
     static let propertyOption = OptionSpec(
         "--set", value: "NAME=VALUE",
-        help: "Set a property of AMQP, such as content_type, priority or expiration. May be repeated.")
+        help: "Set an AMQP property, such as content_type, priority or expiration. May be repeated.")
 
     let session: Session
     private let arguments: Arguments
@@ -40,7 +40,7 @@ final class MessageSender {
             let name = Arguments.key(in: text).replacing("-", with: "_")
             guard ManagementCall.propertyNames.contains(name), text.contains("=") else {
                 let names = ManagementCall.propertyNames.joined(separator: ", ")
-                throw UsageError(description: "--set \(text): expected NAME=VALUE with one of \(names)")
+                throw UsageError(description: "--set \(text): expected NAME=VALUE, where NAME is one of \(names)")
             }
             properties[name] = String(text.drop { $0 != "=" }.dropFirst())
         }
@@ -58,7 +58,11 @@ final class MessageSender {
         }
         guard unroutedCount == 0 else {
             let remedy = queue == nil ? "; martlet exchange describe \(exchange.shellQuoted) shows its bindings" : ""
-            throw Failure("\(unroutedCount) of \(counted(sentCount, singular: "message")) reached no queue\(remedy)")
+            throw Failure(
+                """
+                \(unroutedCount) of \(counted(sentCount, singular: "message")) could not be routed to a \
+                queue\(remedy)
+                """)
         }
         if StandardStream.error.isTerminal {
             session.printDiagnostic("sent \(counted(sentCount, singular: "message"))")
@@ -83,7 +87,7 @@ final class MessageSender {
         let content = try Failure.reading(path) { () throws(FileError) in
             try InputFile.contents(of: path == "-" ? "/dev/stdin" : path, limit: MessageSender.maxBodyBytes)
         }
-        guard let content else { throw Failure("\(path.printable): a message may have 512 KiB") }
+        guard let content else { throw Failure("\(path.printable): the message exceeds the 512 KiB limit") }
         try send(
             parser.readsJson || parser.isText ? ByteSlice(try decodeText(content.array).utf8) : content,
             from: path.printable)
@@ -94,7 +98,9 @@ final class MessageSender {
         do { parsed = try parser.record(input) } catch { throw Failure("\(location): \(error)") }
         guard let record = parsed else { return }
         let body = record.value ?? .empty
-        guard body.count <= MessageSender.maxBodyBytes else { throw Failure("\(location): a message may have 512 KiB") }
+        guard body.count <= MessageSender.maxBodyBytes else {
+            throw Failure("\(location): the message exceeds the 512 KiB limit")
+        }
         guard let key = queue ?? (record.key ?? .empty).validString else {
             throw Failure("\(location): a routing key must be UTF-8")
         }

@@ -14,24 +14,31 @@ enum QueueDeclareCommand {
     private static let options = [
         OptionSpec(
             "--type", value: "TYPE", choices: types,
-            help: "classic, quorum or stream. Default: that of the virtual host."),
-        CommandSpec.argumentOption, OptionSpec("--auto-delete", "Delete it when its last consumer has gone."),
-        OptionSpec("--transient", "Declare it as not durable, for clients that do so."), CommandSpec.virtualHostOption,
+            help: "classic, quorum or stream. Default: the virtual host's default queue type."),
+        CommandSpec.argumentOption,
+        OptionSpec("--auto-delete", "Delete the queue when its last consumer unsubscribes."),
+        OptionSpec("--transient", "Declare the queue as non-durable, to match clients that do."),
+        CommandSpec.virtualHostOption,
     ]
 
     static let spec = CommandSpec(
-        name: "declare", summary: "Create queues with the arguments of AMQP, unless they are there.",
+        name: "declare", summary: "Create AMQP queues if they do not exist.",
         arguments: "QUEUE…",
         details: """
-            A client that declares the queue, too, must name the same type and arguments; so must this command if the queue exists. With
-            an option from --tries on it is martlet queue create, which does not go together with the options before.
+            Redeclaring a queue, from a client or with this command, requires the same type and arguments.
+
+            There are two groups of options:
+              AMQP         --type, --arg, --auto-delete, --transient, --vhost
+              share-group  --max-attempts and the other options of martlet queue create
+            With a share-group option, this command runs martlet queue create. AMQP options and share-group
+            options cannot be combined.
             """,
         options: options + QueueCreation.spec.options,
         examples: [
             ("martlet queue declare jobs --type quorum --arg x-delivery-limit=5", "declare a quorum queue"),
             (
                 "martlet queue declare -p shop 'late orders' --arg x-message-ttl=60000",
-                "declare one whose messages expire"
+                "declare a queue with a message TTL"
             ),
         ], run: run)
 
@@ -45,7 +52,7 @@ enum QueueDeclareCommand {
         if let amqpOption, let createOption {
             throw UsageError(
                 description:
-                    "\(createOption) does not go with \(amqpOption); use --arg, such as --arg x-max-length=1000")
+                    "\(createOption) cannot be combined with \(amqpOption); use --arg, such as --arg x-max-length=1000")
         }
         guard createOption == nil else {
             return try QueueCreation(arguments).run()

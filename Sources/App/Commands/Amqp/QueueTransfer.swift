@@ -12,14 +12,15 @@ enum QueueTransfer {
     static let move = CommandSpec(
         name: "move", summary: "Move messages to another queue.", arguments: "SOURCE DESTINATION",
         details: """
-            Moves the messages that are ready when it begins, in their order and with their properties. Each leaves the source only when
-            the destination has stored it; after a failure some may be in both.
+            Moves the messages that are ready when the command starts, preserving their order and properties.
+            A message is removed from the source only after the destination has stored it, so a failure can
+            leave some messages in both queues.
             """,
         options: [
             OptionSpec("-n", "--max-messages", "--count", value: "N", help: "Move at most N messages. Default: all."),
             CommandSpec.virtualHostOption,
         ],
-        examples: [("martlet queue move failed jobs -n 100", "try a hundred dead letters again")], run: runMove)
+        examples: [("martlet queue move failed jobs -n 100", "retry 100 dead-lettered messages")], run: runMove)
 
     @Sendable private static func runMove(_ arguments: Arguments) throws {
         try arguments.requireAtMost(2)
@@ -44,7 +45,7 @@ enum QueueTransfer {
             movedCount += Int(result["moved"]?.integer ?? 0)
             guard result["moved"]?.integer ?? 0 > 0, result["remaining"]?.integer ?? 0 > 0 else { break }
         }
-        if movedCount == 0 { session.printDiagnostic("queue \(path[2].printable) has no message ready") }
+        if movedCount == 0 { session.printDiagnostic("queue \(path[2].printable) has no ready messages") }
     }
 
     /// Prints at most `count` messages of `queue`.
@@ -85,7 +86,7 @@ enum QueueTransfer {
             }
             break
         }
-        if receivedCount == 0 { session.printDiagnostic("queue \(queue.name.printable) has no message ready") }
+        if receivedCount == 0 { session.printDiagnostic("queue \(queue.name.printable) has no ready messages") }
     }
 
     /// Formats a message as JSON with the key and value fields of a record, so `publish --input json` can read it.
@@ -125,7 +126,7 @@ enum QueueTransfer {
         case .valueSize: return Array(message.text(of: "payload_bytes").utf8)
         case .time, .partition, .offset, .timestamp, .timestampType, .date:
             throw UsageError(
-                description: "-f: with --requeue, and for a temporary queue, there are only %t, %k, %s, %h, %K and %S")
+                description: "-f: only %t, %k, %s, %h, %K and %S are supported with --requeue or a temporary queue")
         }
     }
 }

@@ -59,18 +59,21 @@ struct ResolvedQueue {
         if let queue = try find(name, arguments: arguments, session: session, isExact: isExact) { return queue }
         if isExact, let other = try find(name, arguments: arguments, session: session, isExact: false) {
             throw Failure(
-                "there is no queue '\(name.printable)'; that is the topic of the queue '\(other.name.printable)'",
+                "there is no queue '\(name.printable)'; that is the backing topic of queue '\(other.name.printable)'",
                 code: .notFound)
         }
         let host = arguments.virtualHost
         guard host != "/" else {
             throw Failure(
-                "there is no queue '\(name.printable)'; martlet queue \(verb(for: name)) \(name.shellQuoted) makes it",
+                """
+                there is no queue '\(name.printable)'; create it with martlet queue \(verb(for: name)) \
+                \(name.shellQuoted)
+                """,
                 code: .notFound)
         }
         // Throws a more specific error if the virtual host does not exist.
         _ = try session.fetch(["vhosts", host])
-        let remedy = "martlet queue declare -p \(host.shellQuoted) \(name.shellQuoted) makes it"
+        let remedy = "create it with martlet queue declare -p \(host.shellQuoted) \(name.shellQuoted)"
         throw Failure("there is no queue '\(name.printable)' in '\(host.printable)'; \(remedy)", code: .notFound)
     }
 

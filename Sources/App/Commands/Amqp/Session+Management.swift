@@ -26,7 +26,7 @@ extension Session {
         query: [(name: String, value: String)] = []
     ) throws -> Json {
         // With an empty name, the path would address the whole collection.
-        guard !path.contains("") else { throw UsageError(description: "a name is empty") }
+        guard !path.contains("") else { throw UsageError(description: "names must not be empty") }
         let call = ManagementCall(method, path: path, query: query, body: fields.map(Json.object))
         do throws(ClientError) {
             return try manage(call)
@@ -45,7 +45,10 @@ extension CommandSpec {
     static let virtualHostOption = OptionSpec("-p", "--vhost", value: "NAME", help: "The virtual host. Default: /.")
     static let argumentOption = OptionSpec(
         "--arg", "--argument", value: "KEY=VALUE",
-        help: #"An argument. Numbers, true and false are no texts; '"5"' is. May be repeated."#
+        help: """
+            An AMQP argument. Numbers and booleans keep their type; quote a value ('\"5\"') to pass a string. May \
+            be repeated.
+            """
     )
     static let virtualHostListOptions =
         [OptionSpec("-p", "--vhost", value: "NAME", help: "Only this virtual host. Default: all.")] + listOptions

@@ -8,40 +8,46 @@ import CommandKit
 
 extension AclCommand {
     private static let allowOption = OptionSpec(
-        "--allow", "--allow-principal", value: "USER", help: "Who may: alice, User:alice, or '*' for everybody.")
+        "--allow", "--allow-principal", value: "USER",
+        help: "The principal to allow: alice, User:alice, or '*' for all users.")
     private static let denyOption = OptionSpec(
-        "--deny", "--deny-principal", value: "USER", help: "Who may not. This counts more than any --allow.")
+        "--deny", "--deny-principal", value: "USER",
+        help: "The principal to deny. Deny rules take precedence over --allow.")
 
     static let add = CommandSpec(
-        name: "add", aliases: ["create"], summary: "Create access rules.",
+        name: "add", aliases: ["create"], summary: "Create ACLs.",
         details: """
-            One rule is made for each user, operation and resource. Who may read, write, delete or alter something may describe it, too.
+            Creates one ACL for each combination of user, operation and resource. Permission to read, write,
+            delete or alter a resource implies permission to describe it.
             """,
         options: [allowOption, denyOption] + roleOptions + [operationOption, hostOption] + resourceOptions,
         examples: [
             ("martlet acl add --allow alice --producer --topic orders", "let alice write to a topic"),
             (
                 "martlet acl add --allow bob --consumer --topic 'orders*' --group billing",
-                "let bob read topics as a group"
+                "let bob consume topics in a consumer group"
             ),
             (
                 "martlet acl add --allow carol --operation describe --cluster",
-                "let carol look at nodes, groups and rules"
+                "let carol view nodes, groups and ACLs"
             ),
-            ("martlet acl add --deny '*' --operation delete --topic orders", "let nobody delete the topic"),
+            (
+                "martlet acl add --deny '*' --operation delete --topic orders",
+                "deny all users permission to delete the topic"
+            ),
         ], run: runAdd)
 
     @Sendable private static func runAdd(_ arguments: Arguments) throws {
         let allowed = try arguments.all("--allow").map { (Permission.allow, try principal($0)) }
         let principals = try allowed + arguments.all("--deny").map { (Permission.deny, try principal($0)) }
         guard !principals.isEmpty else {
-            throw UsageError(description: "--allow USER or --deny USER is missing: whom the rule is for")
+            throw UsageError(description: "no principal specified; use --allow USER or --deny USER")
         }
         try validateRoleOptions(arguments)
         let patterns = try resourcePatterns(arguments)
         guard !patterns.isEmpty else {
             throw UsageError(
-                description: "--topic, --group, --transactional-id or --cluster is missing: what the rule is about")
+                description: "no resource specified; use --topic, --group, --transactional-id or --cluster")
         }
         let host = arguments.value("--host") ?? "*"
         guard HostPattern(host) != .invalid else {
@@ -54,7 +60,10 @@ extension AclCommand {
             guard !operations.isEmpty else {
                 throw UsageError(
                     description:
-                        "--operation is missing: what the user may do to the \(cliName(resourcePattern.resource.type))"
+                        """
+                        --operation is missing; specify the operations to allow or deny on the \
+                        \(cliName(resourcePattern.resource.type))
+                        """
                 )
             }
             for (permission, principal) in principals {
@@ -75,16 +84,16 @@ extension AclCommand {
 
     private static let removeOptions =
         [
-            OptionSpec("--principal", value: "USER", help: "Only rules for this user."), allowOption, denyOption,
+            OptionSpec("--principal", value: "USER", help: "Only ACLs for this user."), allowOption, denyOption,
         ] + roleOptions + [operationOption, hostOption] + resourceOptions
 
     static let remove = CommandSpec(
-        name: "remove", aliases: ["rm", "delete"], summary: "Delete the access rules that the options describe.",
-        details: "The options of `martlet acl add` delete what it has made with them. What is left out stands for all.",
+        name: "remove", aliases: ["rm", "delete"], summary: "Delete the ACLs that match the options.",
+        details: "To undo `martlet acl add`, pass the same options. An omitted option matches everything.",
         options: removeOptions,
         examples: [
-            ("martlet acl remove --allow alice --producer --topic orders", "take back what add has made"),
-            ("martlet acl remove --principal alice", "delete all rules for a user"),
+            ("martlet acl remove --allow alice --producer --topic orders", "undo the corresponding acl add"),
+            ("martlet acl remove --principal alice", "delete all ACLs for a user"),
         ], run: runRemove)
 
     /// Builds the DeleteAcls filters from the options.
@@ -125,14 +134,17 @@ extension AclCommand {
         guard removeOptions.contains(where: { option in option.names.contains { arguments.has($0) } }) else {
             throw UsageError(
                 description:
-                    "no rules are selected; expected --principal, --topic or another option. martlet acl list prints the rules"
+                    """
+                    no ACLs selected; specify --principal, --topic or another filter. martlet acl list shows the \
+                    existing ACLs
+                    """
             )
         }
         try validateRoleOptions(arguments)
         let filters = try filters(arguments)
         let session = try Session(arguments)
         let deleted = try session.admin { $0.deleteAcls(filters, completion: $1) }
-        guard !deleted.isEmpty else { throw Failure("no access rule matches", code: .notFound) }
+        guard !deleted.isEmpty else { throw Failure("no matching ACLs", code: .notFound) }
         for rule in deleted { session.printDiagnostic("deleted: \(rule)") }
     }
 }

@@ -10,22 +10,24 @@ import CommandKit
 
 extension AclCommand {
     static let explain = CommandSpec(
-        name: "explain", aliases: ["check"], summary: "Say whether a user may do something, and by which rule.",
+        name: "explain", aliases: ["check"],
+        summary: "Check whether a user is authorized for an operation, and show the deciding ACL.",
         arguments: "USER OPERATION RESOURCE",
         details: """
-            RESOURCE is topic:NAME, group:NAME, transactional-id:NAME or cluster. The exit code is 0 if the user may do it, and 1 if not.
+            RESOURCE is topic:NAME, group:NAME, transactional-id:NAME or cluster. The exit code is 0 if the
+            operation is allowed, and 1 if it is denied.
             """,
         options: [
             OptionSpec(
                 "--host", value: "ADDRESS",
-                help: "The address of the client. Default: one that only rules for all hosts name."),
+                help: "The client's address. By default, only ACLs for all hosts are considered."),
             CommandSpec.outputOption,
         ],
         examples: [
-            ("martlet acl explain alice write topic:orders", "say whether alice may write to the topic"),
+            ("martlet acl explain alice write topic:orders", "check whether alice may write to the topic"),
             (
                 "martlet acl explain alice describe cluster --host 10.1.2.3",
-                "say whether alice may describe the cluster from this address"
+                "check whether alice may describe the cluster from this address"
             ),
         ], runReturningExitCode: runExplain)
 
@@ -34,11 +36,14 @@ extension AclCommand {
         guard let type = ResourceType(parts[0]) else {
             throw UsageError(
                 description:
-                    "'\(text)' is no resource; expected topic:NAME, group:NAME, transactional-id:NAME or cluster")
+                    """
+                    '\(text)' is not a valid resource; expected topic:NAME, group:NAME, transactional-id:NAME or \
+                    cluster
+                    """)
         }
         guard type != .cluster else { return .cluster }
         guard parts.count == 2, !parts[1].isEmpty else {
-            throw UsageError(description: "'\(text)' lacks a name; expected \(parts[0]):NAME")
+            throw UsageError(description: "'\(text)' has no resource name; expected \(parts[0]):NAME")
         }
         return type == .user
             ? Resource(type, name: try principal(parts[1]).description) : Resource(type, name: parts[1])
@@ -51,7 +56,8 @@ extension AclCommand {
         try arguments.requireAtMost(3)
         guard let operation = AclOperation(name), resource.type.operations.contains(operation) else {
             let known = resource.type.operations.map(cliName).joined(separator: ", ")
-            throw UsageError(description: "'\(name)' is no operation on a \(cliName(resource.type)); expected \(known)")
+            throw UsageError(
+                description: "'\(name)' is not a valid operation on a \(cliName(resource.type)); expected \(known)")
         }
         let host = arguments.value("--host")
         guard host == nil || host.flatMap(HostAddress.init) != nil else {

@@ -9,17 +9,18 @@ import CommandKit
 
 extension AclCommand {
     static let list = CommandSpec(
-        name: "list", aliases: ["ls"], summary: "List access rules.",
+        name: "list", aliases: ["ls"], summary: "List ACLs.",
         details:
-            "With the name of a topic, group or other resource: all rules that count for it, also those for prefixes and for all names.",
+            "Given a resource name, lists all ACLs that apply to it, including prefixed and wildcard ACLs.",
         options: [
-            OptionSpec("--principal", value: "USER", help: "Only rules that name this user."),
-            OptionSpec("--permission", value: "KIND", choices: ["allow", "deny"], help: "Only rules of this kind."),
+            OptionSpec("--principal", value: "USER", help: "Only ACLs for this user."),
+            OptionSpec(
+                "--permission", value: "KIND", choices: ["allow", "deny"], help: "Only allow rules or only deny rules."),
             operationOption,
         ] + resourceOptions + CommandSpec.listOptions,
         examples: [
-            ("martlet acl list --topic orders", "print the rules that count for a topic"),
-            ("martlet acl list --principal alice -o json", "print the rules for a user as JSON"),
+            ("martlet acl list --topic orders", "list the ACLs that apply to a topic"),
+            ("martlet acl list --principal alice -o json", "list a user's ACLs as JSON"),
         ], run: runList)
 
     private static func filter(_ arguments: Arguments) throws -> AclFilter {

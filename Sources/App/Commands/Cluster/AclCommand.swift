@@ -6,39 +6,42 @@ package import CommandKit
 
 package enum AclCommand {
     package static let spec = CommandSpec(
-        name: "acl", aliases: ["acls"], summary: "Create, list and delete access rules, and explain them.",
+        name: "acl", aliases: ["acls"], summary: "Create, list, delete and explain ACLs.",
         subcommands: [add, list, remove, explain])
 
     static let operationOption = OptionSpec(
         "--operation", value: "NAME,…",
         help:
-            "read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action, idempotent-write, or all."
+            """
+            read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action, \
+            idempotent-write, or all.
+            """
     )
     static let hostOption = OptionSpec(
         "--host", value: "ADDRESS",
         help: "Only for clients at this address, such as 10.1.2.3, or in this network, such as 10.0.0.0/8.")
     static let resourceOptions = [
-        OptionSpec("--topic", value: "NAME", help: "A topic; 'orders*' stands for all that begin so, and '*' for all."),
-        OptionSpec("--group", value: "NAME", help: "A consumer group, in the same way."),
-        OptionSpec("--transactional-id", value: "NAME", help: "The transactional id of a producer, in the same way."),
-        OptionSpec("--cluster", "The cluster itself: its nodes, users and rules."),
+        OptionSpec("--topic", value: "NAME", help: "A topic name, a prefix such as 'orders*', or '*' for all topics."),
+        OptionSpec("--group", value: "NAME", help: "A consumer group name, a prefix, or '*'."),
+        OptionSpec("--transactional-id", value: "NAME", help: "A transactional ID, a prefix, or '*'."),
+        OptionSpec("--cluster", "The cluster itself: its nodes, users and ACLs."),
         OptionSpec("--delegation-token", value: "ID", help: "A delegation token."),
-        OptionSpec("--user-principal", value: "USER", help: "A user for whom others make delegation tokens."),
+        OptionSpec("--user-principal", value: "USER", help: "A user on whose behalf others create delegation tokens."),
         OptionSpec(
             "--resource-pattern-type", value: "TYPE", choices: ["literal", "prefixed"],
-            help: "How names are compared; 'orders*' is the same as orders with prefixed."),
+            help: "How names are matched. 'orders*' is shorthand for orders with type prefixed."),
     ]
     static let roleOptions = [
         OptionSpec(
             "--producer",
-            "All that a producer needs: to write to the topics, to create them, and to use the transactional id."),
-        OptionSpec("--consumer", "All that a consumer needs: to read the topics, as a member of the group."),
+            "Producer permissions: write to and create the topics, and use the transactional ID."),
+        OptionSpec("--consumer", "Consumer permissions: read the topics as a member of the group."),
     ]
 
     static func principal(_ text: String) throws(UsageError) -> Principal {
         let principal = text.contains(":") ? Principal(text) : Principal(user: text)
         guard let principal, !principal.name.isEmpty else {
-            throw UsageError(description: "'\(text)' names no user; expected alice or User:alice")
+            throw UsageError(description: "'\(text)' is not a valid principal; expected alice or User:alice")
         }
         return principal
     }
@@ -104,7 +107,8 @@ package enum AclCommand {
             guard let operation = AclOperation(String(name)),
                 operation == .all || type.operations.contains(operation)
             else {
-                throw UsageError(description: "--operation \(name): a rule for a \(cliName(type)) can have \(known)")
+                throw UsageError(
+                    description: "--operation \(name): valid operations on a \(cliName(type)) are \(known)")
             }
             operations.append(operation)
         }

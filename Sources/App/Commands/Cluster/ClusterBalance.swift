@@ -9,16 +9,17 @@ import CommandKit
 
 enum ClusterBalance {
     static let spec = CommandSpec(
-        name: "balance", summary: "Print the load of the brokers, and the moves that would even it out.",
+        name: "balance", summary: "Show broker load and the balancer's planned moves.",
         details: """
-            Prints the plan of the active controller, with the reason and the cost of each move. It changes nothing. With
-            martlet.balance=suggest the controller only plans; with martlet.balance=on it carries the plan out, a few moves at a time.
+            Prints the active controller's plan, with the reason and cost of each move, without changing
+            anything. With martlet.balance=suggest, the balancer only plans. With martlet.balance=on, it also
+            applies the plan, a few moves at a time.
             """,
         options: CommandSpec.listOptions,
         examples: [
-            ("martlet cluster set martlet.balance=suggest", "let the controller measure and plan"),
+            ("martlet cluster set martlet.balance=suggest", "let the balancer measure load and plan moves"),
             ("martlet cluster balance", "print the plan"),
-            ("martlet cluster set martlet.balance=on", "carry it out, and keep the balance"),
+            ("martlet cluster set martlet.balance=on", "apply the plan and keep the cluster balanced"),
         ],
         run: run)
 
@@ -28,7 +29,10 @@ enum ClusterBalance {
         let found: BalanceReport? = try session.admin { $0.describeBalance(completion: $1) }
         guard let report = found else {
             throw Failure(
-                "no broker knows the balance: they run Apache Kafka or an older release; martlet cluster reassign moves partitions"
+                """
+                the balancer is not available: the brokers run Apache Kafka or an older release; move partitions \
+                with martlet cluster reassign
+                """
             )
         }
         if wantsJson { try json(report).print() } else { try print(report, arguments: arguments) }
@@ -96,11 +100,13 @@ enum ClusterBalance {
         lines.append(report.summary)
         if report.bytesToCopy > 0 {
             lines.append(
-                "cost: \(size(report.bytesToCopy)) to copy, in \(TimeExpression.text(report.minimumDuration)) or more at "
-                    + "\(size(report.bytesPerSecond))/s for each broker")
+                """
+                cost: \(size(report.bytesToCopy)) to copy, taking at least \
+                \(TimeExpression.text(report.minimumDuration)) at \(size(report.bytesPerSecond))/s per broker
+                """)
         }
         if report.state == .off, report.reason.isEmpty {
-            lines.append("for a plan that moves nothing: martlet cluster set martlet.balance=suggest")
+            lines.append("to get a plan without moving anything: martlet cluster set martlet.balance=suggest")
         }
         return lines
     }

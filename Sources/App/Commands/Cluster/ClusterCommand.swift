@@ -17,14 +17,14 @@ package enum ClusterCommand {
         ])
 
     private static let metricsSpec = CommandSpec(
-        name: "metrics", summary: "Print the metrics of the brokers.", arguments: "[NAME…]",
-        details: "With names, prints only the metrics whose names contain one of them.",
+        name: "metrics", summary: "Print broker metrics.", arguments: "[NAME…]",
+        details: "If NAME is given, prints only the metrics whose names contain one of the given strings.",
         options: [
             CommandSpec.outputOption, CommandSpec.headersOption,
             OptionSpec("--node", value: "ID", help: "Print the metrics of this broker. Default: all brokers."),
         ],
         examples: [
-            ("martlet cluster metrics unsynced", "print how much data is not synced, and since when"),
+            ("martlet cluster metrics unsynced", "show the amount and age of unsynced data"),
             ("martlet cluster metrics -o json", "print all metrics as JSON"),
         ],
         run: runMetrics)

@@ -13,20 +13,21 @@ import Reactor
 
 enum ClusterDrain {
     static let drain = CommandSpec(
-        name: "drain", summary: "Move leadership away from a broker; with --replicas move its replicas, too.",
+        name: "drain", summary: "Move leadership, and optionally replicas, off a broker.",
         arguments: "NODE",
         details: """
-            Prints the plan; --execute applies it. The broker becomes the last replica of each partition that it leads, so
-            that no preferred election makes it the leader again. cluster reassign can change that later. Unless
-            martlet.balance is off, the balance gives the broker nothing back until --cancel.
+            Prints the plan; --execute applies it. The broker moves to the end of the replica list of each
+            partition it leads, so preferred leader elections do not hand leadership back. You can change the
+            order later with cluster reassign. Unless martlet.balance is off, the broker is also marked as
+            drained, so the balancer moves nothing back until you run this command with --cancel.
             """,
         options: [
-            OptionSpec("--replicas", "Move the replicas of the broker, too."),
-            OptionSpec("--cancel", "Let the balance give the broker leaders and replicas again."),
+            OptionSpec("--replicas", "Also move the broker's replicas."),
+            OptionSpec("--cancel", "Let the balancer assign leaders and replicas to the broker again."),
         ] + PlannedMoves.options,
         examples: [
             ("martlet cluster drain 3", "print the plan"),
-            ("martlet cluster drain 3 --execute", "move the leadership before a long stop"),
+            ("martlet cluster drain 3 --execute", "move leadership away before extended downtime"),
             ("martlet cluster drain 3 --replicas --execute", "move all replicas away"),
         ],
         run: runDrain)
@@ -34,12 +35,12 @@ enum ClusterDrain {
     static let decommission = CommandSpec(
         name: "decommission", summary: "Remove a broker from the cluster permanently.", arguments: "NODE",
         details: """
-            Cordons the log directories of the broker (cordoned.log.dirs), so that it gets no new replicas. Then moves its
-            replicas to other brokers, removes it from the voters of the metadata quorum, waits until the broker is stopped,
-            and unregisters it. Prints the plan; --execute applies it. After an interruption, run the same command again.
-            --cancel removes the cordon instead.
+            Cordons the broker's log directories (cordoned.log.dirs) so that it receives no new replicas. Then
+            moves its replicas to other brokers, removes it from the metadata quorum's voters, waits for you to
+            stop it, and unregisters it. Prints the plan; --execute applies it. If interrupted, run the same
+            command again, or use --cancel to remove the cordon.
             """,
-        options: [OptionSpec("--cancel", "Keep the broker and let it get new replicas again.")] + PlannedMoves.options,
+        options: [OptionSpec("--cancel", "Keep the broker and allow new replicas on it again.")] + PlannedMoves.options,
         examples: [
             ("martlet cluster decommission 4", "print the plan"),
             ("martlet cluster decommission 4 --execute", "remove the broker"),
@@ -68,7 +69,8 @@ enum ClusterDrain {
             throw Failure("broker \(broker) still leads some partitions")
         }
         guard plan.unassignable.isEmpty else {
-            throw Failure("broker \(broker) keeps \(plan.unassignable.count) partitions that no other broker can take")
+            throw Failure(
+                "broker \(broker) still has \(plan.unassignable.count) partitions that no other broker can take")
         }
         session.printDiagnostic("broker \(broker) is drained")
     }
@@ -81,7 +83,7 @@ enum ClusterDrain {
         let report: Result<BalanceReport?, ClientError> = session.result { $0.describeBalance(completion: $1) }
         if case .failure(let error) = report {
             session.printDiagnostic(
-                "cannot tell whether the balance is on (\(error)); if so, set \(drainKey) for broker \(broker)")
+                "cannot tell whether the balancer is on (\(error)); if so, set \(drainKey) for broker \(broker)")
         }
         guard let mode = (try? report.get())?.mode, mode != .off else { return }
         do {
@@ -89,19 +91,20 @@ enum ClusterDrain {
                 broker, change: ConfigChange(drainKey, operation: .set, value: drain.rawValue), by: .any,
                 session: session)
         } catch {
-            throw Failure("nothing was changed: the balance would undo it, since \(drainKey) cannot be set: \(error)")
+            throw Failure(
+                "nothing was changed: \(drainKey) cannot be set, so the balancer would undo the drain: \(error)")
         }
         session.printDiagnostic(
-            "the balance keeps \(drain.rawValue) away from broker \(broker) from now on; --cancel reverts this")
+            "the balancer will keep \(drain.rawValue) off broker \(broker); use --cancel to undo this")
     }
 
     private static func cancelDrain(_ broker: NodeId, session: Session, arguments: Arguments) throws {
         guard !arguments.has("--dry-run") else {
-            return session.printDiagnostic("the balance would use broker \(broker) again; nothing was changed")
+            return session.printDiagnostic("the balancer would use broker \(broker) again; nothing was changed")
         }
         try alter(broker, change: ConfigChange(drainKey, operation: .delete, value: nil), by: .any, session: session)
         session.printDiagnostic(
-            "broker \(broker) is no longer drained; it gets leaders and replicas if martlet.balance is on")
+            "broker \(broker) is no longer drained; it will receive leaders and replicas if martlet.balance is on")
     }
 
     @Sendable private static func runDecommission(_ arguments: Arguments) throws {
@@ -153,11 +156,11 @@ enum ClusterDrain {
     /// Removes the cordon of an interrupted decommission.
     private static func cancelDecommission(_ broker: NodeId, session: Session, arguments: Arguments) throws {
         guard !arguments.has("--dry-run") else {
-            return session.printDiagnostic("broker \(broker) would get new replicas again; nothing was changed")
+            return session.printDiagnostic("broker \(broker) would accept new replicas again; nothing was changed")
         }
         try alter(broker, change: ConfigChange(cordonKey, operation: .delete, value: nil), by: .any, session: session)
         session.printDiagnostic(
-            "broker \(broker) gets new replicas again; replicas that were moved away stay on the other brokers")
+            "broker \(broker) accepts new replicas again; replicas that were moved away stay on the other brokers")
     }
 
     /// Cordons the broker, so that new topics have no replicas on it. If the cluster does not support the setting, the
@@ -165,7 +168,8 @@ enum ClusterDrain {
     private static func cordon(_ broker: NodeId, session: Session) {
         do {
             try alter(broker, change: ConfigChange(cordonKey, operation: .set, value: "*"), session: session)
-            session.printDiagnostic("broker \(broker) gets no new replicas from now on; --cancel reverts this")
+            session.printDiagnostic(
+                "broker \(broker) is cordoned and accepts no new replicas; use --cancel to undo this")
         } catch {
             Diagnostics.print("broker \(broker) may still get new replicas: \(error)")
         }
@@ -178,7 +182,7 @@ enum ClusterDrain {
             var plan = try ClusterState(session).plan(session)
             plan.moveReplicas(from: broker)
             if let stuck = plan.unassignable.first {
-                throw Failure("broker \(broker) cannot lose \(stuck.partition): \(stuck.reason)")
+                throw Failure("cannot move \(stuck.partition) off broker \(broker): \(stuck.reason)")
             }
             guard !plan.moves.isEmpty || !plan.pending.isEmpty else { return true }
             let moves = PlannedMoves(plan: plan)
@@ -199,7 +203,7 @@ enum ClusterDrain {
             guard !error.isUnsupported, voter.directory != .zero else {
                 try state.requireMajority(without: node)
                 return Diagnostics.print(
-                    "node \(node) is still a voter; remove it from controller.quorum.voters of all nodes")
+                    "node \(node) is still a voter; remove it from controller.quorum.voters on all nodes")
             }
             // The removal may have succeeded although the response was lost.
             guard let quorum = try ClusterState(session).quorum, quorum.voter(node) == nil else {

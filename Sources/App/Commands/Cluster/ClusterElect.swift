@@ -9,12 +9,12 @@ import KafkaProtocol
 
 enum ClusterElect {
     static let spec = CommandSpec(
-        name: "elect", summary: "Elect partition leaders: the preferred replicas, or any live replica.",
+        name: "elect", summary: "Trigger preferred or unclean leader elections.",
         arguments: "preferred|unclean [TOPIC[:P]…]",
         details: """
-            preferred makes the first replica of each partition the leader if it is in sync. unclean makes a live replica the
-            leader of a partition without a leader, even if it is not in sync: records that only other replicas have are lost.
-            The command asks for confirmation first.
+            A preferred election makes each partition's first replica the leader if it is in sync. An unclean
+            election makes a live replica the leader of a leaderless partition even if it is out of sync.
+            Records that exist only on other replicas are lost, so the command asks for confirmation first.
             """,
         options: [CommandSpec.yesOption] + CommandSpec.listOptions,
         examples: [

@@ -10,26 +10,30 @@ import Reactor
 
 enum ClusterHealth {
     static let health = CommandSpec(
-        name: "health", summary: "Print the problems of the cluster; the exit code is their severity.",
+        name: "health", summary: "Check cluster health; the exit code indicates the severity of any problems.",
         details: """
-            Exit code 0: every partition has a leader and all replicas in sync; every registered broker is alive and accepts
-            records; every voter follows the leader of the metadata quorum. 10: replicas are out of sync, records are missing,
-            a disk is nearly full, or brokers, log directories or voters are unavailable. 11: partitions have no leader, or a
-            full disk blocks producers. 12: the metadata quorum has no leader; a broker that accepts connections but does not respond counts as
-            waiting for the quorum. 5: no broker can be reached.
-            A certificate that expires within 30 days is a warning, and a group that commits nothing: the list has them, and the
-            exit code stays.
-            With --node only one node is checked, and what it says of itself is printed.
+            The exit code is one of:
+              0   healthy: all partitions have a leader and all replicas in sync, all registered brokers are
+                  alive and accept records, and all voters follow the metadata quorum's leader
+              5   no broker is reachable
+              10  replicas are out of sync, records are missing, a disk is nearly full, or brokers, log
+                  directories or voters are unavailable
+              11  partitions have no leader, or a full disk is blocking producers
+              12  the metadata quorum has no leader, or a broker accepts connections but does not respond
+
+            Certificates that expire within 30 days and groups that have stopped committing are listed as
+            warnings, which do not affect the exit code. --node checks a single node and prints the status that
+            it reports.
             """,
         options: [
             CommandSpec.outputOption, CommandSpec.headersOption,
-            OptionSpec("--wait", value: "TIME", help: "Wait up to this time until the cluster is healthy."),
-            OptionSpec("--all", "Name each partition that has a problem, instead of their number."),
+            OptionSpec("--wait", value: "TIME", help: "Wait up to this long for the cluster to become healthy."),
+            OptionSpec("--all", "List each affected partition instead of a count."),
         ] + NodeHealth.options,
         examples: [
             ("martlet cluster health", "print all problems"),
             ("martlet cluster health -q --wait 2m", "wait before you restart the next node"),
-            ("martlet cluster health --node", "check whether the node of this machine serves clients"),
+            ("martlet cluster health --node", "check whether the local node is serving clients"),
         ],
         runReturningExitCode: runHealth)
 
@@ -85,7 +89,7 @@ enum ClusterHealth {
         }
         if !rows.isEmpty { try listing(rows).print(arguments) }
         if rows.count == problems.count, problems.contains(where: { $0.partitions.count > 1 }) {
-            session.printDiagnostic("--all names the partitions")
+            session.printDiagnostic("use --all to list the partitions")
         }
         return code
     }

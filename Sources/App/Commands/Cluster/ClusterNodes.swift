@@ -9,7 +9,7 @@ import Environment
 
 enum ClusterNodes {
     static let spec = CommandSpec(
-        name: "nodes", summary: "List the brokers with their states and numbers of leaders and replicas.",
+        name: "nodes", summary: "List brokers with their state and their leader and replica counts.",
         details: "A cordoned broker gets no new replicas in any log directory.",
         options: CommandSpec.listOptions,
         examples: [

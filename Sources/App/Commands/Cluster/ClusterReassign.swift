@@ -14,24 +14,24 @@ enum ClusterReassign {
         name: "reassign", summary: "Move partitions to other brokers; list or cancel reassignments.",
         arguments: "[TOPIC…]",
         details: """
-            --to moves the partitions of the topics, or of all topics, to these brokers. Replicas on allowed brokers stay.
-            --assign sets the replicas of one partition, --from-file those of many, in the JSON of kafka-reassign-partitions.
-            The command prints the plan; --execute applies it and waits until it is complete. Without these options the
-            command lists the reassignments in progress.
+            --to moves the partitions of the given topics (default: all) to the listed brokers. Replicas already
+            on those brokers stay in place. --assign sets the replicas of one partition, and --from-file reads
+            assignments in the JSON format of kafka-reassign-partitions. The command prints the plan; --execute
+            applies it and waits for completion. Without these options, it lists the reassignments in progress.
             """,
         options: [
             OptionSpec(
                 "--to", "--broker-list", value: "IDS", help: "Move the partitions to these brokers, such as 1,2,3."),
             OptionSpec(
                 "--replication-factor", "-r", value: "R",
-                help: "With --to: change the number of replicas. Default: keep it."),
+                help: "With --to: change the replication factor. Default: unchanged."),
             OptionSpec(
                 "--assign", value: "TOPIC:P=IDS",
                 help: "Set the replicas of a partition, preferred leader first. May be repeated."),
             OptionSpec(
                 "--from-file", "--reassignment-json-file", value: "FILE",
-                help: "Read the plan from a file in Kafka's JSON."),
-            OptionSpec("--cancel", "Cancel the reassignments of the topics, or all."),
+                help: "Read the plan from a file in Kafka's JSON format."),
+            OptionSpec("--cancel", "Cancel reassignments for the given topics (default: all)."),
             OptionSpec("--list", "List the reassignments in progress. This is the default."),
         ] + ReassignThrottle.options + PlannedMoves.options,
         examples: [
@@ -94,7 +94,10 @@ enum ClusterReassign {
         let brokers = state.nodes.map(\.broker.id)
         guard !arguments.has("--dry-run") else {
             session.printDiagnostic(
-                "the throttles of \(topics.count) topics and \(brokers.count) brokers would be removed; nothing was changed"
+                """
+                the throttles of \(topics.count) topics and \(brokers.count) brokers would be removed; nothing \
+                was changed
+                """
             )
             return
         }
@@ -123,13 +126,13 @@ enum ClusterReassign {
         let moves = try moves(session, arguments: arguments)
         guard !arguments.has("--dry-run") else {
             try show(moves, arguments: arguments)
-            session.printDiagnostic("\(moves.count) reassignments would be cancelled; nothing was changed")
+            session.printDiagnostic("\(moves.count) reassignments would be canceled; nothing was changed")
             return
         }
         let targets = moves.map { (partition: $0.partition, replicas: [NodeId]?.none) }
         let outcomes: [PartitionOutcome] = try session.admin { $0.reassign(targets, completion: $1) }
         if let error = outcomes.compactMap(\.error).first { throw Failure(error) }
-        session.printDiagnostic("\(outcomes.count) reassignments cancelled")
+        session.printDiagnostic("\(outcomes.count) reassignments canceled")
     }
 
     /// Returns the ongoing reassignments of the given topics, or of all topics if none is given.

@@ -48,8 +48,10 @@ struct ClusterState: Sendable {
 
     private static func unresponsiveBrokerFailure(_ error: ClientError) -> Failure {
         Failure(
-            "\(error); the broker accepts connections but does not respond: it waits for the metadata quorum, and its log names "
-                + "the missing voters; or its process is suspended", code: .noQuorum)
+            """
+            \(error); the broker accepts connections but does not respond: either it is waiting for the metadata \
+            quorum (its log lists the missing voters) or its process is suspended
+            """, code: .noQuorum)
     }
 
     var partitions: [(key: TopicPartition, info: PartitionInfo)] {
@@ -90,7 +92,7 @@ struct ClusterState: Sendable {
     var noQuorum: Failure {
         var reason = "it has no leader"
         if case .failure(let error) = quorumResult { reason = error.quorumText }
-        return Failure("the metadata quorum does not respond: \(reason)", code: .noQuorum)
+        return Failure("the metadata quorum is not responding: \(reason)", code: .noQuorum)
     }
 
     /// Throws unless the responsive voters still form a majority without `node`.

@@ -11,21 +11,24 @@ package enum ConfigCommand {
         name: "config", summary: "Check the configuration of a node.", subcommands: [check], isClient: false)
 
     private static let check = CommandSpec(
-        name: "check", summary: "Print all configuration values with their origins and support.",
+        name: "check", summary: "Print each setting's value, origin and support level.",
         arguments: "[server.properties]",
         details: """
-            Origins: default, file, environment, flag. Support: works; pointless (Martlet has nothing that the key could tune);
-            later (not supported, the key only sizes or tunes something); refused (not supported, and ignoring the key could weaken
-            security or durability); unknown (neither Kafka nor Martlet has the key). The exit code is 1 if a node would reject the
-            configuration.
+            ORIGIN is default, file, environment or flag. SUPPORT is one of:
+              works      supported
+              pointless  no effect: Martlet has nothing for the setting to tune
+              later      not implemented: the setting only affects sizing or tuning
+              refused    unsupported: ignoring the setting could weaken security or durability
+              unknown    not a Kafka or Martlet setting
+            The exit code is 1 if a node would reject the configuration.
             """,
         options: BrokerOptions.specs + [
             CommandSpec.outputOption, CommandSpec.headersOption,
             OptionSpec("--changed", "Print only values that differ from the default."),
-            OptionSpec("--strict", "Reject every unknown key, and not only those that are similar to a known one."),
+            OptionSpec("--strict", "Reject all unknown settings, not just likely typos."),
         ],
         examples: [
-            ("martlet config check server.properties", "check a configuration before the start"),
+            ("martlet config check server.properties", "check a configuration before starting the node"),
             ("martlet config check server.properties --changed -o json", "print the changed values as JSON"),
         ],
         isClient: false, run: run)

@@ -10,11 +10,11 @@ import Environment
 
 package enum DoctorCommand {
     package static let spec = CommandSpec(
-        name: "doctor", summary: "Find what makes a cluster unsafe, with the command that mends it.",
+        name: "doctor", summary: "Check a cluster for unsafe configuration and suggest fixes.",
         details: """
-            Lists the open ports of each broker and who can use them.
-            Checks who may connect, how many copies of records there are, and what a failure or a typing mistake would cost. It changes nothing.
-            The exit code is 1 if records or the cluster are at risk, and 0 if there is only advice.
+            Lists each broker's open ports and who can use them. Checks access control, replication, and
+            settings that make failures or typos costly, without changing anything. The exit code is 1 if data
+            or the cluster is at risk, and 0 if there are only recommendations.
             """,
         options: [
             OptionSpec("--ports", "Print only the open ports. With -o json, print them instead of the findings."),
@@ -66,7 +66,7 @@ package enum DoctorCommand {
         var table = TextTable("BROKER", "PORT", "SERVICE", "REACHABLE FROM", "TLS", "WHO CAN USE IT")
         table.rows = ports.map { port -> [String] in
             [
-                "\(port.broker)", port.address, port.service, port.isLocal ? "its machine" : "the network",
+                "\(port.broker)", port.address, port.service, port.isLocal ? "localhost" : "the network",
                 port.isEncrypted ? "yes" : "no", port.access,
             ]
         }
@@ -126,7 +126,7 @@ struct DoctorChecks {
             Finding(isRisk: false, kind: $0.kind, text: $0.text, remedy: $0.remedy ?? "martlet cluster health")
         }
         guard let worst = severe.first else { return warnings }
-        let text = "the cluster has \(counted(severe.count, singular: "problem")) at the moment: \(worst.text)"
+        let text = "the cluster currently has \(counted(severe.count, singular: "problem")): \(worst.text)"
         let finding = Finding(
             isRisk: true, kind: "unhealthy", text: severe.count == 1 ? text : "\(text), and others",
             remedy: "martlet cluster health")
@@ -151,9 +151,15 @@ struct DoctorChecks {
                 Finding(
                     isRisk: false, kind: "unknown-ports",
                     text:
-                        "these brokers did not report their open ports: \(DoctorChecks.names(unreportedBrokers.map(\.description)))",
+                        """
+                        these brokers did not report their open ports: \
+                        \(DoctorChecks.names(unreportedBrokers.map(\.description)))
+                        """,
                     remedy:
-                        "check their listeners by hand if they run Apache Kafka or an older release; otherwise try again"
+                        """
+                        check their listeners by hand if they run Apache Kafka or an older release; otherwise try \
+                        again
+                        """
                 ))
         }
         return found
@@ -171,19 +177,24 @@ struct DoctorChecks {
             found.append(
                 Finding(
                     isRisk: isRemote, kind: "open-to-everybody",
-                    text: "whoever connects may read, change and delete everything"
+                    text: "any client that can connect can read, change and delete everything"
                         + (isRemote || !exposed.isEmpty || !unreportedBrokers.isEmpty
                             ? "" : "; only programs on the same machine can connect"),
                     remedy:
-                        "set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer and super.users for each"
-                        + " broker, then: martlet acl add --help"))
+                        """
+                        set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer and \
+                        super.users on each broker, then see: martlet acl add --help
+                        """))
         } else if setting("allow.everyone.if.no.acl.found") == "true" {
             found.append(
                 Finding(
                     isRisk: isRemote, kind: "open-to-everybody",
-                    text: "whoever connects may read, change and delete each topic and group that no rule names",
+                    text: "any client that can connect can read, change and delete topics and groups that have no ACL",
                     remedy:
-                        "set allow.everyone.if.no.acl.found=false for each broker, after martlet acl add for those who need rights"
+                        """
+                        grant the required permissions with martlet acl add, then set \
+                        allow.everyone.if.no.acl.found=false on each broker
+                        """
                 )
             )
         }
@@ -198,14 +209,14 @@ struct DoctorChecks {
             found.append(
                 Finding(
                     isRisk: false, kind: "no-encryption",
-                    text: "\(unencrypted.joined(separator: ", ")) does not encrypt what it carries",
-                    remedy: "set ssl.keystore.location, and the protocol SSL or SASL_SSL for the listener"))
+                    text: "traffic on \(unencrypted.joined(separator: ", ")) is not encrypted",
+                    remedy: "set ssl.keystore.location and switch the listener to SSL or SASL_SSL"))
         }
         if setting("martlet.oauthbearer.accept.unsigned") == "true" {
             found.append(
                 Finding(
                     isRisk: true, kind: "unsigned-tokens",
-                    text: "anybody can log in as any user, by a token without a signature",
+                    text: "unsigned tokens are accepted, so anyone can authenticate as any user",
                     remedy: "remove martlet.oauthbearer.accept.unsigned from the configuration of each broker"))
         }
         return found
@@ -219,8 +230,11 @@ struct DoctorChecks {
             return [
                 Finding(
                     isRisk: false, kind: "one-broker",
-                    text: "one broker has the only copy of everything, and a loss of power can take the newest records",
-                    remedy: "martlet topic set TOPIC durability=fsync, and add brokers for copies")
+                    text: """
+                        a single broker holds the only copy of all data, and the newest records can be lost in a \
+                        power failure
+                        """,
+                    remedy: "martlet topic set TOPIC durability=fsync, and add brokers for replication")
             ]
         }
         var found: [Finding] = []
@@ -228,9 +242,12 @@ struct DoctorChecks {
             found.append(
                 Finding(
                     isRisk: true, kind: "few-voters",
-                    text: "the metadata quorum has \(voters) voters, so that the loss of one stops the cluster",
+                    text: "the metadata quorum has \(voters) voters, so losing one stops the cluster",
                     remedy:
-                        "start two more nodes with process.roles=broker,controller, and see: martlet cluster quorum --help"
+                        """
+                        start two more nodes with process.roles=broker,controller, and see: martlet cluster \
+                        quorum --help
+                        """
                 ))
         }
         if Int(setting("default.replication.factor")) ?? 1 < min(3, brokers) {
@@ -238,8 +255,11 @@ struct DoctorChecks {
                 Finding(
                     isRisk: false, kind: "few-default-replicas",
                     text:
-                        "new topics get \(setting("default.replication.factor")) replicas, though there are \(brokers) brokers",
-                    remedy: "set default.replication.factor=\(min(3, brokers)) for each broker"))
+                        """
+                        the default replication factor is \(setting("default.replication.factor")), although \
+                        there are \(brokers) brokers
+                        """,
+                    remedy: "set default.replication.factor=\(min(3, brokers)) on each broker"))
         }
         return found
     }
@@ -254,9 +274,12 @@ struct DoctorChecks {
             found.append(
                 Finding(
                     isRisk: true, kind: "single-replica",
-                    text: "\(DoctorChecks.names(unreplicated)): the only copy of some partitions is on one broker",
+                    text: "\(DoctorChecks.names(unreplicated)): some partitions have only one replica",
                     remedy:
-                        "martlet cluster reassign \(unreplicated[0]) --to \(brokers) --replication-factor \(factor) --execute"
+                        """
+                        martlet cluster reassign \(unreplicated[0]) --to \(brokers) --replication-factor \
+                        \(factor) --execute
+                        """
                 ))
         }
         // Older releases assigned no replicas to brokers that were stopped when a queue was declared.
@@ -270,7 +293,10 @@ struct DoctorChecks {
                 Finding(
                     isRisk: true, kind: "few-queue-replicas",
                     text:
-                        "\(DoctorChecks.names(underReplicated)): a queue with two replicas has no redundancy while one broker is down",
+                        """
+                        \(DoctorChecks.names(underReplicated)): a queue with two replicas has no redundancy while \
+                        one broker is down
+                        """,
                     remedy:
                         "martlet cluster reassign \(first) --to \(brokers) --replication-factor \(factor) --execute, "
                         + "then martlet topic set \(first) min.insync.replicas=2"))
@@ -280,7 +306,10 @@ struct DoctorChecks {
             found.append(
                 Finding(
                     isRisk: false, kind: "low-min-isr",
-                    text: "a write with acks=all counts as soon as one broker has it, and is lost with that broker",
+                    text: """
+                        an acks=all write can be acknowledged with only one in-sync replica, and is lost if that \
+                        broker is lost
+                        """,
                     remedy: "martlet cluster set min.insync.replicas=2"))
         }
         return found
@@ -294,15 +323,18 @@ struct DoctorChecks {
             found.append(
                 Finding(
                     isRisk: true, kind: "unclean-elections",
-                    text: "a replica that lacks records may become the leader, and they are lost",
+                    text: """
+                        unclean leader election is enabled: an out-of-sync replica can become the leader, losing \
+                        records
+                        """,
                     remedy: "martlet cluster set unclean.leader.election.enable=false"))
         }
         if setting("auto.create.topics.enable") == "true" {
             found.append(
                 Finding(
                     isRisk: false, kind: "automatic-topics",
-                    text: "a typing mistake in the name of a topic creates a new one",
-                    remedy: "set auto.create.topics.enable=false for each broker"))
+                    text: "topic auto-creation is enabled, so a mistyped topic name creates a new topic",
+                    remedy: "set auto.create.topics.enable=false on each broker"))
         }
         return found
     }
@@ -317,7 +349,8 @@ struct DoctorChecks {
                 let size = ProgressMeter.size(Int(total))
                 return Finding(
                     isRisk: true, kind: "little-space",
-                    text: "the disk of \(directory.path) at broker \(report.node) has \(freeText) left of \(size)",
+                    text:
+                        "the disk for \(directory.path) on broker \(report.node) has only \(freeText) of \(size) free",
                     remedy: "martlet cluster set log.retention.ms=3d, or enlarge the disk")
             }
         }

@@ -12,11 +12,11 @@ import Reactor
 enum NodeHealth {
     static let options = [
         OptionSpec(
-            "--node", "Check only the node of this machine, by its admin listener. Exit code 0: healthy, 1: not."),
+            "--node", "Check only the local node, through its admin listener. Exits with 0 if healthy, otherwise 1."),
         OptionSpec(
             "--admin", value: "URL",
             help:
-                "With --node: the admin listener. Default: the variable MARTLET_ADMIN_LISTENER, else http://127.0.0.1:9644."
+                "With --node: the admin listener. Default: $MARTLET_ADMIN_LISTENER or http://127.0.0.1:9644."
         ),
         OptionSpec(
             "--probe", value: "NAME", help: "With --node: check whether the node is ready (default), live or started."),

@@ -14,7 +14,7 @@ struct PlannedMoves: Sendable {
         OptionSpec("--execute", "Apply the plan."),
         OptionSpec("--dry-run", "Only print the plan. This is the default."),
         OptionSpec(
-            "--wait", value: "TIME", help: "Wait up to this time for completion. Default: 10m; 0 does not wait."),
+            "--wait", value: "TIME", help: "Wait up to this long for completion. Default: 10m; 0 does not wait."),
         CommandSpec.outputOption, CommandSpec.headersOption,
     ]
 
@@ -72,7 +72,7 @@ struct PlannedMoves: Sendable {
         for (reason, partitions) in stuckByReason {
             Diagnostics.print("these partitions cannot be moved, since \(reason): \(GroupListing.text(partitions))")
         }
-        if isEmpty, plan.unassignable.isEmpty { session.printDiagnostic("no partition needs a move") }
+        if isEmpty, plan.unassignable.isEmpty { session.printDiagnostic("no partitions need to be moved") }
         if !shouldExecute, !isEmpty { session.printDiagnostic("nothing was changed; --execute applies the plan") }
         return shouldExecute
     }
@@ -119,7 +119,7 @@ struct PlannedMoves: Sendable {
         if case .failure(let error) = started {
             guard isNew, case .refused(.replicaNotAvailable, _) = error else { throw Failure(error) }
         }
-        session.printDiagnostic("\(move.partition) moves to \(move.directory) on broker \(move.broker)")
+        session.printDiagnostic("moving \(move.partition) to \(move.directory) on broker \(move.broker)")
     }
 
     private func awaitCompletion(_ session: Session, waitLimit: Duration) throws {

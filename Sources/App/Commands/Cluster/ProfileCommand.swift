@@ -10,7 +10,7 @@ import Security
 
 package enum ProfileCommand {
     package static let spec = CommandSpec(
-        name: "profile", summary: "Save the addresses and logins of clusters under names.",
+        name: "profile", summary: "Save cluster addresses and credentials as named profiles.",
         subcommands: [add, use, list, remove])
 
     // MARK: Add
@@ -19,9 +19,10 @@ package enum ProfileCommand {
         name: "add", aliases: ["create", "set"], summary: "Save client properties as a profile, or replace one.",
         arguments: "NAME",
         details: """
-            The properties are those of -b, -X and --command-config. Passwords come from files or from the terminal, never from an
-            argument, which other users of the machine could see. The first profile is used at once, others after martlet profile use.
-            Commands use no profile by themselves where -b, --command-config, MARTLET_BROKERS or MARTLET_CONFIG names a cluster.
+            Saves the properties given with -b, -X and --command-config. Passwords are read from files or the
+            terminal, never from arguments, which other local users can see. The first profile becomes active
+            immediately; switch to another with martlet profile use. The active profile is ignored if -b,
+            --command-config, MARTLET_BROKERS or MARTLET_CONFIG specifies a cluster.
             """,
         options: [
             OptionSpec(
@@ -29,14 +30,16 @@ package enum ProfileCommand {
                 help: "Read sasl.password from the first line of a file; - is standard input."),
             OptionSpec(
                 "--secret", value: "KEY=FILE",
-                help: "Read another password from the first line of a file, such as ssl.keystore.password."
+                help: "Read another secret, such as ssl.keystore.password, from the first line of a file."
             ),
         ],
         examples: [
             ("martlet profile add test -b kafka.test:9092", "save an address"),
             (
-                "martlet profile add live -b kafka.live:9093 -X security.protocol=SASL_SSL -X sasl.mechanism=SCRAM-SHA-512"
-                    + " -X sasl.username=alice", "save a login, and ask for its password"
+                """
+                martlet profile add live -b kafka.live:9093 -X security.protocol=SASL_SSL -X \
+                sasl.mechanism=SCRAM-SHA-512 -X sasl.username=alice
+                """, "save credentials, prompting for the password"
             ),
         ], run: runAdd)
 
@@ -53,29 +56,36 @@ package enum ProfileCommand {
             guard !isSecret(key) else {
                 throw UsageError(
                     description:
-                        "-X \(key): other users of the machine can see arguments; write the value in a file, and --secret \(key)=FILE"
+                        """
+                        -X \(key): arguments are visible to other local users; put the value in a file and use \
+                        --secret \(key)=FILE
+                        """
                 )
             }
         }
         var properties = try arguments.properties(withDefaults: false)
         properties["bootstrap.servers"] = arguments.value("-b") ?? properties["bootstrap.servers"]
         guard properties["bootstrap.servers"] != nil else {
-            throw UsageError(description: "-b is missing: the address of a broker")
+            throw UsageError(description: "-b is missing; specify a broker address")
         }
         _ = try arguments.bootstrap(properties)
         for pair in arguments.all("--secret") + arguments.all("--password-file").map({ "sasl.password=\($0)" }) {
             guard let equals = pair.firstIndex(of: "="), isSecret(String(pair[..<equals])) else {
-                throw UsageError(description: "--secret: expected KEY=FILE with a key such as ssl.keystore.password")
+                throw UsageError(
+                    description: "--secret: expected KEY=FILE with a setting such as ssl.keystore.password")
             }
             properties[String(pair[..<equals])] = try PasswordFile.password(
                 at: String(pair[pair.index(after: equals)...]))
         }
         if properties["sasl.username"] != nil, properties["sasl.password"] == nil {
-            guard let password = StandardStream.readPassword("Password of \(properties["sasl.username"] ?? ""): "),
+            guard let password = StandardStream.readPassword("Password for \(properties["sasl.username"] ?? ""): "),
                 !password.isEmpty
             else {
                 throw UsageError(
-                    description: "--password-file is missing, and standard input is no terminal to ask for it")
+                    description: """
+                        cannot prompt for the password because standard input is not a terminal, or the password \
+                        is empty; use --password-file
+                        """)
             }
             properties["sasl.password"] = password
         }
@@ -93,7 +103,7 @@ package enum ProfileCommand {
         if isFirst { try profiles.use(name) }
         let state =
             profiles.current == name
-            ? "commands use it" : "martlet profile use \(name.shellQuoted) makes commands use it"
+            ? "it is the active profile" : "activate it with martlet profile use \(name.shellQuoted)"
         if !arguments.has("-q") { Diagnostics.print("saved the profile \(name); \(state)") }
     }
 
@@ -102,7 +112,7 @@ package enum ProfileCommand {
         for (key, value) in properties
         where key.hasPrefix("ssl.") && key.hasSuffix(".location") && !value.hasPrefix("/") {
             guard let directory = Process.currentDirectory else {
-                throw UsageError(description: "\(key): expected a path that begins with /")
+                throw UsageError(description: "\(key): expected an absolute path")
             }
             properties[key] = "\(directory)/\(value)"
         }
@@ -111,9 +121,9 @@ package enum ProfileCommand {
     // MARK: Use, list and remove
 
     private static let use = CommandSpec(
-        name: "use", summary: "Make commands use a profile.", arguments: "[NAME]",
-        details: "Without a name, they use none.",
-        examples: [("martlet profile use live", "send the next commands to another cluster")], isClient: false
+        name: "use", summary: "Set the active profile.", arguments: "[NAME]",
+        details: "Without NAME, deactivates the current profile.",
+        examples: [("martlet profile use live", "switch to another cluster")], isClient: false
     ) { arguments in
         try arguments.requireAtMost(1)
         let profiles = try Profiles()

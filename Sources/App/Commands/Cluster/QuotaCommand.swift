@@ -8,7 +8,7 @@ package import CommandKit
 
 package enum QuotaCommand {
     package static let spec = CommandSpec(
-        name: "quota", summary: "Set, list and remove limits for clients.", subcommands: [set, list, remove])
+        name: "quota", summary: "Set, list and remove client quotas.", subcommands: [set, list, remove])
 
     /// A quota type, with its command-line name and its Kafka protocol key.
     private struct Quota {
@@ -46,20 +46,21 @@ package enum QuotaCommand {
             help: "Bytes per second that consumers may fetch from a broker, such as 20MB."),
         Quota(
             "requests", key: "request_percentage", unit: "% of a thread", value: "PERCENT",
-            help: "Time that a broker spends on requests; 100 is all the time of one thread."),
+            help: "Broker time spent on requests, as a percentage of one thread."),
         Quota(
             "topic-changes", key: "controller_mutation_rate", unit: " partitions/s", value: "RATE",
-            help: "Partitions per second that are created and deleted, such as 0.5."),
+            help: "Partitions that may be created or deleted per second, such as 0.5."),
         Quota(
             "connections", key: connections, unit: " connections/s", value: "RATE",
             help: "New connections per second to a broker; only for IP addresses."),
     ]
 
     private static let entityOptions = [
-        OptionSpec("--user", value: "NAME", help: "The user, by the name of its login."),
+        OptionSpec("--user", value: "NAME", help: "The authenticated user name."),
         OptionSpec("--default-user", "Every user without a quota of its own."),
         OptionSpec(
-            "--client-id", value: "ID", help: "The client id; with a user: only the clients of that user with this id."),
+            "--client-id", value: "ID",
+            help: "The client ID. Combined with a user, selects only that user's clients with this ID."),
         OptionSpec("--default-client-id", "Every client id without a quota of its own."),
         OptionSpec("--ip", value: "ADDRESS", help: "The IP address; only for --connections."),
         OptionSpec("--default-ip", "Every IP address without a quota of its own."),
@@ -87,7 +88,10 @@ package enum QuotaCommand {
         guard !names.isEmpty else {
             throw UsageError(
                 description:
-                    "the client is missing; expected --user, --client-id, --ip, or a default such as --default-user")
+                    """
+                    no quota entity specified; expected --user, --client-id, --ip, or a default such as \
+                    --default-user
+                    """)
         }
         return names
     }
@@ -98,17 +102,20 @@ package enum QuotaCommand {
     // MARK: Set
 
     private static let set = CommandSpec(
-        name: "set", summary: "Set limits. They hold at once, on each broker by itself.",
+        name: "set", summary: "Set quotas. They take effect immediately and apply per broker.",
         details: """
-            Who exceeds a limit gets its responses, and then has to wait. All clients of a user share the limits of the user; a
-            default counts for each user or client id alone. Where several limits match, the one for the user and the client id comes
-            first, then the one for the user, then the one for the client id.
+            A client that exceeds a quota still gets its response, and is then throttled. A user's quota is
+            shared by all of that user's clients; a default quota applies to each user or client ID separately.
+            If several quotas match, the order of precedence is: user and client ID, user, client ID.
             """,
         options: entityOptions + quotas.map(\.option),
         examples: [
-            ("martlet quota set --user alice --produce 10MB --fetch 20MB", "limit all clients of a user together"),
-            ("martlet quota set --default-user --requests 50", "limit each user to half of the time of a thread"),
-            ("martlet quota set --default-ip --connections 20", "slow down clients that connect again and again"),
+            (
+                "martlet quota set --user alice --produce 10MB --fetch 20MB",
+                "limit the combined traffic of a user's clients"
+            ),
+            ("martlet quota set --default-user --requests 50", "limit each user to 50% of one thread"),
+            ("martlet quota set --default-ip --connections 20", "throttle clients that reconnect repeatedly"),
         ], run: runSet)
 
     private static func limit(_ quota: Quota, text: String) throws(UsageError) -> Double {
@@ -134,32 +141,35 @@ package enum QuotaCommand {
             guard (quota.key == connections) == (names["ip"] != nil) else {
                 throw UsageError(
                     description:
-                        "--\(quota.name) is no limit for \(QuotaInfo.text(names)): IP addresses have --connections and no"
-                        + " other")
+                        """
+                        --\(quota.name) does not apply to \(QuotaInfo.text(names)): --connections is only for IP \
+                        addresses, which support no other quota
+                        """)
             }
             values[quota.key] = try limit(quota, text: text)
         }
         guard !values.isEmpty else {
             throw UsageError(
-                description: "no limit is given; expected " + quotas.map { "--" + $0.name }.joined(separator: ", "))
+                description: "no quota specified; expected one of "
+                    + quotas.map { "--" + $0.name }.joined(separator: ", "))
         }
         let session = try Session(arguments)
         let requested = values
         try session.admin { $0.alterQuotas(of: names, values: requested, completion: $1) }
         for quota in quotas {
             guard let value = requested[quota.key].flatMap(\.self) else { continue }
-            session.printDiagnostic("\(quota.name) of \(QuotaInfo.text(names)): \(quota.text(value))")
+            session.printDiagnostic("\(quota.name) quota for \(QuotaInfo.text(names)): \(quota.text(value))")
         }
     }
 
     // MARK: List
 
     private static let list = CommandSpec(
-        name: "list", aliases: ["ls"], summary: "List the limits, all or those of some clients.",
+        name: "list", aliases: ["ls"], summary: "List quotas, optionally filtered by user, client ID or IP address.",
         options: entityOptions + CommandSpec.listOptions,
         examples: [
-            ("martlet quota list", "print all limits"),
-            ("martlet quota list --user alice", "print those for a user and its client ids"),
+            ("martlet quota list", "list all quotas"),
+            ("martlet quota list --user alice", "list the quotas for a user and its client IDs"),
         ], run: runList)
 
     private static func matchingQuotas(_ session: Session, of names: [String: String?]) throws -> [QuotaInfo] {
@@ -190,12 +200,13 @@ package enum QuotaCommand {
     // MARK: Remove
 
     private static let remove = CommandSpec(
-        name: "remove", aliases: ["rm", "delete"], summary: "Remove limits: those that are named, or all.",
+        name: "remove", aliases: ["rm", "delete"],
+        summary: "Remove the given quotas (default: all) from a user, client ID or IP address.",
         arguments: "[QUOTA…]",
-        details: "A QUOTA is " + quotas.map(\.name).joined(separator: ", ") + ".", options: entityOptions,
+        details: "QUOTA is one of " + quotas.map(\.name).joined(separator: ", ") + ".", options: entityOptions,
         examples: [
-            ("martlet quota remove --user alice", "remove all limits of a user"),
-            ("martlet quota remove --user alice fetch", "remove one of them"),
+            ("martlet quota remove --user alice", "remove all of a user's quotas"),
+            ("martlet quota remove --user alice fetch", "remove only the fetch quota"),
         ], run: runRemove)
 
     @Sendable private static func runRemove(_ arguments: Arguments) throws {
@@ -213,7 +224,7 @@ package enum QuotaCommand {
             try matchingQuotas(session, of: names).first { $0.names.count == names.count }?.values.keys.sorted() ?? []
         let removed = present.filter { requested.isEmpty || requested.contains($0) }
         guard !removed.isEmpty else {
-            throw Failure("there is no such limit for \(QuotaInfo.text(names))", code: .notFound)
+            throw Failure("there is no such quota for \(QuotaInfo.text(names))", code: .notFound)
         }
         try session.admin { admin, done in
             admin.alterQuotas(

@@ -15,8 +15,10 @@ struct ReassignThrottle {
     static let options = [
         OptionSpec(
             "--throttle", value: "BYTES",
-            help: "Limit the replication traffic of each broker to bytes per second, such as 10M."),
-        OptionSpec("--clear-throttle", "Remove the throttle of an interrupted command from the topics, or from all."),
+            help: "Limit each broker's replication traffic, in bytes per second, such as 10M."),
+        OptionSpec(
+            "--clear-throttle", "Remove a throttle left by an interrupted command from the given topics (default: all)."
+        ),
     ]
 
     let bytesPerSecond: Int64
@@ -73,7 +75,7 @@ struct ReassignThrottle {
         }
         guard !needed.isEmpty else { return }
         let names = needed.map { "\($0)" }.joined(separator: ", ")
-        session.printDiagnostic("the limit of broker \(names) stays, since other topics are throttled there")
+        session.printDiagnostic("keeping the rate limit on broker \(names), because other topics are throttled there")
     }
 
     private static func throttledReplicas(_ session: Session, except names: [String]) throws -> [ThrottledReplicas] {

@@ -12,21 +12,22 @@ package enum TokenCommand {
         subcommands: [create, renew, expire, list])
 
     private static let create = CommandSpec(
-        name: "create", aliases: ["add"], summary: "Create a token for your user, and print the login with it.",
+        name: "create", aliases: ["add"], summary: "Create a delegation token and print its JAAS configuration.",
         details: """
-            The output is a line for the properties of a client, which logs in by SCRAM-SHA-256 or SCRAM-SHA-512 with it. Nobody can read
-            the secret of a token again but its owner and who may renew it. A client that has logged in by a token gets no other one.
+            Add the output to a client's properties file to authenticate with SCRAM-SHA-256 or SCRAM-SHA-512.
+            Only the token's owner and renewers can retrieve its secret later. A client that authenticated with
+            a token cannot create another one.
             """,
         options: [
-            OptionSpec("--owner", value: "USER", help: "Create the token for another user, if you may."),
-            OptionSpec("--renewer", value: "USER", help: "A user that may renew the token, too; can be repeated."),
+            OptionSpec("--owner", value: "USER", help: "Create the token for another user, if you have permission."),
+            OptionSpec("--renewer", value: "USER", help: "Another user that may renew the token. May be repeated."),
             OptionSpec(
                 "--max-life", value: "TIME",
-                help: "The time after which nobody can renew the token. Default: that of the cluster."),
+                help: "The token's maximum lifetime, including renewals. Default: the cluster's maximum."),
             CommandSpec.outputOption,
         ],
         examples: [
-            ("martlet token create >> job.properties", "let a job log in in your name"),
+            ("martlet token create >> job.properties", "let a job authenticate as you"),
             ("martlet token create --renewer scheduler --max-life 2d", "let another user renew the token"),
         ], run: runCreate)
 
@@ -41,14 +42,16 @@ package enum TokenCommand {
         }
         let secret = Base64.encode(token.secret)
         session.printDiagnostic(
-            "token \(token.id) of \(token.owner.name) is valid until \(TimeExpression.text(token.expiresAt)); it can be renewed until "
+            "token \(token.id) for \(token.owner.name) is valid until \(TimeExpression.text(token.expiresAt)); it can be renewed until "
                 + TimeExpression.text(token.maxExpiresAt))
         if isJson {
             try Listing([token], columns: columns + [.json("secret") { _ in .string(secret) }]).objects[0].print()
         } else {
             try TextTable.printText(
-                "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"\(token.id)\""
-                    + " password=\"\(secret)\" tokenauth=\"true\";\n")
+                """
+                sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required \
+                username=\"\(token.id)\" password=\"\(secret)\" tokenauth=\"true\";\n
+                """)
         }
     }
 
@@ -64,8 +67,12 @@ package enum TokenCommand {
     }
 
     private static let renew = CommandSpec(
-        name: "renew", summary: "Let a token live longer.", arguments: "ID",
-        options: [OptionSpec("--for", value: "TIME", help: "How long from now on. Default: as long as a new token.")],
+        name: "renew", summary: "Renew a token.", arguments: "ID",
+        options: [
+            OptionSpec(
+                "--for", value: "TIME",
+                help: "The new validity period, starting now. Default: the same as for a new token.")
+        ],
         examples: [("martlet token renew hVq3…", "renew a token for another day")],
         run: { arguments in
             try change(arguments, option: "--for") { admin, secret, period, done in
@@ -74,9 +81,10 @@ package enum TokenCommand {
         })
 
     private static let expire = CommandSpec(
-        name: "expire", aliases: ["delete", "rm"], summary: "End a token, at once or soon. Its open connections stay.",
+        name: "expire", aliases: ["delete", "rm"],
+        summary: "Expire a token now or after a delay. Existing connections stay open.",
         arguments: "ID",
-        options: [OptionSpec("--in", value: "TIME", help: "The time that the token has left. Default: none.")],
+        options: [OptionSpec("--in", value: "TIME", help: "Expire the token after this time. Default: immediately.")],
         examples: [("martlet token expire hVq3…", "delete a token")],
         run: { arguments in
             try change(arguments, option: "--in") { admin, secret, period, done in
@@ -92,14 +100,14 @@ package enum TokenCommand {
         let period = try arguments.duration(option)
         let session = try Session(arguments)
         guard let token = try tokens(session).first(where: { $0.id == id }) else {
-            throw Failure("there is no token \(id) that you may change", code: .notFound)
+            throw Failure("token \(id) does not exist, or you are not authorized to change it", code: .notFound)
         }
         let expiry = try session.admin { admin, done in change(admin, token.secret, period, done) }
         session.printDiagnostic("token \(id) is valid until \(TimeExpression.text(expiry))")
     }
 
     private static let list = CommandSpec(
-        name: "list", aliases: ["ls"], summary: "List the tokens that you may see.",
+        name: "list", aliases: ["ls"], summary: "List the tokens that you are authorized to see.",
         options: CommandSpec.listOptions,
         examples: [("martlet token list", "print your tokens, and those that you may renew")], run: runList)
 

@@ -11,7 +11,7 @@ import Reactor
 package enum TransactionCommand {
     package static let spec = CommandSpec(
         name: "transaction", aliases: ["transactions", "txn"],
-        summary: "List and describe transactions, and end those that hang.",
+        summary: "List and describe transactions, and abort hanging ones.",
         subcommands: [list, describe, findHanging, abort])
 
     private static let states = [
@@ -24,12 +24,14 @@ package enum TransactionCommand {
         name: "list", aliases: ["ls"], summary: "List the transactional ids with their states.",
         options: [
             OptionSpec("--state", value: "STATE", choices: states, help: "Only ids in this state. May be repeated."),
-            OptionSpec("--older-than", value: "TIME", help: "Only transactions that began so long ago, such as 10m."),
+            OptionSpec(
+                "--older-than", value: "TIME",
+                help: "Only transactions that started at least this long ago, such as 10m."),
             CommandSpec.outputOption, CommandSpec.headersOption,
         ],
         examples: [
             ("martlet transaction list", "print all transactional ids"),
-            ("martlet transaction list --state ongoing --older-than 5m", "print what is open for long"),
+            ("martlet transaction list --state ongoing --older-than 5m", "list long-running transactions"),
         ], run: runList)
 
     /// Converts a command-line state name to Kafka's, such as `prepare-commit` to `PrepareCommit`.
@@ -58,7 +60,7 @@ package enum TransactionCommand {
         name: "describe",
         summary: "Print the state of transactional ids, and the partitions of their open transactions.",
         arguments: "ID…", options: [CommandSpec.outputOption],
-        examples: [("martlet transaction describe payments-1", "print what a producer has open")], run: runDescribe)
+        examples: [("martlet transaction describe payments-1", "show a producer's open transaction")], run: runDescribe)
 
     @Sendable private static func runDescribe(_ arguments: Arguments) throws {
         _ = try arguments.required(0, name: "ID")
@@ -97,15 +99,16 @@ package enum TransactionCommand {
 
     private static let ageOption = OptionSpec(
         "--older-than", value: "TIME",
-        help: "Only transactions without a new record for this time. Default: 15m, the longest timeout of producers.")
+        help: "Only transactions idle for at least this long. Default: 15m, the maximum transaction timeout.")
 
     private static let findHanging = CommandSpec(
         name: "find-hanging",
-        summary: "Find transactions that are open in a partition, and that no coordinator will end.",
+        summary: "Find open transactions that no coordinator will complete.",
         details: """
-            Readers of committed records stop before an open transaction. A coordinator ends each one that it knows of, at the latest when
-            its timeout is over. What this command prints was left behind, for example by a broker that lost records; `martlet transaction
-            abort --partition` ends it.
+            An open transaction blocks read_committed consumers. A coordinator completes every transaction it
+            tracks, at the latest when it times out. This command lists transactions that no coordinator
+            tracks, for example because a broker lost records. Abort them with
+            `martlet transaction abort --partition`.
             """,
         options: [
             OptionSpec("--topic", value: "TOPIC", help: "Only the partitions of this topic. May be repeated."),
@@ -126,26 +129,28 @@ package enum TransactionCommand {
             .json("lastTimestampMs") { .int($0.lastTimestamp.milliseconds) },
             .table("LAST RECORD") { TimeExpression.text($0.lastTimestamp) }
         ).print(arguments)
-        if found.isEmpty, try !arguments.wantsJson() { session.printDiagnostic("no transaction hangs") }
+        if found.isEmpty, try !arguments.wantsJson() { session.printDiagnostic("no hanging transactions found") }
     }
 
     // MARK: Abort
 
     private static let abort = CommandSpec(
-        name: "abort", summary: "Abort the open transaction of a producer, or one that hangs in a partition.",
+        name: "abort", summary: "Abort a producer's open transaction, or a hanging transaction in a partition.",
         arguments: "[ID]",
         details: """
-            With an ID the coordinator aborts the transaction in all its partitions, and the producer can do nothing more: its program must
-            begin anew. --partition is for what `find-hanging` prints, which no coordinator knows.
+            With an ID, the coordinator aborts the transaction in all its partitions and fences the producer,
+            which must then be restarted. Use --partition for transactions reported by `find-hanging`, which no
+            coordinator tracks.
             """,
         options: [
-            OptionSpec("--partition", value: "TOPIC:N", help: "The partition in which a transaction hangs."),
+            OptionSpec("--partition", value: "TOPIC:N", help: "The partition with the hanging transaction."),
             OptionSpec(
-                "--start", "--start-offset", value: "OFFSET", help: "Its first offset, as find-hanging prints it."),
+                "--start", "--start-offset", value: "OFFSET",
+                help: "The transaction's first offset, as shown by find-hanging."),
         ],
         examples: [
-            ("martlet transaction abort payments-1", "abort what a producer has open"),
-            ("martlet transaction abort --partition orders:3 --start 1042", "end a transaction that hangs"),
+            ("martlet transaction abort payments-1", "abort a producer's open transaction"),
+            ("martlet transaction abort --partition orders:3 --start 1042", "abort a hanging transaction"),
         ], run: runAbort)
 
     @Sendable private static func runAbort(_ arguments: Arguments) throws {
@@ -160,7 +165,7 @@ package enum TransactionCommand {
             }
             let coordinator = session.coordinator(of: id, kind: .transactions)
             try session.admin { $0.fenceProducer(coordinator.value, completion: $1) }
-            session.printDiagnostic("the transaction of \(id.printable) is aborted, and its producer is fenced")
+            session.printDiagnostic("aborted the transaction of \(id.printable) and fenced its producer")
             return
         }
         guard arguments.positional.isEmpty else {
@@ -178,10 +183,10 @@ package enum TransactionCommand {
         let session = try Session(arguments)
         let open = try session.openTransactions(in: [partition])
         guard let found = open.first(where: { $0.start.rawValue == Int64(start) }) else {
-            throw Failure("no transaction is open in \(partition) from offset \(start) on", code: .notFound)
+            throw Failure("no open transaction starts at offset \(start) in \(partition)", code: .notFound)
         }
         try session.admin { $0.abort(found, completion: $1) }
-        session.printDiagnostic("the transaction in \(partition) is aborted")
+        session.printDiagnostic("aborted the transaction in \(partition)")
     }
 }
 

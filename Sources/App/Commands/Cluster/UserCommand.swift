@@ -10,18 +10,18 @@ import Security
 
 package enum UserCommand {
     package static let spec = CommandSpec(
-        name: "user", summary: "Create, list and delete users with passwords.", subcommands: [create, list, delete])
+        name: "user", summary: "Create, list and delete SCRAM users.", subcommands: [create, list, delete])
 
     private static let mechanismOption = OptionSpec(
         "--mechanism", value: "NAME", choices: ScramMechanism.allCases.map(\.name),
-        help: "The mechanism. Default: both.")
+        help: "The SCRAM mechanism. Default: both.")
 
     private static let create = CommandSpec(
         name: "create", aliases: ["add", "passwd"], summary: "Create a user, or change its password.",
         arguments: "NAME",
         details: """
-            Without --password-file the command makes a password and prints it, which is the only time that it is shown. The cluster
-            keeps no password, but only what it needs to check one (SCRAM).
+            Without --password-file, the command generates a password, which is printed only once. The cluster
+            stores only SCRAM credentials, not the password itself.
             """,
         options: [
             OptionSpec(
@@ -29,12 +29,12 @@ package enum UserCommand {
                 help: "Read the password from the first line of a file; - is standard input."),
             mechanismOption,
             OptionSpec(
-                "--iterations", value: "N", help: "How often the password is hashed, from 4096 to 16384. Default: 8192."
+                "--iterations", value: "N", help: "Number of hash iterations, from 4096 to 16384. Default: 8192."
             ),
         ],
         examples: [
-            ("martlet user create alice", "create a user, and print its new password"),
-            ("martlet user create alice --password-file secret.txt", "set the password in a file"),
+            ("martlet user create alice", "create a user and print the generated password"),
+            ("martlet user create alice --password-file secret.txt", "read the password from a file"),
         ], run: runCreate)
 
     private static func mechanisms(_ arguments: Arguments) throws(UsageError) -> [ScramMechanism] {
@@ -88,7 +88,7 @@ package enum UserCommand {
     }
 
     private static let delete = CommandSpec(
-        name: "delete", aliases: ["rm"], summary: "Delete a user. Its open connections stay.", arguments: "NAME",
+        name: "delete", aliases: ["rm"], summary: "Delete a user. Existing connections stay open.", arguments: "NAME",
         options: [mechanismOption], examples: [("martlet user delete alice", "delete a user")], run: runDelete)
 
     @Sendable private static func runDelete(_ arguments: Arguments) throws {

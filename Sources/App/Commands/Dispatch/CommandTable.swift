@@ -31,8 +31,10 @@ package struct CommandTable: Sendable {
     /// Returns a suggestion for a command line whose first token matches none of `commands`.
     private func hint(_ tokens: ArraySlice<String>, commands: [CommandSpec], path: [String] = []) -> String {
         let token = tokens.first ?? ""
-        if let command = Arguments.kcatModes[token] { return "; martlet \(command) does what kcat does with it" }
-        if let command = OtherTools.replacement(for: path + tokens) { return "; martlet \(command) does that" }
+        if let command = Arguments.kcatModes[token] {
+            return "; the equivalent of this kcat mode is martlet \(command)"
+        }
+        if let command = OtherTools.replacement(for: path + tokens) { return "; use martlet \(command) instead" }
         let help = (["martlet"] + path + ["--help"]).joined(separator: " ")
         return closest(to: token, known: commands.map(\.name)).map { "; did you mean \($0)?" } ?? "; see \(help)"
     }

@@ -10,19 +10,19 @@ enum CompletionCommand {
         CommandSpec(
             name: "completion", summary: "Print a completion script for a shell.", arguments: "bash|zsh|fish",
             details: """
-                The scripts complete commands, options, configuration keys, and the topics and groups of the cluster that -b or
-                $MARTLET_BROKERS names.
+                The scripts complete commands, options, setting names, and the topics and groups of the cluster
+                specified by -b or $MARTLET_BROKERS.
                 """,
             options: [OptionSpec("--words", "Print the candidates for the last argument. The scripts use this.")],
             examples: [
                 ("source <(martlet completion bash)", "enable completion in this shell"),
                 (
                     "martlet completion zsh > ~/.zfunc/_martlet",
-                    "enable completion in every zsh with ~/.zfunc in its fpath"
+                    "install for zsh (~/.zfunc must be in fpath)"
                 ),
                 (
                     "martlet completion fish > ~/.config/fish/completions/martlet.fish",
-                    "enable completion in every fish"
+                    "install for fish"
                 ),
             ],
             isClient: false, run: { try run($0, commands: commands + [spec(for: commands)]) })

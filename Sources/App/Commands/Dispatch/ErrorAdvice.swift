@@ -39,7 +39,10 @@ struct ErrorAdvice {
             KeyTable.topic[String(key)] != nil
         {
             return
-                "the active controller runs Apache Kafka or an older release of Martlet; try again when all controllers are upgraded"
+                """
+                the active controller runs Apache Kafka or an older release of Martlet; try again when all \
+                controllers are upgraded
+                """
         }
         let similar: String? =
             switch code {

@@ -100,7 +100,9 @@ struct MissingPermission {
         if type == .topic, name == nil, path.hasPrefix("group ") { resource = "a topic that the group uses" }
         let principal = user?.printable ?? "this client"
         return
-            "\(principal) may not \(AclCommand.cliName(operation)) \(resource) (\(code)); an administrator allows it by: "
-            + "martlet acl add --allow \(user?.shellQuoted ?? "USER") \(options)"
+            """
+            \(principal) is not authorized to \(AclCommand.cliName(operation)) \(resource) (\(code)); an \
+            administrator can grant access with: martlet acl add --allow \(user?.shellQuoted ?? "USER") \(options)
+            """
     }
 }

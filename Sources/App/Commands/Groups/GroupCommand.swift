@@ -31,7 +31,7 @@ package enum GroupCommand {
                 help: "List only groups in these states, such as Stable or Empty."),
             OptionSpec(
                 "--type", "--types", value: "TYPE,…", choices: types, help: "List only groups of these types."),
-            OptionSpec("--internal", "List the groups that remember which dead letters came back, too."),
+            OptionSpec("--internal", "Also list the internal groups that track dead-letter redrives."),
         ],
         examples: [
             ("martlet group list", "list all groups"),
@@ -40,21 +40,23 @@ package enum GroupCommand {
         run: runList)
 
     private static let describe = CommandSpec(
-        name: "describe", summary: "Show the lag of groups for each partition.", arguments: "GROUP…",
+        name: "describe", summary: "Show consumer lag per partition.", arguments: "GROUP…",
         details: """
-            LAG-TIME is the age of the first record that the group has not committed. RATE is the number of records that it
-            commits per second, ETA the time until it reaches the end. Both need two samples, so the command takes the time of
-            --sample. For a share group, CURRENT-OFFSET is that of the first record that is not finished.
-            Below the table stands why the group is behind, if its coordinator knows it. A terminal does not show the ids of members, which
-            martlet group members prints.
+            LAG-TIME is the age of the first record that the group has not committed. RATE is the number of
+            records committed per second, and ETA is the estimated time to catch up. Both need two samples,
+            taken --sample apart. For a share group, CURRENT-OFFSET is the first unfinished record.
+
+            If the coordinator knows why the group is lagging, the reason is printed below the table. Member IDs
+            are omitted on a terminal; use martlet group members to see them.
             """,
         options: CommandSpec.listOptions + GroupLagOptions.all + [
             OptionSpec("--members", "Show the members with their assignments instead."),
-            OptionSpec("--group", value: "GROUP", help: "A group, like the argument. May be repeated."), allGroups,
+            OptionSpec("--group", value: "GROUP", help: "Alternative to the GROUP argument. May be repeated."),
+            allGroups,
         ],
         examples: [
             ("martlet group describe readers", "show the lag of a group"),
-            ("martlet group describe readers --watch", "update it every two seconds"),
+            ("martlet group describe readers --watch", "refresh every two seconds"),
         ],
         run: { arguments in
             if arguments.has("--members") { return try runMembers(arguments) }
@@ -64,9 +66,10 @@ package enum GroupCommand {
     private static let members = CommandSpec(
         name: "members", summary: "Show the members of groups with their assignments.", arguments: "GROUP…",
         details: """
-            LAST-HEARD is the time since the last heartbeat of a member. (stale): more than half of its session timeout.
-            Members of a streams group have tasks, such as 1_2 for partition 2 of subtopology 1. TARGET has the active ones that a
-            member shall have after the present rebalance. With -o json the topology is printed, too.
+            LAST-HEARD is the time since a member's last heartbeat, marked (stale) if it exceeds half the
+            session timeout. Streams group members have tasks, such as 1_2 for partition 2 of subtopology 1.
+            TARGET shows the active tasks that a member will have after the current rebalance. JSON output also
+            includes the topology.
             """,
         options: CommandSpec.listOptions + [allGroups],
         examples: [("martlet group members readers", "show the members of a group")],
@@ -84,12 +87,12 @@ package enum GroupCommand {
 
     private static let deleteOffsets = CommandSpec(
         name: "delete-offsets", aliases: ["offset-delete"],
-        summary: "Delete the committed offsets of topics that no member reads.",
+        summary: "Delete committed offsets for topics that the group no longer subscribes to.",
         arguments: "GROUP TOPIC[:PARTITION,…]…",
         examples: [("martlet group delete-offsets readers logs:0,1", "delete the offsets of two partitions")],
         run: runDeleteOffsets)
 
-    private static let allGroups = OptionSpec("--all-groups", "Select all groups instead of arguments.")
+    private static let allGroups = OptionSpec("--all-groups", "Select all groups.")
 
     /// Returns the groups from the arguments, or all groups with `--all-groups`.
     private static func groups(_ arguments: Arguments, session: Session) throws -> [String] {
@@ -115,7 +118,7 @@ package enum GroupCommand {
         let session = try Session(arguments)
         var found: [ListedGroup] = try session.admin { $0.listGroups(states: states, types: types, completion: $1) }
         if !arguments.has("--internal") { found.removeAll(where: \.isRedriveGroup) }
-        if found.isEmpty { session.printDiagnostic("no group matches") }
+        if found.isEmpty { session.printDiagnostic("no matching groups") }
         let paused = try session.pausedGroups(of: found.map(\.id))
         try GroupListing.list(found, paused: paused).print(arguments)
     }
@@ -145,7 +148,10 @@ package enum GroupCommand {
         let redriveWarning =
             deadLetterTopics.isEmpty
             ? ""
-            : " All dead letters of \(deadLetterTopics.joined(separator: ", ")) will wait again, also those that are back."
+            : """
+             All dead letters in \(deadLetterTopics.joined(separator: ", ")) will become pending again, \
+            including those already redriven.
+            """
         try arguments.confirm("Delete \(names.joined(separator: ", ")) with their offsets?\(redriveWarning)")
         return try session.forEachGroup(names) { name in
             let coordinator = session.coordinator(of: name)
@@ -164,7 +170,10 @@ package enum GroupCommand {
         if try session.isShareGroup(coordinator) {
             guard !scope.namesPartitions else {
                 throw Failure(
-                    "group '\(group)' is a share group, which forgets whole topics only; leave the partitions out",
+                    """
+                    group '\(group)' is a share group, whose offsets can be deleted only for whole topics; omit \
+                    the partitions
+                    """,
                     code: .usage)
             }
             return try deleteShareOffsets(
@@ -190,7 +199,7 @@ package enum GroupCommand {
         if case .failure(.refused(.nonEmptyGroup, _)) = result { throw Failure.hasWorkers }
         for outcome in try session.value(result) {
             if case .refused(.unknownTopicOrPartition, _)? = outcome.error {
-                throw Failure("share group '\(group)' has no offsets of topic '\(outcome.name)'", code: .notFound)
+                throw Failure("share group '\(group)' has no offsets for topic '\(outcome.name)'", code: .notFound)
             }
             if let error = outcome.error { throw Failure(error) }
         }

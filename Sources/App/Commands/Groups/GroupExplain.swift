@@ -8,23 +8,23 @@ import CommandKit
 
 enum GroupExplain {
     static let spec = CommandSpec(
-        name: "explain", summary: "Say why a group is behind, and print its recent events.", arguments: "GROUP…",
+        name: "explain", summary: "Explain why a group is lagging and show its recent events.", arguments: "GROUP…",
         details: """
-            Names the members that commit nothing, though records wait, and the records at which they may hang. Of a streams group
-            it says why it is not ready.
+            Lists members that have lag but are not committing, and the records they may be stuck on. For a
+            streams group, explains why it is not ready.
 
-            The events are joins, leaves and removals of members, rebalances with their durations, resets and expirations of
-            offsets, and pauses. Events that came in the same order again and again are printed once, with their number; -o json has
-            them all. The coordinator keeps the last 64 events of a group in memory: they are lost when it restarts
-            or when another broker becomes the coordinator.
+            Events include members joining, leaving or being removed, rebalances and their durations, offset
+            resets and expirations, and pauses. A repeating sequence is printed once with a count; -o json
+            prints every event. The coordinator keeps each group's last 64 events in memory, so they are lost
+            when it restarts or another broker becomes the coordinator.
             """,
         options: [
-            OptionSpec("--group", value: "GROUP", help: "A group, like the argument. May be repeated."),
+            OptionSpec("--group", value: "GROUP", help: "Alternative to the GROUP argument. May be repeated."),
             CommandSpec.outputOption, CommandSpec.headersOption,
         ],
         examples: [
-            ("martlet group explain readers", "say why the group is behind"),
-            ("martlet group explain readers -o json", "print them as JSON"),
+            ("martlet group explain readers", "explain why the group is lagging"),
+            ("martlet group explain readers -o json", "print the events as JSON"),
         ],
         run: run)
 
@@ -38,7 +38,10 @@ enum GroupExplain {
                 json ? document(name, history: history).encoded + "\n" : table(history).text(withHeadings: headings))
             guard !json else { continue }
             session.printDiagnostic(
-                "group \(name) is \(history.type), \(history.state)\(history.isPaused ? ", paused" : "")")
+                """
+                group \(name) is a \(history.type) group in state \
+                \(history.state)\(history.isPaused ? ", paused" : "")
+                """)
             var sampler = GroupLagSampler(session, coordinator: session.coordinator(of: name))
             if let note = GroupListing.note(try sampler.fetchLag()) { session.printDiagnostic(note) }
             if history.type == "share" {

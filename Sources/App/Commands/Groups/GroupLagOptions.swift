@@ -12,9 +12,9 @@ import Reactor
 enum GroupLagOptions {
     static let all = [
         OptionSpec(
-            "--sample", value: "TIME", help: "Time between the two samples for rates; 0 takes only one. Default: 1s."),
+            "--sample", value: "TIME", help: "Sampling interval for rates; 0 takes a single sample. Default: 1s."),
         OptionSpec("-w", "--watch", "Repeat every --interval until interrupted."),
-        OptionSpec("--interval", value: "TIME", help: "Interval of --watch. Default: 2s."),
+        OptionSpec("--interval", value: "TIME", help: "Refresh interval for --watch. Default: 2s."),
         OptionSpec(
             "--sort", value: "ORDER", choices: ["name", "lag"], help: "Sort by name (default) or by lag, highest first."
         ),
@@ -52,7 +52,7 @@ enum GroupLagOptions {
             let found = Set(reports.flatMap(\.lag.partitions).map(\.partition.topic))
             for topic in topics where !found.contains(topic) {
                 session.printDiagnostic(
-                    "no offsets of topic '\(topic)'; without a topic, all that the group reads are printed")
+                    "no offsets for topic '\(topic)'; omit the topic to see all topics that the group consumes")
             }
             guard repeats else { return }
             session.wait(interval)

@@ -15,14 +15,17 @@ enum GroupListing {
         let report = sample.lag
         if let topic = report.group.redriveTopic {
             return
-                "group \(report.group.id): its offsets mark the dead letters of \(topic) that were brought back; leave it as it is"
+                """
+                group \(report.group.id): its offsets track which dead letters in \(topic) were redriven; do not \
+                modify it
+                """
         }
         if let note = GroupTasks.note(report.group, history: report.history) { return note }
         let lag = report.lag
         let hasMembers = !report.group.members.isEmpty
         let laggingCount = report.partitions.count { $0.lag > 0 }
         let notes =
-            (laggingCount > 1 ? ["\(lag) records wait in \(laggingCount) partitions"] : [])
+            (laggingCount > 1 ? ["total lag is \(lag) records across \(laggingCount) partitions"] : [])
             + uncommittedPartitionNotes(report)
             + sample.shares.notes
             + (report.isPaused ? ["\(report.group.state) (paused)"] : []) + report.stalls.map(\.text)
@@ -38,8 +41,10 @@ enum GroupListing {
         let records = partitions.reduce(0) { $0 + $1.lag }
         let location = partitions.count == 1 ? "\(first.partition)" : "\(partitions.count) partitions"
         return [
-            "it has committed nothing in \(location), so all \(records) records there count; with auto.offset.reset=latest it leaves them "
-                + "out"
+            """
+            no committed offset for \(location), so all \(records) records there count as lag; consumers with \
+            auto.offset.reset=latest will skip them
+            """
         ]
     }
 

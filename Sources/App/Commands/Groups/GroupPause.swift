@@ -15,14 +15,15 @@ import Synchronization
 
 enum GroupPause {
     static let pause = CommandSpec(
-        name: "pause", summary: "Revoke all partitions from the members of groups for some time.", arguments: "GROUP…",
+        name: "pause", summary: "Pause groups by temporarily revoking all partitions from their members.",
+        arguments: "GROUP…",
         details: """
-            The members stay in the group without partitions until the pause ends or the group is resumed. Then they continue
-            at their committed offsets. The pause is a configuration of the group, so it survives restarts of brokers.
-            Share groups have no pause.
+            Members stay in the group without partitions until the pause expires or the group is resumed, and
+            then continue from their committed offsets. The pause is stored as a group setting, so it survives
+            broker restarts. Share groups cannot be paused.
             """,
         options: [
-            OptionSpec("--for", value: "TIME", help: "Duration of the pause, such as 10m. Default: until resume.")
+            OptionSpec("--for", value: "TIME", help: "Duration of the pause, such as 10m. Default: until resumed.")
         ],
         examples: [("martlet group pause readers --for 10m", "pause a group for ten minutes")],
         run: runPause)
@@ -44,7 +45,7 @@ enum GroupPause {
         for name in names {
             guard try session.type(of: session.coordinator(of: name)) != nil else {
                 throw Failure(
-                    "group '\(name.printable)' does not exist; martlet group list names all groups", code: .notFound)
+                    "group '\(name.printable)' does not exist; martlet group list shows all groups", code: .notFound)
             }
             try session.requirePausable(of: name)
             let value = until.map { "\($0.milliseconds)" } ?? "-1"
@@ -87,7 +88,7 @@ extension Session {
     /// Throws for a share group, which cannot be paused.
     fileprivate func requirePausable(of group: String) throws {
         guard try isShareGroup(coordinator(of: group)) else { return }
-        throw Failure("group '\(group)' is a share group, which cannot be paused; stop its workers instead")
+        throw Failure("group '\(group)' is a share group, which cannot be paused; stop its consumers instead")
     }
 
     /// Pauses the group, waits until no member has partitions, and calls `body`. Members that do not revoke theirs
@@ -116,7 +117,10 @@ extension Session {
             } catch {
                 let until = TimeExpression.text(Timestamp(milliseconds: end))
                 throw Failure(
-                    "\(failure); the group may stay paused until \(until); resume it with martlet group resume \(group.shellQuoted)",
+                    """
+                    \(failure); the group may stay paused until \(until); resume it with martlet group resume \
+                    \(group.shellQuoted)
+                    """,
                     code: Failure.Code(rawValue: Failure.exitCode(of: failure)) ?? .failure)
             }
             throw failure
@@ -134,14 +138,18 @@ extension Session {
         case .idle(let removed):
             for member in removed {
                 printDiagnostic(
-                    "\(member) did not revoke its partitions and was removed from the group, since all others would wait for it; "
-                        + "it may hang: restart it")
+                    """
+                    \(member) did not revoke its partitions and was removed from the group to unblock the other \
+                    members; it may be stuck, so restart it
+                    """)
             }
         case .interrupted: throw Failure("interrupted; no offsets were changed")
         case .busy:
             throw Failure(
-                "members of group \(group) have not revoked their partitions; no offsets were changed; "
-                    + "martlet group members \(group.shellQuoted) names them")
+                """
+                members of group \(group) have not revoked their partitions; no offsets were changed; martlet \
+                group members \(group.shellQuoted) lists them
+                """)
         }
     }
 }

@@ -15,30 +15,31 @@ enum GroupReset {
         name: "reset", aliases: ["seek"], summary: "Reset the committed offsets of groups.",
         arguments: "GROUP [TOPIC[:PARTITION,…]…]",
         details: """
-            Without topics, resets all partitions with a committed offset. The command prints the changes; --execute applies
-            them. The group must have no members, since they would overwrite the offsets. --fence pauses a group with members,
-            waits until they have revoked their partitions, resets the offsets and resumes the group. Members that do not revoke
-            them in time are removed, since all others would wait for them; those that are alive join again.
+            Without topics, resets all partitions that have a committed offset. The command prints the changes;
+            --execute applies them. The group must be empty, because active members would overwrite the offsets.
+            --fence pauses an active group, waits for its members to revoke their partitions, resets the offsets
+            and resumes the group. Members that do not revoke in time are removed so that they do not block the
+            others; they rejoin if they are still alive.
 
-            With --group and --all-groups all arguments are topics. With --from-file and no arguments, the groups come from
-            the file. If one of several groups fails, the command prints the error and continues. Several groups are reset
-            only in topics of which they have committed offsets, unless --allow-new-topics is set or the file has a line for
-            the group and topic.
+            With --group or --all-groups, all arguments are topics. With --from-file and no arguments, the
+            groups come from the file. If one of several groups fails, the command prints the error and
+            continues. When resetting several groups, topics without committed offsets are skipped, unless
+            --allow-new-topics is set or the file has a line for that group and topic.
             """,
         options: ResetTarget.options + [
-            OptionSpec("--group", value: "GROUP", help: "A group, instead of the first argument. May be repeated."),
+            OptionSpec("--group", value: "GROUP", help: "Alternative to the GROUP argument. May be repeated."),
             OptionSpec("--all-groups", "Reset all groups."),
             OptionSpec(
                 "--topic", "--topics", value: "TOPIC[:N,…]",
-                help: "Reset these partitions, like the arguments. May be repeated."),
-            OptionSpec("--all-topics", "Reset all committed partitions. This is the default."),
+                help: "Alternative to the TOPIC arguments. May be repeated."),
+            OptionSpec("--all-topics", "Reset all partitions that have a committed offset. This is the default."),
             OptionSpec("--allow-new-topics", "With several groups: also reset topics without committed offsets."),
             OptionSpec("--execute", "Apply the changes."),
             OptionSpec("--dry-run", "Only print the changes. This is the default."),
-            OptionSpec("--fence", "Pause a group with members during the reset."),
+            OptionSpec("--fence", "Pause an active group during the reset."),
             OptionSpec(
                 "--wait", value: "TIME",
-                help: "With --fence: time that members have to revoke their partitions. Default: 2m."),
+                help: "With --fence: how long members have to revoke their partitions. Default: 2m."),
             OptionSpec("--export", "Print [group,]topic,partition,offset lines, for --from-file."),
             OptionSpec("--metadata", "With --export: add the commit metadata. Kafka's tools cannot read it."),
             CommandSpec.outputOption, CommandSpec.headersOption,
@@ -47,7 +48,7 @@ enum GroupReset {
             ("martlet group reset readers --to-earliest", "print the changes"),
             ("martlet group reset readers logs --to -2h --execute", "go back two hours in one topic"),
             ("martlet group reset readers --shift-by -100 --execute", "go back a hundred records"),
-            ("martlet group reset readers --to-earliest --execute --fence", "reset a group with members"),
+            ("martlet group reset readers --to-earliest --execute --fence", "reset an active group"),
             ("martlet group reset copies logs --to-group readers --execute", "copy the offsets of another group"),
             ("martlet group reset --all-groups --to-current --export >offsets.csv", "save the offsets of all groups"),
             ("martlet group reset --from-file offsets.csv --execute", "restore them"),
@@ -132,7 +133,7 @@ enum GroupReset {
         let changes = changesByGroup.flatMap(\.moves).map { $0.position.change(to: $0.to) }
         let skipped = changes.reduce(0) { $0 + $1.skipped }
         let repeated = changes.reduce(0) { $0 + $1.repeated }
-        if skipped > 0 { session.printDiagnostic("\(counted(skipped, singular: "unread record")) will be left out") }
+        if skipped > 0 { session.printDiagnostic("\(counted(skipped, singular: "unread record")) will be skipped") }
         if repeated > 0 { session.printDiagnostic("\(counted(repeated, singular: "record")) will be read again") }
     }
 
@@ -147,8 +148,10 @@ enum GroupReset {
         let rest = found.positions.filter { $0.value.committed == nil && $0.value.lag > 0 }
         guard let first = rest.keys.min() else { return }
         session.printDiagnostic(
-            "\(counted(rest.count, singular: "partition")) without a committed offset stay as they are; name the topic to include them: "
-                + "\(first.topic)")
+            """
+            skipping \(counted(rest.count, singular: "partition")) without a committed offset; to reset every \
+            partition, specify the topic: \(first.topic)
+            """)
     }
 
     private static func selection(_ arguments: Arguments, target: ResetTarget, session: Session) throws -> Selection {
@@ -220,7 +223,7 @@ enum GroupReset {
             default: scope.isEmpty ? current.keys.sorted() : try scope.partitions(session)
             }
         if partitions.isEmpty, selection.areNamed {
-            throw Failure("group '\(group)' has no committed offsets of these partitions", code: .notFound)
+            throw Failure("group '\(group)' has no committed offsets for these partitions", code: .notFound)
         }
         if !selection.allowsNewTopics { partitions.removeAll { !known.contains($0.topic) } }
         let found = try listOffsets(session, partitions: partitions, target: target)
@@ -271,8 +274,11 @@ enum GroupReset {
         guard let refused = outcomes.first(where: { $0.code.isError }) else { return }
         if refused.code == .unknownMemberId {
             throw Failure(
-                "the group has members, which would overwrite the offsets\(memberSummary(session, coordinator: coordinator)); stop them first, or pause them "
-                    + "with --fence")
+                """
+                the group has members, which would overwrite the \
+                offsets\(memberSummary(session, coordinator: coordinator)); stop them first, or pause them with \
+                --fence
+                """)
         }
         throw Failure(.refused(refused.code, "\(refused.partition): \(refused.code.message)"))
     }
@@ -291,7 +297,7 @@ enum GroupReset {
             }
             let ageText = TimeExpression.text(heartbeatAge)
             let timeoutText = TimeExpression.text(known.sessionTimeout)
-            return "\(name) (last heard \(ageText) ago, removed after \(timeoutText))"
+            return "\(name) (last heartbeat \(ageText) ago, session timeout \(timeoutText))"
         }
         return ": " + texts.joined(separator: ", ")
             + (group.members.count > 5 ? " and \(group.members.count - 5) more" : "")

@@ -48,8 +48,8 @@ extension ShareRecords {
     /// A summary such as `3 unacked, 1 delayed after a failure`, or nil if all counts are zero.
     fileprivate var countText: String? {
         let texts = [
-            (acquired, "unacked"), (available, "to be delivered again"), (delayed, "delayed after a failure"),
-            (archiving, "on the way to the dead letters"),
+            (acquired, "unacked"), (available, "awaiting redelivery"), (delayed, "delayed after a failure"),
+            (archiving, "being dead-lettered"),
         ].filter { $0.0 > 0 }.map { "\($0.0) \($0.1)" }
         return texts.isEmpty ? nil : texts.joined(separator: ", ")
     }
@@ -59,7 +59,7 @@ extension ShareRecords.Oldest {
     fileprivate var text: String {
         let owner = member.isEmpty ? "" : " by \(member)"
         let time = remaining > .zero ? " for another \(TimeExpression.text(remaining))" : ""
-        return "the oldest has offset \(offset), delivery \(deliveryCount), \(state)\(owner)\(time)"
+        return "oldest at offset \(offset), delivery attempt \(deliveryCount), \(state)\(owner)\(time)"
     }
 
     fileprivate var document: Json {
@@ -72,7 +72,7 @@ extension ShareRecords.Oldest {
 
 extension Failure {
     /// The offsets of a share group can be changed only while it has no members.
-    static let hasWorkers = Failure("the share group has members; stop its workers first")
+    static let hasWorkers = Failure("the share group has members; stop its consumers first")
 }
 
 extension Session {

@@ -44,11 +44,14 @@ enum GroupTasks {
     static func note(_ group: DescribedGroup, history: GroupHistory?) -> String? {
         if let problem = history?.problem {
             return
-                "group \(group.id.printable): \(problem.reason.printable)\ngroup \(group.id.printable): \(problem.remedy.printable)"
+                """
+                group \(group.id.printable): \(problem.reason.printable)\ngroup \(group.id.printable): \
+                \(problem.remedy.printable)
+                """
         }
         // Apache Kafka coordinators report the reason only to the members.
         return group.state == "NotReady"
-            ? "group \(group.id.printable): it is not ready; the logs of its members say why" : nil
+            ? "group \(group.id.printable): it is not ready; check its members' logs for the reason" : nil
     }
 
     private static func list(_ names: [String]) -> Json { .array(names.map(Json.string)) }

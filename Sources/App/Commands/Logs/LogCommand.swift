@@ -19,14 +19,15 @@ package enum LogCommand {
         name: "verify", summary: "Check every batch, index and checkpoint of log directories, partitions or segments.",
         arguments: "DIR|FILE…",
         details:
-            "Prints file, position and meaning of each problem. The exit code is 1 if there are problems.",
+            "Prints the file, position and description of each problem. The exit code is 1 if there are any.",
         options: [
             CommandSpec.outputOption,
-            OptionSpec("--online", "Check while a broker runs: take no lock, and print only certain problems."),
+            OptionSpec(
+                "--online", "Check while the broker is running: take no lock, and report only definite problems."),
         ],
         examples: [
             ("martlet log verify data", "check a log directory of a stopped broker"),
-            ("martlet log verify --online data -o json", "check during operation, with JSON output"),
+            ("martlet log verify --online data -o json", "check a running broker's logs, with JSON output"),
             ("martlet log verify data/logs-0/00000000000000000000.log", "check one segment with its indexes"),
         ],
         isClient: false, runReturningExitCode: runVerify)
@@ -77,12 +78,15 @@ enum LogTarget {
         } catch {
             if error.kind == .readOnly {
                 Diagnostics.print(
-                    "martlet log: \(directory) is read-only and was not locked; use --online if a broker on another machine uses it"
+                    """
+                    martlet log: \(directory) is read-only and was not locked; use --online if a broker on \
+                    another machine uses it
+                    """
                 )
                 return nil
             }
             guard error.kind == .locked else { throw error }
-            throw Failure("\(directory) is used by a broker; stop the broker first, or use verify --online")
+            throw Failure("\(directory) is in use by a broker; stop the broker first, or use verify --online")
         }
     }
 

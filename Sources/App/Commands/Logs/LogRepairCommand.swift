@@ -10,9 +10,11 @@ enum LogRepairCommand {
     static let spec = CommandSpec(
         name: "repair", summary: "Repair a damaged log directory; without --execute only print the plan.",
         arguments: "DIR",
-        details: "Copies damaged bytes to SEGMENT.log.POSITION.damaged. With --drop-damaged, the good batches"
-            + " keep their offsets and the log gets a gap. With --truncate, the log ends before the first damage. Wrong indexes,"
-            + " snapshots and checkpoints are rebuilt.",
+        details: """
+            Damaged bytes are saved to SEGMENT.log.POSITION.damaged. With --drop-damaged, intact batches \
+            keep\ntheir offsets, leaving a gap in the log. With --truncate, the log is cut off at the first \
+            damaged\nbatch. Invalid indexes, snapshots and checkpoints are rebuilt.
+            """,
         options: [
             OptionSpec("--drop-damaged", "Remove damaged bytes from the segments."),
             OptionSpec("--truncate", "Truncate damaged logs before the damage."),
@@ -130,7 +132,10 @@ private struct RepairRun {
         if mode == .dropDamaged, reports.contains(where: { $0.partition == RepairRun.metadata && isDamaged($0.report) })
         {
             throw Failure(
-                "the metadata log must not have gaps; use --truncate, which loses the later metadata records of this node"
+                """
+                the metadata log must not have gaps; use --truncate, which loses the later metadata records of \
+                this node
+                """
             )
         }
         var endOffsets: [TopicPartition: Offset] = [:]

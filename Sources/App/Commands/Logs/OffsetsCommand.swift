@@ -16,8 +16,8 @@ package enum OffsetsCommand {
         name: "offsets", summary: "Print the offsets of a topic or group, or dump and verify a log file.",
         arguments: "TOPIC | -g GROUP… [TOPIC…] | --segment FILE",
         details: """
-            With -g, prints the committed offsets of a group, its lag in records and time, and its rate. --segment decodes and
-            checks every batch of a log file; the exit code is 1 if there are problems.
+            With -g, prints a group's committed offsets, its lag in records and time, and its consumption rate.
+            --segment decodes and verifies every batch in a log file; the exit code is 1 if there are problems.
             """,
         options: TopicOffsets.spec.options + GroupLagOptions.all + [
             OptionSpec("-g", "--group", value: "GROUP", help: "Print the offsets of this group. May be repeated."),
@@ -59,18 +59,19 @@ enum TopicOffsets {
     static let spec = CommandSpec(
         name: "offsets", summary: "Print the start and end offsets of each partition.", arguments: "TOPIC",
         details: """
-            COUNT is END minus BEGIN, the maximum number of records. Compaction and transactions leave gaps between offsets.
+            COUNT is END minus BEGIN. It is an upper bound on the number of records, because compaction and
+            transactions leave gaps between offsets.
             """,
         options: [
             CommandSpec.outputOption, CommandSpec.headersOption,
-            OptionSpec("-t", "--topic", value: "TOPIC", help: "The topic, like the argument."),
+            OptionSpec("-t", "--topic", value: "TOPIC", help: "Alternative to the TOPIC argument."),
             OptionSpec(
                 "--at", "--time", value: "TIME",
                 help: "Print the first offset at or after a time, or earliest, latest, max-timestamp."),
         ],
         examples: [
-            ("martlet topic offsets logs", "print begin, end and count of each partition"),
-            ("martlet topic offsets logs --at -1h", "print the offsets of one hour ago"),
+            ("martlet topic offsets logs", "print each partition's offset range and record count"),
+            ("martlet topic offsets logs --at -1h", "print the offsets as of one hour ago"),
         ],
         run: run)
 

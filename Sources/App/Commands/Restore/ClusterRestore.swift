@@ -17,24 +17,27 @@ import Reactor
 
 struct ClusterRestore {
     static let spec = CommandSpec(
-        name: "restore", summary: "Bring a lost cluster back from the bucket.",
+        name: "restore", summary: "Restore a lost cluster from tiered storage.",
         details: """
-            Start new nodes with empty log directories, the settings of the bucket, and the id of the lost cluster as cluster.id; with another id
-            this command names those in the bucket. It says what comes back and what does not, and asks. The lost cluster must not run any more:
-            it loses write access to the bucket. An interrupted restore can be repeated.
+            First start new nodes with empty log directories, the same bucket settings, and cluster.id set to
+            the lost cluster's ID. If the ID does not match, this command lists the cluster IDs in the bucket.
+
+            The command shows what will and will not be restored, and asks for confirmation. The lost cluster
+            must no longer be running: it loses write access to the bucket. An interrupted restore can be rerun.
             """,
         options: [
             TopicRestore.replicasOption, TopicRestore.settingOption, SavedHistory.option, TopicRestore.dryRunOption,
-            OptionSpec("--read-only", "For drills: never write to the bucket. The original cluster may keep running."),
             OptionSpec(
-                "--keep-local", "Restore nothing: only take the bucket over for the data that this cluster has."),
-            OptionSpec("--force", "Go on without the topics, settings, offsets and ACLs that are refused."),
+                "--read-only", "For recovery drills: never write to the bucket. The original cluster may keep running."),
+            OptionSpec(
+                "--keep-local", "Keep this cluster's data and take ownership of the bucket without restoring anything."),
+            OptionSpec("--force", "Skip topics, settings, offsets and ACLs that cannot be restored."),
             CommandSpec.yesOption,
         ],
         examples: [
-            ("martlet cluster restore --dry-run", "say what would come back"),
-            ("martlet cluster restore --read-only", "test the backup beside the running cluster"),
-            ("martlet cluster restore -y", "restore topics, settings, access rules and the offsets of groups"),
+            ("martlet cluster restore --dry-run", "show what would be restored"),
+            ("martlet cluster restore --read-only", "test the backup while the original cluster is running"),
+            ("martlet cluster restore -y", "restore topics, settings, ACLs and group offsets"),
         ], run: run)
 
     /// The number of producer IDs to skip. Running producers may hold IDs that the lost cluster allocated after it last
@@ -61,7 +64,7 @@ struct ClusterRestore {
     @Sendable private static func run(_ arguments: Arguments) throws {
         let isReadOnly = arguments.has("--read-only")
         guard !isReadOnly || !arguments.has("--keep-local") else {
-            throw UsageError(description: "--read-only and --keep-local exclude each other")
+            throw UsageError(description: "--read-only and --keep-local cannot be combined")
         }
         let saved = SavedCluster(session: try Session(arguments, defaultTimeout: .seconds(60)))
         try checkOwner(saved, isReadOnly: isReadOnly)
@@ -69,23 +72,30 @@ struct ClusterRestore {
             let topicsByObjectId = try saved.session.objectIds()
             guard try saved.topics().contains(where: { $0.id.flatMap { topicsByObjectId[$0] } != nil }) else {
                 throw Failure(
-                    "this cluster has none of the bucket's topics, so there is nothing to keep; restore without --keep-local"
+                    """
+                    this cluster has none of the bucket's topics, so there is nothing to keep; restore without \
+                    --keep-local
+                    """
                 )
             }
             try TextTable.printText(
-                "This cluster keeps its data. Records that only the bucket's current owner has written are ignored,\nand its saved settings and offsets are replaced.\n"
+                """
+                This cluster keeps its data. Records that only the bucket's current owner has written are \
+                ignored,\nand its saved settings and offsets are replaced.\n
+                """
             )
             guard !arguments.has("--dry-run") else { return }
-            try arguments.confirm("The current owner loses write access to the bucket. Take it over?")
+            try arguments.confirm("The current owner will lose write access to the bucket. Take it over?")
             try takeOver(saved)
-            return saved.session.printDiagnostic("the bucket belongs to this cluster now")
+            return saved.session.printDiagnostic("this cluster now owns the bucket")
         }
         var restore = try ClusterRestore(saved, arguments: arguments)
         try TextTable.printText(restore.plan)
         try restore.requireNoFailures()
         guard !arguments.has("--dry-run") else { return }
         try arguments.confirm(
-            isReadOnly ? "Restore, without writing to the bucket?" : "The lost cluster must not run any more. Restore?")
+            isReadOnly
+                ? "Restore without writing to the bucket?" : "The lost cluster must no longer be running. Restore?")
         try restore.perform()
     }
 
@@ -94,12 +104,18 @@ struct ClusterRestore {
         let tokens = try saved.ownerTokens()
         if tokens.contains(owner) {
             throw Failure(
-                "this cluster owns the bucket already, so nothing is to restore; martlet topic restore brings single topics back"
+                """
+                this cluster already owns the bucket, so there is nothing to restore; use martlet topic restore \
+                for individual topics
+                """
             )
         }
         if tokens.contains(TieringConfiguration.readOnlyOwner), !isReadOnly {
             throw Failure(
-                "this cluster was restored with --read-only, and lacks later uploads; restore on nodes with empty log directories"
+                """
+                this cluster was restored with --read-only and is missing later uploads; restore on nodes with \
+                empty log directories
+                """
             )
         }
     }
@@ -129,13 +145,16 @@ struct ClusterRestore {
                 with: Set(objects.values.flatMap(\.writers)).subtracting(history.writers))
         else {
             throw Failure(
-                "this cluster already has records of another history; restore on nodes with empty log directories")
+                """
+                this cluster already has records from a different upload history; restore on nodes with empty log \
+                directories
+                """)
         }
         let ids = tiered.compactMapValues(\.id)
         groups = clampedOffsets(try saved.offsets(ofShareGroups: false, in: ids))
         shareGroups = clampedOffsets(try saved.offsets(ofShareGroups: true, in: ids))
         if !rules.isEmpty {
-            attempt("the access rules") {
+            attempt("ACLs") {
                 _ = try $0.admin { $0.listAcls(AclFilter(), completion: $1) } as [AclBinding]
             }
         }
@@ -160,8 +179,11 @@ struct ClusterRestore {
             }
             guard settings[owner]?.first?.value.flatMap({ Int32($0) }) ?? 0 > restore.lastEpoch.rawValue else {
                 throw Failure(
-                    "this cluster has its own log of \(owner.printable), as after a return to a disk snapshot, and the bucket may continue it "
-                        + "differently. Restore on nodes with empty log directories, or keep this cluster's data with --keep-local"
+                    """
+                    this cluster already has a local log for \(owner.printable), perhaps from a disk snapshot, \
+                    which may have diverged from the bucket. Restore on nodes with empty log directories, or keep \
+                    this cluster's data with --keep-local
+                    """
                 )
             }
         }
@@ -171,7 +193,10 @@ struct ClusterRestore {
             }
             guard let id = restore.topic.id, topicsByObjectId[id] != restore.name else { return }
             throw Failure(
-                "the name is taken, perhaps because a running client has auto-created it; stop the clients and delete that topic"
+                """
+                the name is taken, perhaps because a running client has auto-created it; stop the clients and \
+                delete that topic
+                """
             )
         }
         if isUsable { topics.append(restore) }
@@ -181,12 +206,18 @@ struct ClusterRestore {
         let ids = try saved.clusterIds().map(\.printable)
         guard !ids.isEmpty else {
             return Failure(
-                "the bucket has no cluster; check rsm.config.storage.s3.bucket.name and rsm.config.key.prefix",
+                """
+                the bucket contains no cluster data; check rsm.config.storage.s3.bucket.name and \
+                rsm.config.key.prefix
+                """,
                 code: .notFound)
         }
         return Failure(
-            "the bucket has nothing under the id of this cluster, but under \(ids.joined(separator: ", ")). Stop the nodes, empty their log "
-                + "directories, start them with cluster.id=\(ids.count == 1 ? ids[0] : "ID"), and run this again",
+            """
+            the bucket has no data for this cluster's ID, only for \(ids.joined(separator: ", ")). Stop the \
+            nodes, empty their log directories, start them with cluster.id=\(ids.count == 1 ? ids[0] : "ID"), and \
+            run this again
+            """,
             code: .notFound)
     }
 
@@ -210,16 +241,23 @@ struct ClusterRestore {
         }
         var restoredItems: [String] = []
         restoredItems.append(
-            "the offsets of \(counted(groups.count, singular: "group")) and \(counted(shareGroups.count, singular: "share group")), as of some minutes before the loss"
+            """
+            the offsets of \(counted(groups.count, singular: "group")) and \
+            \(counted(shareGroups.count, singular: "share group")), as of a few minutes before the cluster was \
+            lost
+            """
         )
         let rules = description["acls"]?.items.count ?? 0
         let quotas = description["quotas"]?.items.count ?? 0
         restoredItems.append(
-            "the settings of the cluster, its topics and its groups; \(counted(rules, singular: "access rule")), \(counted(quotas, singular: "quota"))"
+            """
+            cluster, topic and group settings; \(counted(rules, singular: "ACL")), \
+            \(counted(quotas, singular: "quota"))
+            """
         )
         var lost =
             TopicRestore.losses + [
-                "delayed records that were waiting, delegation tokens, and the settings of single brokers"
+                "pending delayed records, delegation tokens, and per-broker settings"
             ]
         let empty = topics.filter { $0.topic.id == nil }.map(\.name)
         let users = (description["users"]?.items ?? []).compactMap(\.text)
@@ -228,7 +266,7 @@ struct ClusterRestore {
         }
         if !users.isEmpty { lost.append("passwords; set new ones with martlet user for \(names(users))") }
         if case .bool(true)? = description["hasAmqp"] {
-            lost.append("exchanges, bindings and policies of AMQP; martlet amqp import has them")
+            lost.append("AMQP exchanges, bindings and policies; restore them from an export with martlet amqp import")
         }
         if !omitted.isEmpty {
             lost.append("deleted or replaced topics, which martlet topic restore lists: \(names(omitted))")
@@ -254,8 +292,11 @@ struct ClusterRestore {
     private func requireNoFailures() throws {
         guard !failures.isEmpty, !arguments.has("--force") else { return }
         throw Failure(
-            "this could not be restored:\n  " + failures.joined(separator: "\n  ")
-                + "\nThe bucket is unchanged. Run this again, replace topic settings with -c, or give these up with --force"
+            "the following could not be restored:\n  " + failures.joined(separator: "\n  ")
+                + """
+                \nThe bucket is unchanged. Run this again, override topic settings with -c, or skip these \
+                items with --force
+                """
         )
     }
 
@@ -299,14 +340,14 @@ struct ClusterRestore {
         try requireNoFailures()
         // Restore ACLs last, because they may revoke permissions of the user running the restore.
         if !rules.isEmpty {
-            attempt("the access rules") { [rules] in try $0.admin { $0.createAcls(rules, completion: $1) } as Void }
+            attempt("ACLs") { [rules] in try $0.admin { $0.createAcls(rules, completion: $1) } as Void }
         }
         try requireNoFailures()
         if !isReadOnly { try ClusterRestore.takeOver(saved) }
-        let state = isReadOnly ? "this cluster never writes to the bucket" : "the bucket belongs to this cluster now"
+        let state = isReadOnly ? "this cluster will never write to the bucket" : "this cluster now owns the bucket"
         session.printDiagnostic("restored \(counted(topics.count, singular: "topic")); \(state)")
         guard failures.isEmpty else {
-            throw Failure("this could not be restored:\n  " + failures.joined(separator: "\n  "))
+            throw Failure("the following could not be restored:\n  " + failures.joined(separator: "\n  "))
         }
     }
 
@@ -334,7 +375,10 @@ struct ClusterRestore {
             }
         } catch {
             throw Failure(
-                "the bucket is not taken over yet: \(error)\nRun this again, as a user with ALTER_CONFIGS on the cluster"
+                """
+                could not take ownership of the bucket: \(error)\nRun this again, as a user with ALTER_CONFIGS on \
+                the cluster
+                """
             )
         }
     }

@@ -22,7 +22,7 @@ struct RestoredSettings {
         values["retention.bytes"] = values["retention.bytes"] ?? "-1"
         guard let retention = values["retention.ms"].flatMap(parseInteger).map(Int64.init) else {
             values["retention.ms"] = "-1"
-            warning = "its former retention was not saved, so it gets retention.ms=-1"
+            warning = "the original retention was not saved; using retention.ms=-1"
             return
         }
         guard retention >= 0, let oldest else { return }
@@ -43,6 +43,9 @@ struct RestoredSettings {
             values["local.retention.ms"] = "\(retention)"
         }
         warning =
-            "its former retention.ms=\(retention) would delete restored records, so it gets \(extended), which keeps them another week"
+            """
+            the original retention.ms=\(retention) would delete restored records; using \(extended), which keeps \
+            them for another week
+            """
     }
 }

@@ -41,7 +41,11 @@ struct SavedCluster {
         }
         switch result {
         case .failure(.refused(.invalidRequest, _)), .failure(.refused(.unknownServerError, _)):
-            throw Failure("the broker knows no bucket: it runs Apache Kafka or an older release of Martlet")
+            throw Failure(
+                """
+                the broker does not support restoring from tiered storage: it runs Apache Kafka or an older \
+                release of Martlet
+                """)
         case .failure(.refused(.resourceNotFound, _)): return []
         default: return try session.value(result)
         }
@@ -71,7 +75,7 @@ struct SavedCluster {
         do throws(JsonError) {
             return try JsonReader.read(ByteSlice(Array(text.utf8)))
         } catch {
-            throw Failure("the object \(name) is damaged: \(error); delete it, or put its former version back")
+            throw Failure("the object \(name) is damaged: \(error); delete it, or restore its previous version")
         }
     }
 

@@ -70,7 +70,10 @@ struct SavedRecords {
 struct SavedHistory {
     static let option = OptionSpec(
         "--history", value: "ID",
-        help: "Whose records to restore if a copy of the cluster has also uploaded. Default: the bucket's last owner.")
+        help: """
+            The upload history to restore if a clone of the cluster also wrote to the bucket. Default: the last \
+            owner's.
+            """)
 
     let id: String
     let writers: Set<WriterId>
@@ -122,8 +125,10 @@ struct SavedHistory {
         }
         guard let chosen else { return (Set(topics.flatMap(\.writers)), []) }
         let omitted = candidates.filter { $0.history.id != chosen.history.id }.map {
-            "the history of a copy of the cluster, with \(counted(Int($0.count), singular: "record")) up to \(TimeExpression.text($0.newest)); "
-                + "--history \($0.history.id.printable) restores that one instead"
+            """
+            the upload history of a clone of the cluster, with \(counted(Int($0.count), singular: "record")) up \
+            to \(TimeExpression.text($0.newest)); --history \($0.history.id.printable) restores that one instead
+            """
         }
         return (chosen.history.writers, omitted)
     }

@@ -11,37 +11,39 @@ import Log
 import Reactor
 
 struct TopicRestore {
-    static let dryRunOption = OptionSpec("--dry-run", "Only say what would come back, and what would not.")
+    static let dryRunOption = OptionSpec("--dry-run", "Only show what would and would not be restored.")
     static let replicasOption = OptionSpec(
         "--replication-factor", "-r", value: "R",
-        help: "Replicas of each partition. Default: as before, at most the number of brokers.")
+        help: "The replication factor. Default: the original one, capped at the number of brokers.")
 
     static let settingOption = OptionSpec(
         "-c", "--config", value: "KEY=VALUE",
-        help: "Replace a setting of each topic whose records are restored. May be repeated.")
+        help: "Override a setting on each topic whose records are restored. May be repeated.")
 
     static let spec = CommandSpec(
-        name: "restore", summary: "Bring a deleted or lost topic back from the bucket.", arguments: "[TOPIC]",
+        name: "restore", summary: "Restore a deleted or lost topic from tiered storage.", arguments: "[TOPIC]",
         details: """
-            Without a topic it lists what the bucket has. Records keep their offsets, and stay in the bucket until somebody reads them. A deleted
-            topic can be restored for martlet.remote.purge.delay.ms, a day by default. Needs the right ALTER_CONFIGS on the cluster.
+            Without TOPIC, lists the topics in the bucket. Restored records keep their offsets and are read from
+            the bucket on demand. A deleted topic can be restored until martlet.remote.purge.delay.ms (default:
+            one day) has passed. Requires the ALTER_CONFIGS permission on the cluster.
             """,
         options: [
-            OptionSpec("--id", value: "ID", help: "Which of several topics with this name. Default: the last one."),
-            OptionSpec("--as", value: "NAME", help: "Give the topic another name."), replicasOption, settingOption,
+            OptionSpec(
+                "--id", value: "ID", help: "The topic ID, if several topics had this name. Default: the most recent."),
+            OptionSpec("--as", value: "NAME", help: "Restore under a different name."), replicasOption, settingOption,
             SavedHistory.option, dryRunOption, CommandSpec.yesOption,
             CommandSpec.outputOption, CommandSpec.headersOption,
         ],
         examples: [
             ("martlet topic restore", "list the topics in the bucket"),
-            ("martlet topic restore orders", "take back the deletion of a topic"),
-            ("martlet topic restore orders --as old-orders", "restore it beside a new topic of its name"),
+            ("martlet topic restore orders", "undo a topic deletion"),
+            ("martlet topic restore orders --as old-orders", "restore a topic whose name has been reused"),
         ], run: run)
 
     static let losses = [
-        "records that were not uploaded yet, by default those of the last hour at most; new records get their offsets",
-        "the rest of transactions that were under way at the last upload; aborted records stay hidden",
-        "what producers have sent last: a batch that one of them repeats is stored again",
+        "records not yet uploaded (by default, at most the last hour); new records will reuse their offsets",
+        "the remainder of transactions in progress at the last upload; aborted records stay hidden",
+        "idempotent producer state: a retried batch will be stored twice",
     ]
     /// The number of leader epochs to skip, because the old topic may have had later epochs without any upload.
     private static let epochMargin: Int32 = 1000
@@ -70,14 +72,20 @@ struct TopicRestore {
     private var missing: String? {
         guard let first = records.holes.first else { return nil }
         return
-            "\(name.printable): \(counted(Int(records.missingCount), singular: "record")) whose objects are missing, first the offsets "
-            + "\(first.offsets.lowerBound)-\(first.offsets.upperBound + -1) of partition \(first.partition); readers get an error there"
+            """
+            \(name.printable): \(counted(Int(records.missingCount), singular: "record")) whose objects are \
+            missing, starting with offsets \(first.offsets.lowerBound)-\(first.offsets.upperBound + -1) of \
+            partition \(first.partition); consumers will get an error at those offsets
+            """
     }
 
     private var summary: String {
-        let newest = records.times.map { ", the newest of \(TimeExpression.text($0.upperBound))" } ?? ""
+        let newest = records.times.map { ", the newest from \(TimeExpression.text($0.upperBound))" } ?? ""
         return
-            "\(name.printable): \(counted(Int(topic.partitionCount), singular: "partition")), \(counted(Int(records.count), singular: "record"))\(newest)"
+            """
+            \(name.printable): \(counted(Int(topic.partitionCount), singular: "partition")), \
+            \(counted(Int(records.count), singular: "record"))\(newest)
+            """
     }
 
     @Sendable private static func run(_ arguments: Arguments) throws {
@@ -94,11 +102,14 @@ struct TopicRestore {
         guard let topic = candidates.last(where: { topicsByObjectId[$0.id ?? .zero] == nil }) else {
             guard let owner = candidates.last?.id.flatMap({ topicsByObjectId[$0] }) else {
                 throw Failure(
-                    "the bucket has no topic \(name.printable) of this cluster; martlet topic restore lists what it has",
+                    """
+                    the bucket has no topic \(name.printable) for this cluster; martlet topic restore lists the \
+                    available topics
+                    """,
                     code: .notFound)
             }
             throw Failure(
-                "the records of \(name.printable) in the bucket belong to the topic \(owner), which exists: nothing is to restore"
+                "nothing to restore: the tiered records of \(name.printable) belong to the existing topic \(owner)"
             )
         }
         let objects = try topic.id.map(saved.objects) ?? SavedObjects()
@@ -106,9 +117,9 @@ struct TopicRestore {
         var restore = try TopicRestore(topic, objects: objects, of: history.writers, arguments: arguments)
         restore.name = arguments.value("--as") ?? name
         guard !(try saved.session.topicNames().contains(restore.name)) else {
-            throw Failure("a topic \(restore.name.printable) exists; restore under another name with --as NAME")
+            throw Failure("topic \(restore.name.printable) already exists; restore under another name with --as NAME")
         }
-        let lost = losses + ["the offsets of its groups: set them with martlet group reset"] + history.omitted
+        let lost = losses + ["consumer group offsets; set them with martlet group reset"] + history.omitted
         try TextTable.printText(plan(of: [restore], alsoRestored: [], lost: lost))
         try restore.create(arguments, session: saved.session, validateOnly: true)
         guard !arguments.has("--dry-run") else { return }
@@ -142,15 +153,17 @@ struct TopicRestore {
                 && topicsByObjectId.keys.contains { try !saved.objects(of: $0).writers.isDisjoint(with: adopted) }
         guard wouldMix else { return history }
         throw Failure(
-            "another copy of this cluster wrote these records, and its objects would mix with this cluster's; "
-                + "restore them on new nodes with martlet cluster restore --read-only")
+            """
+            a clone of this cluster wrote these records, and its objects would mix with this cluster's; restore \
+            them on new nodes with martlet cluster restore --read-only
+            """)
     }
 
     static func plan(of topics: [TopicRestore], alsoRestored: [String], lost: [String]) -> String {
         let tiered = topics.filter { $0.topic.id != nil }
         let sections = [
-            ("Comes back", tiered.map(\.summary) + alsoRestored),
-            ("Does not come back", tiered.compactMap(\.missing) + lost),
+            ("Will be restored", tiered.map(\.summary) + alsoRestored),
+            ("Will not be restored", tiered.compactMap(\.missing) + lost),
             (
                 "Retention changes",
                 tiered.compactMap { topic in topic.settings.warning.map { "\(topic.name.printable): \($0)" } }
@@ -193,7 +206,10 @@ struct TopicRestore {
         if let error = outcomes.first?.error { throw Failure(error) }
         if replicas < topic.replicaCount, !validateOnly {
             session.printDiagnostic(
-                "\(name) has \(counted(replicas, singular: "replica")), and had \(topic.replicaCount); martlet cluster reassign adds more"
+                """
+                \(name) has \(counted(replicas, singular: "replica")) instead of the original \
+                \(topic.replicaCount); add more with martlet cluster reassign
+                """
             )
         }
     }
@@ -209,12 +225,17 @@ struct TopicRestore {
                 continue
             }
             throw Failure(
-                "\(end.partition) ends before offset \(expected), which the bucket has: its last objects are damaged, or came after the "
-                    + "topic was created. Delete the topic, and restore it again")
+                """
+                \(end.partition) ends before offset \(expected), its end offset in the bucket: the last objects \
+                are damaged or were uploaded after the topic was created. Delete the topic and restore it again
+                """)
         }
         guard let error = found.lazy.compactMap(\.error).first else { return }
         throw Failure(
-            "\(name) is created, and not all of its partitions have a leader yet: \(error); see martlet cluster health")
+            """
+            \(name) was created, but not all of its partitions have a leader yet: \(error); see martlet cluster \
+            health
+            """)
     }
 }
 

@@ -11,26 +11,26 @@ import Records
 
 package enum DeadLetterCommand {
     package static let spec = CommandSpec(
-        name: "dlq", summary: "List, read, bring back and delete dead letters of share groups.",
+        name: "dlq", summary: "List, inspect, redrive and purge the dead-letter queues of share groups.",
         subcommands: [list, peek, DeadLetterRedrive.spec, purge])
 
     static let groupOption = OptionSpec(
-        "-g", "--group", value: "GROUP", help: "The dead-letter topic of this group, instead of the argument.")
+        "-g", "--group", value: "GROUP", help: "Use this group's dead-letter topic instead of TOPIC.")
 
     private static let list = CommandSpec(
         name: "list", aliases: ["ls"], summary: "List dead-letter topics.",
         details: """
-            WAITING is the number of dead letters that were not brought back, LATEST the time of the last one. Dead-letter topics are
-            those with \(DeadLetterTopic.enabledKey)=true.
+            WAITING is the number of dead letters that have not been redriven, and LATEST is the time of the
+            newest dead letter. Dead-letter topics have \(DeadLetterTopic.enabledKey)=true.
             """,
         options: CommandSpec.listOptions,
         examples: [("martlet dlq list", "list all dead-letter topics")], run: runList)
 
     private static let peek = CommandSpec(
-        name: "peek", summary: "Show dead letters and why they are there.", arguments: "TOPIC",
+        name: "peek", summary: "Show dead letters and their failure reasons.", arguments: "TOPIC",
         details: """
-            Shows the oldest dead letters that were not brought back, and changes nothing. KEY and VALUE are those of the record
-            that failed, as long as it exists.
+            Shows the oldest dead letters that have not been redriven, without changing anything. KEY and VALUE
+            come from the original record, if it still exists.
             """,
         options: [
             groupOption,
@@ -39,19 +39,22 @@ package enum DeadLetterCommand {
         ],
         examples: [
             ("martlet dlq peek dlq.jobs", "show the oldest dead letters"),
-            ("martlet dlq peek -g workers -n 1000 -o json", "print those of a group as JSON, with their records"),
+            (
+                "martlet dlq peek -g workers -n 1000 -o json",
+                "print a group's dead letters and original records as JSON"
+            ),
         ],
         run: runPeek)
 
     private static let purge = CommandSpec(
         name: "purge", summary: "Delete dead letters.", arguments: "TOPIC",
         options: [
-            groupOption, OptionSpec("--redriven", "Delete only those that were brought back."),
+            groupOption, OptionSpec("--redriven", "Delete only dead letters that were redriven."),
             CommandSpec.yesOption,
         ],
         examples: [
-            ("martlet dlq purge dlq.jobs --redriven -y", "delete what was brought back"),
-            ("martlet dlq purge dlq.jobs", "delete all dead letters of a topic"),
+            ("martlet dlq purge dlq.jobs --redriven -y", "delete redriven dead letters"),
+            ("martlet dlq purge dlq.jobs", "delete all dead letters in a topic"),
         ],
         run: runPurge)
 
@@ -64,8 +67,10 @@ package enum DeadLetterCommand {
         let entries: [ConfigEntry] = try session.admin { $0.describeConfigs(.group(group), completion: $1) }
         guard let name = entries[DeadLetterTopic.nameKey], !name.isEmpty else {
             throw Failure(
-                "group '\(group.printable)' has no dead-letter topic; set one with martlet group set \(group.shellQuoted) "
-                    + "\(DeadLetterTopic.nameKey)=dlq.NAME", code: .notFound)
+                """
+                group '\(group.printable)' has no dead-letter topic; set one with martlet group set \
+                \(group.shellQuoted) \(DeadLetterTopic.nameKey)=dlq.NAME
+                """, code: .notFound)
         }
         return try topic(named: name, session: session)
     }
@@ -111,7 +116,10 @@ package enum DeadLetterCommand {
         -> [String]
     {
         var hints = pending.prefix(1).map { topic in
-            "martlet dlq peek \(topic.printable) says why they are there; martlet dlq redrive \(topic.printable) brings them back"
+            """
+            martlet dlq peek \(topic.printable) shows the failure reasons; martlet dlq redrive \(topic.printable) \
+            republishes the records
+            """
         }
         // Hints are optional, so errors are ignored.
         let groups: [ListedGroup]? = try? session.admin { $0.listGroups(types: ["share"], completion: $1) }
@@ -123,8 +131,10 @@ package enum DeadLetterCommand {
         }
         if isEmpty, used.isEmpty {
             hints.append(
-                "there is no dead-letter topic; a share group gets one with martlet group set GROUP "
-                    + "\(DeadLetterTopic.nameKey)=dlq.NAME")
+                """
+                there is no dead-letter topic; configure one for a share group with martlet group set GROUP \
+                \(DeadLetterTopic.nameKey)=dlq.NAME
+                """)
         }
         return hints
     }
@@ -167,13 +177,13 @@ package enum DeadLetterCommand {
         guard !ranges.isEmpty else {
             return session.printDiagnostic("there are no dead letters to delete in \(topic.name)")
         }
-        let pending = isPartial ? "" : ", of which \(topic.pendingCount) were not brought back"
-        try arguments.confirm("Delete \(count) dead letters of \(topic.name)\(pending)?")
+        let pending = isPartial ? "" : ", of which \(topic.pendingCount) have not been redriven"
+        try arguments.confirm("Delete \(count) dead letters from \(topic.name)\(pending)?")
         let outcomes: [OffsetLookupResult] = try session.admin {
             $0.deleteRecords(ranges.map { ($0.partition, $0.end) }, completion: $1)
         }
         if let error = outcomes.lazy.compactMap(\.error).first { throw Failure(error) }
-        session.printDiagnostic("deleted \(count) dead letters of \(topic.name)")
+        session.printDiagnostic("deleted \(count) dead letters from \(topic.name)")
     }
 }
 
@@ -185,13 +195,19 @@ extension Session {
         let found: Result<TopicInfo, ClientError> = result { $0.topic(topic, completion: $1) }
         if case .failure(.refused(.unknownTopicOrPartition, _)) = found {
             return
-                "topic \(topic.printable) is missing; unless the brokers create it, run: martlet topic create \(topic.shellQuoted) -c \(setting)"
+                """
+                topic \(topic.printable) does not exist; unless the brokers auto-create it, run: martlet topic \
+                create \(topic.shellQuoted) -c \(setting)
+                """
         }
         guard let enabled = try? values(of: DeadLetterTopic.enabledKey, for: [.topic(topic)])[topic], enabled != "true"
         else {
             return nil
         }
-        return "topic \(topic.printable) takes no dead letters; run: martlet topic set \(topic.shellQuoted) \(setting)"
+        return """
+            topic \(topic.printable) is not enabled as a dead-letter topic; run: martlet topic set \
+            \(topic.shellQuoted) \(setting)
+            """
     }
 }
 

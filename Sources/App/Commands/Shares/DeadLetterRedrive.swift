@@ -10,28 +10,30 @@ import Records
 
 enum DeadLetterRedrive {
     static let spec = CommandSpec(
-        name: "redrive", summary: "Bring dead letters back to their topics.", arguments: "TOPIC",
+        name: "redrive", summary: "Republish dead letters to their source topics.", arguments: "TOPIC",
         details: """
-            Prints what would be brought back; --execute does it. Each record gets its key, value and headers back, and its partition.
-            A dead letter comes back once: the next run continues behind it. It stays in the topic until martlet dlq purge --redriven.
+            Prints what would be redriven; --execute republishes it. Each record keeps its original key, value,
+            headers and partition. A dead letter is redriven once: the next run continues after it. It stays in
+            the dead-letter topic until you run martlet dlq purge --redriven.
 
-            Without errors.deadletterqueue.copy.record.enable of the group, a dead letter only names its record, which is then read
-            from its topic.
+            Unless the group sets errors.deadletterqueue.copy.record.enable, a dead letter holds only a
+            reference to the original record, which is then read from the source topic.
             """,
         options: [
-            DeadLetterCommand.groupOption, OptionSpec("--execute", "Bring the records back."),
+            DeadLetterCommand.groupOption, OptionSpec("--execute", "Republish the records."),
             OptionSpec("--dry-run", "Only print what would be done. This is the default."),
-            OptionSpec("-n", "--max-messages", value: "N", help: "Stop after N dead letters of each partition."),
+            OptionSpec("-n", "--max-messages", value: "N", help: "Stop after N dead letters per partition."),
             OptionSpec(
-                "--at", value: "[PARTITION:]OFFSET", help: "Only this dead letter, as martlet dlq peek names it."),
+                "--at", value: "[PARTITION:]OFFSET",
+                help: "Redrive only the dead letter at this position, as shown by martlet dlq peek."),
             OptionSpec("--to", value: "TOPIC", help: "Write all records to this topic instead."),
-            OptionSpec("--skip-missing", "Skip dead letters whose record is in no topic any more."),
+            OptionSpec("--skip-missing", "Skip dead letters whose original record no longer exists."),
             CommandSpec.outputOption, CommandSpec.headersOption,
         ],
         examples: [
-            ("martlet dlq redrive dlq.jobs", "print how many records would go where"),
-            ("martlet dlq redrive dlq.jobs --execute", "bring them back"),
-            ("martlet dlq redrive dlq.jobs --at 0:21 --execute", "bring one of them back"),
+            ("martlet dlq redrive dlq.jobs", "show the record count per destination topic"),
+            ("martlet dlq redrive dlq.jobs --execute", "redrive all pending dead letters"),
+            ("martlet dlq redrive dlq.jobs --at 0:21 --execute", "redrive a single dead letter"),
         ],
         run: run)
 
@@ -50,7 +52,7 @@ enum DeadLetterRedrive {
                 guard count == nil else { throw UsageError(description: "--at and -n cannot be combined") }
                 let deadLetter = try deadLetter(at: position, topic: topic, session: session)
                 guard try redriveRun.redrive(deadLetter, execute: isExecuted) || redriveRun.skipped > 0 else {
-                    return session.printDiagnostic("\(deadLetter.name) was brought back before; nothing was written")
+                    return session.printDiagnostic("\(deadLetter.name) was already redriven; nothing was written")
                 }
             } else {
                 _ = try redriveRun.run(execute: isExecuted)
@@ -63,12 +65,12 @@ enum DeadLetterRedrive {
             .both("TO", key: "topic") { .string($0.key) }, .both("RECORDS", key: "records") { .int($0.value) }
         ).print(arguments) { .object([("from", .string(topic.name)), ("executed", .bool(isExecuted)), ("to", $0)]) }
         if redriveRun.skipped > 0 {
-            session.printDiagnostic("skipped \(redriveRun.skipped) dead letters whose record is gone")
+            session.printDiagnostic("skipped \(redriveRun.skipped) dead letters whose original record no longer exists")
         }
         if redriveRun.redrivenCounts.isEmpty {
-            session.printDiagnostic("there are no dead letters to bring back in \(topic.name)")
+            session.printDiagnostic("there are no dead letters to redrive in \(topic.name)")
         } else if !isExecuted {
-            session.printDiagnostic("nothing was brought back; --execute does it")
+            session.printDiagnostic("nothing was redriven; --execute republishes the records")
         }
     }
 
@@ -80,7 +82,7 @@ enum DeadLetterRedrive {
             let number = parts.count == 2 ? parts.first.flatMap({ Int32($0) }) : defaultPartition
         else {
             throw UsageError(
-                description: "--at \(position): expected PARTITION:OFFSET, as martlet dlq peek names a dead letter")
+                description: "--at \(position): expected PARTITION:OFFSET, as shown by martlet dlq peek")
         }
         let partition = TopicPartition(topic.name, number)
         guard topic.partitions.contains(where: { $0.partition == partition }),
@@ -94,17 +96,23 @@ extension Failure {
     fileprivate init(_ problem: RedriveRun.Problem) {
         switch problem {
         case .unknownSource(let deadLetter):
-            self.init("\(deadLetter.name) does not say where it came from; --to TOPIC names a topic for it")
+            self.init("\(deadLetter.name) has no source topic; specify a destination with --to TOPIC")
         case .missingTopic(let deadLetter, let topic):
             self.init(
-                "\(deadLetter.name) goes to topic '\(topic.printable)', which does not exist; --to TOPIC names another",
+                """
+                \(deadLetter.name): destination topic '\(topic.printable)' does not exist; specify another with \
+                --to TOPIC
+                """,
                 code: .notFound)
         case .tooManyMarks(let deadLetter):
             self.init(
-                "\(deadLetter.name): too many others came back one by one; martlet dlq redrive brings the rest back")
+                """
+                \(deadLetter.name): too many dead letters were redriven individually; run martlet dlq redrive \
+                without --at to redrive the rest
+                """)
         case .missingRecord(let deadLetter):
             self.init(
-                "\(deadLetter.name) has only the name of its record, which is gone; --skip-missing skips it",
+                "\(deadLetter.name) refers to a record that no longer exists; use --skip-missing to skip it",
                 code: .notFound)
         }
     }

@@ -13,7 +13,7 @@ import RecordCommands
 
 package enum QueueCommand {
     package static let spec = CommandSpec(
-        name: "queue", summary: "Create queues, send messages to them, and take them out.",
+        name: "queue", summary: "Manage queues, and publish and consume messages.",
         subcommands: [
             QueueCreation.spec, QueueDeclareCommand.spec, list, describe, BindingDestinationKind.queue.bind,
             BindingDestinationKind.queue.unbind, publish, get,
@@ -26,26 +26,29 @@ package enum QueueCommand {
         "effective_policy_definition",
     ]
     private static let statesHelp = """
-        READY messages wait for a worker, UNACKED ones are held by one, DELAYED ones wait for their next try, and DEAD ones were given
-        up and are kept as dead letters. Consumers, types, temporary queues and streams need DESCRIBE_CONFIGS on the cluster.
+        READY messages are waiting for a consumer, UNACKED messages are delivered but not yet acknowledged,
+        DELAYED messages are waiting for a retry, and DEAD messages are in the dead-letter queue. Showing
+        consumers, queue types, temporary queues and streams requires DESCRIBE_CONFIGS on the cluster.
         """
 
     private static let list = CommandSpec(
-        name: "list", aliases: ["ls"], summary: "List queues with their messages.", details: statesHelp,
+        name: "list", aliases: ["ls"], summary: "List queues with their message counts.", details: statesHelp,
         options: CommandSpec.virtualHostListOptions,
         examples: [("martlet queue list", "list the queues of all virtual hosts")],
         run: runList)
 
     private static let describe = CommandSpec(
-        name: "describe", summary: "Show the messages, workers, settings and bindings of a queue.", arguments: "QUEUE",
+        name: "describe", summary: "Show a queue's message counts, consumers, settings and bindings.",
+        arguments: "QUEUE",
         details: statesHelp, options: [CommandSpec.virtualHostOption, CommandSpec.outputOption],
-        examples: [("martlet queue describe jobs", "show the queue jobs")], run: runDescribe)
+        examples: [("martlet queue describe jobs", "describe the queue 'jobs'")], run: runDescribe)
 
     private static let publish = CommandSpec(
         name: "publish", aliases: ["send"], summary: "Send messages to a queue.", arguments: "QUEUE [FILE…]",
         details: """
-            Each line of standard input is a message, and so is each file. A full queue that rejects messages is tried again for
-            --timeout, by default 30s. With --set, and to a temporary queue, each message waits until the one before is stored.
+            Each line of standard input, or each FILE, is one message. If a full queue rejects messages, the
+            command retries until --timeout (default: 30s). With --set or a temporary queue, each message is
+            sent only after the previous one is stored.
             """,
         options: ProduceCommand.options.filter {
             ["-K", "--input", "--lines", "--text", "-D", "-k", "-H", "--delay", "--deliver-at", "--report"].contains(
@@ -57,25 +60,30 @@ package enum QueueCommand {
         ], run: runPublish)
 
     private static let get = CommandSpec(
-        name: "get", summary: "Take messages out of a queue, and print them.", arguments: "QUEUE",
+        name: "get", summary: "Consume messages from a queue and print them.", arguments: "QUEUE",
         details: """
-            The messages are done then. With --requeue they stay at their places, as they were; -o json
-            has their properties of AMQP then. martlet consume queue.NAME prints them without taking them.
+            The messages are acknowledged, which removes them from the queue. With --requeue, they stay in place
+            unchanged, and -o json includes their AMQP properties. You can also read messages without removing
+            them with martlet consume queue.NAME.
             """,
         options: [
-            OptionSpec("-n", "--max-messages", "--count", value: "N", help: "Take at most N messages. Default: 1."),
-            OptionSpec("--requeue", "Put the messages back."), CommandSpec.virtualHostOption,
+            OptionSpec("-n", "--max-messages", "--count", value: "N", help: "Get at most N messages. Default: 1."),
+            OptionSpec("--requeue", "Requeue the messages instead of acknowledging them."),
+            CommandSpec.virtualHostOption,
         ]
             + WorkCommand.spec.options.filter { ["-f", "-K", "-o"].contains($0.names[0]) },
         examples: [
-            ("martlet queue get jobs -n 10", "take ten messages, or as many as are ready"),
-            ("martlet queue get jobs --requeue -o json", "look at the next message"),
+            ("martlet queue get jobs -n 10", "consume up to ten ready messages"),
+            ("martlet queue get jobs --requeue -o json", "peek at the next message"),
         ], run: runGet)
 
     private static let purge = CommandSpec(
-        name: "purge", summary: "Delete all messages of a queue.", arguments: "QUEUE",
+        name: "purge", summary: "Delete all messages in a queue.", arguments: "QUEUE",
         details:
-            "Those that workers hold stay in a queue of AMQP, and go, too, in one of martlet queue create. Dead letters stay.",
+            """
+            Unacknowledged messages are kept in AMQP queues, but deleted from queues created with\nmartlet queue \
+            create. Dead letters are kept.
+            """,
         options: [CommandSpec.virtualHostOption, CommandSpec.yesOption],
         examples: [("martlet queue purge jobs -y", "empty the queue")], run: runPurge)
 
@@ -110,7 +118,7 @@ package enum QueueCommand {
             .both(name.uppercased(), key: name) { $0.definition?[name] ?? .null }
         }
         try Listing(rows, columns: columns + [.both("VHOST", key: "vhost") { .optional($0.host) }]).print(arguments)
-        if rows.isEmpty { session.printDiagnostic("there is no queue; martlet queue create NAME makes one") }
+        if rows.isEmpty { session.printDiagnostic("there are no queues; create one with martlet queue create NAME") }
     }
 
     @Sendable private static func runDescribe(_ arguments: Arguments) throws {
@@ -173,11 +181,12 @@ package enum QueueCommand {
         var found = try ResolvedQueue.require(name, arguments: arguments, session: session)
         guard let topic = found.topic, !arguments.has("--set") else {
             if let option = ["-k", "-K", "--delay", "--deliver-at", "--report"].first(where: arguments.has) {
-                throw UsageError(description: "\(option) works neither with --set nor for a temporary queue")
+                throw UsageError(description: "\(option) cannot be used with --set or a temporary queue")
             }
             try found.fetchDefinition(session)
             guard found.host == arguments.virtualHost else {
-                throw UsageError(description: "--set needs -p and the queue's own name")
+                throw UsageError(
+                    description: "--set requires the queue's name (not its topic) and its virtual host (-p)")
             }
             return try MessageSender(arguments, session: session, queue: found.name).run()
         }
@@ -195,14 +204,17 @@ package enum QueueCommand {
         var queue = try queue(arguments, session: session, isExact: true)
         guard !queue.isStream else {
             throw Failure(
-                "a stream keeps its messages; martlet consume \(queue.topic ?? "") --offset start -e prints them")
+                """
+                queue get does not support streams; read the messages with martlet consume \(queue.topic ?? "") \
+                --offset start -e
+                """)
         }
         guard let report = queue.report, !arguments.has("--requeue") else {
             try queue.fetchDefinition(session)
             return try QueueTransfer.get(requestedCount, of: queue, arguments: arguments, session: session)
         }
         let count = min(requestedCount, report.readyCount ?? requestedCount)
-        guard count > 0 else { return session.printDiagnostic("queue \(queue.name.printable) has no message ready") }
+        guard count > 0 else { return session.printDiagnostic("queue \(queue.name.printable) has no ready messages") }
         try WorkJob(arguments, queue: (report.topic, count)).run()
     }
 
@@ -211,14 +223,15 @@ package enum QueueCommand {
         var queue = try queue(arguments, session: session, isExact: true)
         try queue.fetchDefinition(session)
         guard !queue.isStream else {
-            throw Failure("a stream keeps its messages; martlet topic delete-records \(queue.topic ?? "") deletes some")
+            throw Failure(
+                "a stream cannot be purged; delete messages with martlet topic delete-records \(queue.topic ?? "")")
         }
         let totalCount = queue.report?.records.map { "\($0.undelivered + $0.available + $0.acquired + $0.delayed)" }
         let keepsUnacked = if case .bool(true) = queue.definition?["declared_by_amqp"] { true } else { false }
         let count = (keepsUnacked ? queue.definition?["messages_ready"]?.text : totalCount) ?? "all"
-        let extent = keepsUnacked ? "" : ", also those that workers hold"
+        let extent = keepsUnacked ? "" : ", including unacked messages"
         try arguments.confirm(
-            "Delete \(count) messages of queue \(queue.name.printable)\(arguments.virtualHostSuffix)\(extent)?")
+            "Delete \(count) messages from queue \(queue.name.printable)\(arguments.virtualHostSuffix)\(extent)?")
         if !keepsUnacked, let topic = queue.backingTopic?.name {
             let all = [(TopicPartition(topic, 0), Offset(-1))]
             let outcomes: [OffsetLookupResult] = try session.admin { $0.deleteRecords(all, completion: $1) }
@@ -226,13 +239,16 @@ package enum QueueCommand {
         } else {
             try session.send(.delete, path: queue.path + ["contents"])
         }
-        session.printDiagnostic("deleted \(count) messages of queue \(queue.name.printable)")
+        session.printDiagnostic("deleted \(count) messages from queue \(queue.name.printable)")
     }
 
     @Sendable private static func runDelete(_ arguments: Arguments) throws {
         _ = try arguments.required(0, name: "QUEUE")
         try arguments.confirm(
-            "Delete \(arguments.positional.joined(separator: ", ").printable)\(arguments.virtualHostSuffix) with all messages and dead letters?"
+            """
+            Delete \(arguments.positional.joined(separator: ", ").printable)\(arguments.virtualHostSuffix) with \
+            all messages and dead letters?
+            """
         )
         let session = try Session(arguments)
         for name in arguments.positional {

@@ -13,68 +13,75 @@ struct QueueCreation {
     static let settings: [(option: OptionSpec, key: String)] = [
         (
             OptionSpec(
-                "--tries", value: "N", help: "Deliveries of a message before it is given up, 2 to 10. Default: 5."),
+                "--tries", value: "N", help: "Maximum delivery attempts per message, from 2 to 10. Default: 5."),
             "share.delivery.count.limit"
         ),
         (
             OptionSpec(
-                "--delays", value: "TIME,…", help: "Delays after its failures; the last counts for all further ones."),
+                "--delays", value: "TIME,…",
+                help: "The delay before each retry; the last one applies to all further retries."),
             "martlet.share.retry.delays"
         ),
         (
-            OptionSpec("--ttl", value: "TIME", help: "Give up messages that no worker has taken at this age."),
+            OptionSpec("--ttl", value: "TIME", help: "Expire messages that have not been delivered within this time."),
             QueueConfiguration.ttlKey
         ),
         (
-            OptionSpec("--max-records", "--max-length", value: "N", help: "Messages that may wait for a worker."),
+            OptionSpec("--max-records", "--max-length", value: "N", help: "Maximum number of ready messages."),
             QueueConfiguration.recordsKey
         ),
         (
-            OptionSpec("--max-bytes", value: "SIZE", help: "Bytes that may wait for a worker, such as 1GiB."),
+            OptionSpec("--max-bytes", value: "SIZE", help: "Maximum total size of ready messages, such as 1GiB."),
             QueueConfiguration.bytesKey
         ),
         (
             OptionSpec(
                 "--overflow", value: "MODE", choices: ["drop-oldest", "reject"],
-                help: "At a limit: drop-oldest (default), or reject, so that senders try again."),
+                help: "When the queue is full: drop-oldest (default), or reject, which makes producers retry."),
             QueueConfiguration.overflowKey
         ),
         (
-            OptionSpec("--prefetch", value: "N", help: "Messages that one worker may hold at once."),
+            OptionSpec("--prefetch", value: "N", help: "Maximum unacked messages per consumer."),
             "martlet.share.member.max.records"
         ),
         (
-            OptionSpec("--single-active", "One worker gets all messages; the next takes over when it goes."),
+            OptionSpec("--single-active", "Deliver to a single active consumer; another takes over when it leaves."),
             QueueConfiguration.singleActiveKey
         ),
         (
-            OptionSpec("--keep", value: "TIME", help: "How long done messages stay for other readers. Default: 1m."),
+            OptionSpec(
+                "--keep", value: "TIME",
+                help: "How long acknowledged messages are retained for other readers. Default: 1m."),
             QueueConfiguration.keepKey
         ),
     ]
 
     static let spec = CommandSpec(
-        name: "create", summary: "Create queues.", arguments: "QUEUE…",
+        name: "create", summary: "Create share-group queues.", arguments: "QUEUE…",
         details: """
-            The queue jobs is the topic queue.jobs and the share group queue.jobs: Kafka's clients use these names, and martlet topic set
-            and martlet group set change its settings. Messages stay until a worker has done them.
+            A queue named jobs consists of a topic and a share group, both named queue.jobs. Kafka clients use
+            that name. Change the queue's settings with martlet topic set and martlet group set. Messages are
+            retained until a consumer acknowledges them.
             """,
         options: settings.map(\.option) + [
-            OptionSpec("--dead-letters", "Keep messages that are given up, in the topic dlq.queue.NAME."),
+            OptionSpec("--dead-letters", "Send discarded messages to the dead-letter topic dlq.queue.NAME."),
             OptionSpec(
                 "--replication-factor", "-r", value: "R",
                 help: "Number of replicas. Default: default.replication.factor if it is set, otherwise up to 3."),
             OptionSpec(
                 "-c", "--config", value: "KEY=VALUE",
-                help: "Another setting of the topic or the group. May be repeated."),
+                help: "Any other topic or group setting. May be repeated."),
             OptionSpec("--if-not-exists", "Do not fail if a queue exists."),
         ],
         examples: [
             (
-                "martlet queue create jobs --tries 5 --delays 10s,1m --dead-letters",
-                "try jobs five times, then keep them aside"
+                "martlet queue create jobs --max-attempts 5 --retry-delays 10s,1m --dead-letters",
+                "dead-letter a job after five attempts"
             ),
-            ("martlet queue create prices --ttl 5s --max-records 1000", "keep the newest thousand, for five seconds"),
+            (
+                "martlet queue create prices --ttl 5s --max-records 1000",
+                "keep the newest 1000 messages for up to five seconds"
+            ),
         ], run: { try QueueCreation($0).run() })
 
     static func deadLetterTopic(of topic: String) -> String { "dlq." + topic }
@@ -116,7 +123,7 @@ struct QueueCreation {
                 session.printDiagnostic("queue \(name.printable) exists; nothing was changed")
             } else {
                 throw Failure(
-                    "queue '\(name.printable)' exists already; martlet queue describe \(name.shellQuoted) shows it")
+                    "queue '\(name.printable)' already exists; martlet queue describe \(name.shellQuoted) shows it")
             }
         }
     }
@@ -174,7 +181,10 @@ struct QueueCreation {
             return
         }
         throw Failure(
-            "a group '\(group.printable)' exists already, and is not that of a queue; delete it, or choose another name"
+            """
+            group '\(group.printable)' already exists and does not belong to a queue; delete it or choose another \
+            name
+            """
         )
     }
 
@@ -194,7 +204,7 @@ struct QueueCreation {
         guard case .refused(.topicAlreadyExists, _) = error else { throw Failure(error) }
         if !mayExist {
             throw Failure(
-                "a topic '\(name.printable)' exists already, and is no queue; delete it, or choose another name")
+                "topic '\(name.printable)' already exists and is not a queue; delete it or choose another name")
         }
     }
 }

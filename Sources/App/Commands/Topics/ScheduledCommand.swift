@@ -9,16 +9,17 @@ import KafkaProtocol
 
 package enum ScheduledCommand {
     package static let spec = CommandSpec(
-        name: "scheduled", aliases: ["delayed"], summary: "List and cancel delayed records that wait for their time.",
+        name: "scheduled", aliases: ["delayed"], summary: "List and cancel pending delayed records.",
         subcommands: [list, cancel])
 
     private static let keyOption = OptionSpec("-k", "--key", value: "KEY", help: "Only the records with this key.")
 
     private static let list = CommandSpec(
-        name: "list", aliases: ["ls"], summary: "Show what waits.", arguments: "[TOPIC]",
+        name: "list", aliases: ["ls"], summary: "List pending delayed records.", arguments: "[TOPIC]",
         details: """
-            Without a topic it shows how many records wait for each one. With a topic it shows the first that are due, with the first 200
-            bytes of key and value. martlet produce --delay writes such records, as does any client with the header martlet-delay.
+            Without TOPIC, shows the number of delayed records per topic. With TOPIC, shows the records that are
+            due next, with the first 200 bytes of each key and value. To delay a record, use
+            martlet produce --delay, or set the martlet-delay header from any client.
             """,
         options: [
             keyOption,
@@ -27,21 +28,24 @@ package enum ScheduledCommand {
         ],
         examples: [
             ("martlet scheduled list", "count the delayed records of all topics"),
-            ("martlet scheduled list timeouts --key order-17", "show what waits with one key"),
+            ("martlet scheduled list timeouts --key order-17", "list the delayed records with a given key"),
         ], run: runList)
 
     private static let cancel = CommandSpec(
-        name: "cancel", summary: "Cancel delayed records, so that they never appear.", arguments: "TOPIC [ID…]",
+        name: "cancel", summary: "Cancel delayed records so that they are never delivered.", arguments: "TOPIC [ID…]",
         details:
-            "martlet scheduled list TOPIC shows the ids. The exit code is 0 only if all that is meant was found and is cancelled.",
-        options: [keyOption, OptionSpec("--all", "All records that wait for the topic."), CommandSpec.yesOption],
+            """
+            martlet scheduled list TOPIC shows the IDs. The exit code is 0 only if all selected records \
+            were\nfound and canceled.
+            """,
+        options: [keyOption, OptionSpec("--all", "Cancel all of the topic's delayed records."), CommandSpec.yesOption],
         examples: [
-            ("martlet scheduled cancel timeouts --key order-17", "cancel the records with one key"),
+            ("martlet scheduled cancel timeouts --key order-17", "cancel the records with a given key"),
             ("martlet scheduled cancel timeouts 2026-11-21/3/1042", "cancel one record"),
         ], run: runCancel)
 
     private static let incompleteResultMessage =
-        "some logs of delayed records have no leader that responds; see martlet cluster health, and try again"
+        "some delay logs have no responsive leader; check martlet cluster health and try again"
 
     @Sendable private static func runList(_ arguments: Arguments) throws {
         try arguments.requireAtMost(1)
@@ -64,7 +68,7 @@ package enum ScheduledCommand {
             ).print(arguments)
             let total = found.counts[topic] ?? 0
             if total > found.rows.count, !session.isQuiet {
-                session.printDiagnostic("\(total) records wait for \(topic) in all")
+                session.printDiagnostic("\(topic) has \(total) delayed records in total")
             }
         } else {
             try Listing(
@@ -73,7 +77,7 @@ package enum ScheduledCommand {
                 .both("WAITING", key: "waiting") { .int($0.value) }
             ).print(arguments)
         }
-        guard found.isComplete else { throw Failure("the list is not whole: \(incompleteResultMessage)") }
+        guard found.isComplete else { throw Failure("the list is incomplete: \(incompleteResultMessage)") }
     }
 
     private static func require(_ topic: String, session: Session) throws {
@@ -84,7 +88,7 @@ package enum ScheduledCommand {
     private static func selectors(_ arguments: Arguments) throws -> [DelayedRecordSelector] {
         let ids = arguments.positional.dropFirst()
         guard [!ids.isEmpty, arguments.has("-k"), arguments.has("--all")].count(where: \.self) == 1 else {
-            throw UsageError(description: "name the records by one of: their ids, --key KEY, --all")
+            throw UsageError(description: "specify exactly one of: record IDs, --key KEY, --all")
         }
         for id in ids {
             let parts = id.split(separator: "/").map(String.init)
@@ -103,7 +107,7 @@ package enum ScheduledCommand {
         let selectors = try selectors(arguments)
         let session = try Session(arguments)
         try require(topic, session: session)
-        if arguments.has("--all") { try arguments.confirm("Cancel all delayed records of \(topic.printable)?") }
+        if arguments.has("--all") { try arguments.confirm("Cancel all delayed records for \(topic.printable)?") }
         var count = 0
         var failure: Failure?
         for selector in selectors {
@@ -112,15 +116,16 @@ package enum ScheduledCommand {
             }
             count += done.cancelledCount
             if let problem = done.problem ?? (done.isComplete ? nil : incompleteResultMessage) {
-                failure = Failure("not all may be cancelled: \(problem.printable)")
+                failure = Failure("some records may not have been canceled: \(problem.printable)")
             } else if done.cancelledCount == 0, !arguments.has("--all") {
                 failure =
                     failure
-                    ?? Failure("no such record waits: it has appeared already, or was cancelled", code: .notFound)
+                    ?? Failure(
+                        "no matching delayed record; it may already have been delivered or canceled", code: .notFound)
             }
         }
         if count > 0 || failure == nil {
-            session.printDiagnostic("cancelled \(count) record\(count == 1 ? "" : "s") of \(topic)")
+            session.printDiagnostic("canceled \(count) record\(count == 1 ? "" : "s") for \(topic)")
         }
         if let failure { throw failure }
     }

@@ -26,7 +26,7 @@ struct SettingsCommand: Sendable {
         example: ("consumer.session.timeout.ms=10s", "detect failed members sooner"))
     static let cluster = SettingsCommand(
         noun: "cluster", argument: nil, keys: { .broker },
-        example: ("log.retention.ms=3d", "set the default of all topics"))
+        example: ("log.retention.ms=3d", "set the default for all topics"))
 
     private var table: KeyTable { keys() }
     private var usage: String { argument.map { $0 + " " } ?? "" }
@@ -52,9 +52,9 @@ struct SettingsCommand: Sendable {
             summary: argument == nil ? "Show the configuration of a broker." : "Show the configuration of a \(noun).",
             arguments: usage + "[WORD…]",
             details: """
-                With words, prints only the keys that contain one of them. FROM is the source of a value: topic or group (set
-                for the topic or group), broker or cluster (set at run time for one or all brokers), static (the configuration
-                file of the node), default.
+                If WORD is given, prints only the settings whose names contain one of the words. FROM is the source
+                of the value: topic or group (set on that resource), broker or cluster (set dynamically for one or
+                all brokers), static (the node's configuration file), or default.
                 """,
             options: [
                 CommandSpec.outputOption, CommandSpec.headersOption,
@@ -66,7 +66,7 @@ struct SettingsCommand: Sendable {
                             "--node", value: "ID", help: "Show this broker. Default: the one with the lowest id.")
                     ] : []),
             examples: [
-                ("martlet \(noun) settings\(sample) timeout retention", "print the keys about timeouts and retention")
+                ("martlet \(noun) settings\(sample) timeout retention", "show timeout and retention settings")
             ],
             run: { try show($0) })
     }
@@ -74,16 +74,16 @@ struct SettingsCommand: Sendable {
     var set: CommandSpec {
         CommandSpec(
             name: "set",
-            summary: argument == nil ? "Set configurations of brokers." : "Set configurations of a \(noun).",
+            summary: argument == nil ? "Change broker settings." : "Change \(noun) settings.",
             arguments: usage + "KEY=VALUE…",
             details: """
-                Times and sizes may have units: 90s, 12h, 7d; 512K, 10M, 1G or KiB, MiB, GiB (powers of 1024); KB, MB, GB
-                (powers of 1000).
+                Durations and sizes accept units: 90s, 12h, 7d; 512K, 10M, 1G or KiB, MiB, GiB (powers of 1024);
+                KB, MB, GB (powers of 1000).
                 """,
             options: changeOptions + [
                 OptionSpec(
                     "--file", "--add-config-file", value: "FILE",
-                    help: "Read KEY=VALUE from a file, too, such as passwords.")
+                    help: "Also read KEY=VALUE lines from a file. Useful for passwords.")
             ], examples: [("martlet \(noun) set\(sample) \(example.setting)", example.meaning)],
             run: { arguments in
                 var (resource, operands) = try target(arguments)
@@ -100,10 +100,10 @@ struct SettingsCommand: Sendable {
         return CommandSpec(
             name: "unset",
             summary: argument == nil
-                ? "Return configurations of brokers to their defaults."
-                : "Return configurations of a \(noun) to their defaults.",
+                ? "Reset broker settings to their defaults."
+                : "Reset \(noun) settings to their defaults.",
             arguments: usage + "KEY…", options: changeOptions,
-            examples: [("martlet \(noun) unset\(sample) \(key)", "use the default again")], run: { try remove($0) })
+            examples: [("martlet \(noun) unset\(sample) \(key)", "restore the default")], run: { try remove($0) })
     }
 
     // MARK: Parsing
@@ -128,7 +128,7 @@ struct SettingsCommand: Sendable {
         if noun == "topic", table[name] == nil,
             let topicSetting = topicSynonyms.first(where: { $0.value.contains(name) })?.key
         {
-            throw UsageError(description: "\(name) is a broker configuration; for topics use \(topicSetting)")
+            throw UsageError(description: "\(name) is a broker setting; for topics use \(topicSetting)")
         }
         if noun == "cluster", table[name]?.mode == .readOnly {
             throw UsageError(
@@ -158,7 +158,7 @@ struct SettingsCommand: Sendable {
         if !arguments.has("-y"),
             let loss = try session.retentionLoss(of: resource, by: changes, now: SystemClock().wallClock)
         {
-            try arguments.confirm("\(texts(changes)) deletes \(loss.text) within minutes. Change it?")
+            try arguments.confirm("\(texts(changes)) will delete \(loss.text) within minutes. Apply the change?")
         }
         try session.admin { $0.alterConfigs(resource, changes: changes, completion: $1) }
         session.printDiagnostic("changed \(name(resource)): \(texts(changes))")
@@ -171,7 +171,7 @@ struct SettingsCommand: Sendable {
 
     private func texts(_ changes: [ConfigChange]) -> String {
         let texts = changes.map { change in
-            guard let value = change.value else { return "\(change.name) has its default value" }
+            guard let value = change.value else { return "\(change.name) (reset to default)" }
             guard !table.isSecret(change.name) else { return "\(change.name)=[hidden]" }
             return "\(change.name)=\(value)"
                 + (SettingUnit.humanReadable(of: value, key: change.name).map { " (\($0))" } ?? "")
@@ -196,7 +196,7 @@ struct SettingsCommand: Sendable {
         let known = described.map(\.name) + table.keys.map(\.name)
         for key in keys where !known.contains(key) {
             guard let similar = closest(to: key, known: known) else { continue }
-            throw Failure("\(noun)s have no configuration \(key); did you mean \(similar)?", code: .notFound)
+            throw Failure("unknown \(noun) setting \(key); did you mean \(similar)?", code: .notFound)
         }
         try alter(
             arguments, resource: resource, changes: keys.map { ConfigChange($0, operation: .delete, value: nil) },

@@ -19,7 +19,7 @@ package enum TopicCommand {
     private static let create = CommandSpec(
         name: "create", summary: "Create topics.", arguments: "NAME…",
         options: [
-            OptionSpec("--topic", "-t", value: "NAME", help: "A topic, like the argument. May be repeated."),
+            OptionSpec("--topic", "-t", value: "NAME", help: "Alternative to the NAME argument. May be repeated."),
             OptionSpec(
                 "--partitions", "-p", value: "N", help: "Number of partitions. Default: the broker's num.partitions."),
             OptionSpec(
@@ -27,11 +27,11 @@ package enum TopicCommand {
                 help: "Number of replicas. Default: the broker's default.replication.factor."),
             OptionSpec(
                 "-c", "--config", value: "KEY=VALUE",
-                help: "Configure the topic, such as retention.ms=7d. May be repeated."),
+                help: "A topic setting, such as retention.ms=7d. May be repeated."),
             OptionSpec(
                 "--replica-assignment", value: "0:1,1:2", help: "Replicas of each partition, as in kafka-topics."),
             OptionSpec("--if-not-exists", "Do not fail if a topic exists."),
-            OptionSpec("--validate-only", "--dry-run", "Only check the request."),
+            OptionSpec("--validate-only", "--dry-run", "Only validate the request."),
         ],
         examples: [
             (
@@ -48,7 +48,7 @@ package enum TopicCommand {
     private static let delete = CommandSpec(
         name: "delete", summary: "Delete topics with all their records.", arguments: "TOPIC…",
         options: [
-            OptionSpec("--topic", "-t", value: "TOPIC", help: "A topic, like the argument. May be repeated."),
+            OptionSpec("--topic", "-t", value: "TOPIC", help: "Alternative to the TOPIC argument. May be repeated."),
             OptionSpec("--if-exists", "Do not fail if a topic does not exist."),
             CommandSpec.yesOption,
         ],
@@ -59,9 +59,9 @@ package enum TopicCommand {
         name: "add-partitions", summary: "Increase the number of partitions.", arguments: "TOPIC",
         options: [
             OptionSpec("--partitions", "-p", "--num", value: "N", help: "The new number of partitions."),
-            OptionSpec("--validate-only", "--dry-run", "Only check the request."),
+            OptionSpec("--validate-only", "--dry-run", "Only validate the request."),
         ],
-        examples: [("martlet topic add-partitions logs --partitions 24", "increase the number to 24")],
+        examples: [("martlet topic add-partitions logs --partitions 24", "increase the partition count to 24")],
         run: runAddPartitions)
 
     @Sendable private static func runCreate(_ arguments: Arguments) throws {

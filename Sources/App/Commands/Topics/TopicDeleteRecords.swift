@@ -13,8 +13,8 @@ enum TopicDeleteRecords {
         name: "delete-records", aliases: ["trim-prefix"], summary: "Delete the records before an offset or a time.",
         arguments: "TOPIC[:PARTITION,…]…",
         details: """
-            Prints the new start offsets; --execute deletes the records permanently. COUNT is the maximum number of deleted
-            records: after compaction and transactions it may be lower.
+            Prints the new start offsets; --execute deletes the records permanently. COUNT is an upper bound on
+            the number of deleted records, because compaction and transactions leave gaps between offsets.
             """,
         options: [
             OptionSpec(
@@ -23,7 +23,7 @@ enum TopicDeleteRecords {
             OptionSpec("--partitions", "-p", value: "N,…", help: "Delete only in these partitions of the topics."),
             OptionSpec(
                 "--from-file", "--offset-json-file", value: "FILE",
-                help: "Read lines of topic,partition,offset or Kafka's JSON."),
+                help: "Read topic,partition,offset lines or Kafka's JSON format."),
             OptionSpec("--execute", "Delete the records."),
             OptionSpec("--dry-run", "Only print the plan. This is the default."),
             CommandSpec.outputOption, CommandSpec.headersOption,
@@ -34,7 +34,7 @@ enum TopicDeleteRecords {
                 "martlet topic delete-records logs:0 --before 1000 --execute",
                 "delete the records below offset 1000 in one partition"
             ),
-            ("martlet topic delete-records logs --before end --execute", "delete all records of a topic"),
+            ("martlet topic delete-records logs --before end --execute", "delete all records in a topic"),
         ],
         runReturningExitCode: run)
 
@@ -98,7 +98,8 @@ enum TopicDeleteRecords {
         // Reject group offsets: other groups may not have read that far.
         guard let group = table.names.first(where: { !$0.isEmpty }) else { return table }
         throw Failure(
-            "\(path) has offsets of groups, such as '\(group.printable)'; expected topic,partition,offset", code: .usage
+            "\(path) contains group offsets, such as for '\(group.printable)'; expected topic,partition,offset",
+            code: .usage
         )
     }
 
@@ -154,7 +155,7 @@ enum TopicDeleteRecords {
             }
         }
         let count = outcomes.count { $0.error == nil }
-        if count > 0 { session.printDiagnostic("deleted records of \(count) partition\(count == 1 ? "" : "s")") }
+        if count > 0 { session.printDiagnostic("deleted records from \(count) partition\(count == 1 ? "" : "s")") }
         return code
     }
 }

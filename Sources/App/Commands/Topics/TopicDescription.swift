@@ -22,7 +22,10 @@ struct TopicDescription {
     func text(withHeadings: Bool) -> String {
         let replicas = topic.partitions.first?.replicas.count ?? 0
         let head =
-            "topic \(topic.name.printable)  id \(topic.id)  partitions \(topic.partitions.count)  replicas \(replicas)\n"
+            """
+            topic \(topic.name.printable)  id \(topic.id)  partitions \(topic.partitions.count)  replicas \
+            \(replicas)\n
+            """
         var lines = TextTable("", "")
         lines.rows = listed.map { entry in
             let meaning = entry.humanReadableValue.map { " (\($0))" } ?? ""

@@ -19,12 +19,12 @@ enum TopicListing {
     static let describe = CommandSpec(
         name: "describe", summary: "Show partitions, leaders, replicas and configuration.", arguments: "[TOPIC…]",
         details: """
-            Without a topic, describes all topics except internal ones. Prints the common configuration keys and those that
-            the topic sets itself, with their sources. martlet topic settings prints all keys.
+            Without TOPIC, describes all non-internal topics. Prints common settings and the topic's overrides,
+            with their sources. Use martlet topic settings to see all settings.
             """,
         options: [
             CommandSpec.outputOption, CommandSpec.headersOption,
-            OptionSpec("--topic", "-t", value: "TOPIC", help: "A topic, like the argument. May be repeated."),
+            OptionSpec("--topic", "-t", value: "TOPIC", help: "Alternative to the TOPIC argument. May be repeated."),
         ],
         examples: [("martlet topic describe logs", "describe a topic")],
         run: runDescribe)

@@ -14,12 +14,12 @@ enum Chart {
     static func figure(_ title: String, points: [ChartPoint], text: (Double) -> String) -> Html {
         guard let last = points.last, let highest = points.map(\.value).max() else {
             return """
-                <figure><figcaption>\(title) <strong>–</strong></figcaption><p class="hint">The first values come in a minute.</p></figure>
+                <figure><figcaption>\(title) <strong>–</strong></figcaption><p class="hint">Data will appear within a minute.</p></figure>
                 """
         }
         let span = points.first.map { Duration.milliseconds(last.time.milliseconds - $0.time.milliseconds) } ?? .zero
         let line = line(points, highest: highest)
-        let peakLabel = "Highest\(span < .seconds(90) ? "" : " in \(TimeExpression.text(span))"): \(text(highest))"
+        let peakLabel = "Peak\(span < .seconds(90) ? "" : " in \(TimeExpression.text(span))"): \(text(highest))"
         let viewBox = "0 0 \(number(width)) \(number(height))"
         return """
             <figure><figcaption>\(title) <strong>\(text(last.value))</strong></figcaption>

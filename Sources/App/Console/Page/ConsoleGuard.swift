@@ -10,8 +10,8 @@ enum ConsoleGuard {
         case .get, .head: nil
         case .post:
             isSameOrigin(request.headers)
-                ? nil : PageError("This form was sent by another web site. Nothing was changed.", status: 403)
-        case .put, .delete, .other: PageError("Only GET, HEAD and POST.", status: 405)
+                ? nil : PageError("This form was submitted from another website. Nothing was changed.", status: 403)
+        case .put, .delete, .other: PageError("Only GET, HEAD and POST are allowed.", status: 405)
         }
     }
 

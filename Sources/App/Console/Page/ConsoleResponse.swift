@@ -9,8 +9,10 @@ enum ConsoleResponse {
     private static let referrerPolicy = "same-origin"
 
     private static let contentSecurityPolicy =
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; form-action 'self';"
-        + " frame-ancestors 'none'; base-uri 'none'"
+        """
+        default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; \
+        form-action 'self'; frame-ancestors 'none'; base-uri 'none'
+        """
 
     static func make(_ status: Int, type: String, body: ByteSlice, extraHeaders: [(String, String)] = [])
         -> HttpResponse
@@ -42,7 +44,7 @@ enum ConsoleResponse {
 
     /// A page explaining why the console is unavailable. It refreshes automatically while the node is starting.
     static func unavailable(_ unavailable: ConsoleUnavailable) -> HttpResponse {
-        let body: Html = "<div class=\"alone\"><h1>No console here</h1><p>\(unavailable.reason)</p></div>"
+        let body: Html = "<div class=\"alone\"><h1>Console unavailable</h1><p>\(unavailable.reason)</p></div>"
         let page = Page(title: "Console", body: body)
         return html(
             Layout.document(page, for: nil), status: 503, extraHeaders: unavailable.isStarting ? [("Refresh", "2")] : []

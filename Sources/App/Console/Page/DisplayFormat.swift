@@ -21,7 +21,7 @@ enum DisplayFormat {
 
     /// `1 record waits`, `2 records wait`
     static func waiting(_ records: some BinaryInteger) -> String {
-        count(records, singular: "record waits", plural: "records wait")
+        count(records, singular: "record is pending", plural: "records are pending")
     }
 
     static func bytes(_ number: some BinaryInteger) -> String {

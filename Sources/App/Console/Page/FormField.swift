@@ -36,7 +36,10 @@ struct FormField {
         -> Html
     {
         let items = options.map { option -> Html in
-            "<option value=\"\(option.value)\"\(option.value == selected ? " selected" : Html.none)>\(option.title)</option>"
+            """
+            <option \
+            value=\"\(option.value)\"\(option.value == selected ? " selected" : Html.none)>\(option.title)</option>
+            """
         }
         return "<label>\(title) <select name=\"\(name)\">\(items)</select></label>"
     }

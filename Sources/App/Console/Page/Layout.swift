@@ -17,7 +17,7 @@ enum Layout {
         <script src="console.js?\(Assets.version)" defer></script>
         </head>
         <body>
-        <a class="skip" href="#main">Skip to the content</a>
+        <a class="skip" href="#main">Skip to content</a>
         \(userSession.map { header(page, userSession: $0) } ?? .none)
         <main id="main"\(page.isLive ? " data-live" : Html.none)>
         \(page.body)
@@ -32,7 +32,10 @@ enum Layout {
         let links = sections.map { menuItem($0.rawValue, url: "\($0.url)", isCurrent: $0 == page.section) }
         let user: Html =
             userSession.name.map { name in
-                "<div class=\"user\"><span>\(name)</span>\(ActionButton(title: "Log out", url: "logout").html(for: userSession))</div>"
+                """
+                <div \
+                class=\"user\"><span>\(name)</span>\(ActionButton(title: "Log out", url: "logout").html(for: userSession))</div>
+                """
             } ?? .none
         return """
             <header>
@@ -86,6 +89,6 @@ enum Layout {
     static func commands(_ lines: [String]...) -> Html {
         let text = lines.map(shellLine).joined(separator: "\n")
         return
-            "<details class=\"command\"><summary>The same in a shell</summary><pre><code>\(text)</code></pre></details>"
+            "<details class=\"command\"><summary>CLI equivalent</summary><pre><code>\(text)</code></pre></details>"
     }
 }

@@ -49,7 +49,7 @@ struct Page {
 
 /// A user-facing error explaining why a page could not be shown or an action failed.
 struct PageError: Error {
-    static let incompleteForm = PageError("This form is not complete. Nothing was changed.")
+    static let incompleteForm = PageError("This form is incomplete. Nothing was changed.")
 
     var status: Int
     var text: String

@@ -25,7 +25,7 @@ struct Table {
     var columns: [Column]
     var rows: [[Html]] = []
     /// Shown when there are no rows.
-    var emptyMessage: Html = "Nothing here."
+    var emptyMessage: Html = "No items."
     /// Set if the rows are one page of a longer list.
     var paging: Paging?
 
@@ -47,7 +47,7 @@ struct Table {
         guard !rows.isEmpty else { return "<p class=\"empty\">\(emptyMessage)</p>" }
         let rest: Html =
             rows.count > Table.maxRows
-            ? "<p>The first \(Table.maxRows) of \(DisplayFormat.count(rows.count)).</p>" : .none
+            ? "<p>Showing the first \(Table.maxRows) of \(DisplayFormat.count(rows.count)).</p>" : .none
         return """
             <div class="scroll"><table>
             <caption>\(caption)</caption>
@@ -67,7 +67,10 @@ struct Table {
 
     private func row(_ cells: [Html]) -> Html {
         let parts = zip(columns, cells).map { column, cell -> Html in
-            "<td\(column.isNumber ? " class=\"number\"" : Html.none) data-title=\"\(column.title)\"><div>\(cell)</div></td>"
+            """
+            <td\(column.isNumber ? " class=\"number\"" : Html.none) \
+            data-title=\"\(column.title)\"><div>\(cell)</div></td>
+            """
         }
         return "<tr>\(parts)</tr>\n"
     }

@@ -33,7 +33,7 @@ enum PageRouter {
 
     static func reply(to request: PageRequest) throws -> PageResponse {
         if let show = amqp[request.pageName] { return try show(request) }
-        guard let show = kafka[request.pageName] else { throw PageError("There is no such page.", status: 404) }
+        guard let show = kafka[request.pageName] else { throw PageError("This page does not exist.", status: 404) }
         guard request.userSession.hasKafkaAccess else {
             if request.pageName.isEmpty { return .redirect("queues") }
             throw PageError(

@@ -22,13 +22,13 @@ struct ConsoleRequestHandler {
         do {
             userSession = try sessionStore.userSession(session: session)
         } catch {
-            return (ConsoleResponse.plain(PageError("Your login cannot be checked: \(error)", status: 503)), .zero)
+            return (ConsoleResponse.plain(PageError("Cannot verify your session: \(error)", status: 503)), .zero)
         }
         guard let userSession else { return (loginNeeded(pageName, request: request), .zero) }
         if let form, form.untrimmed("token") != userSession.csrfToken {
             return (
                 ConsoleResponse.plain(
-                    PageError("This form is too old. Open its page again. Nothing was changed.", status: 403)),
+                    PageError("This form has expired. Reload the page. Nothing was changed.", status: 403)),
                 .zero
             )
         }
@@ -59,7 +59,7 @@ struct ConsoleRequestHandler {
             }
         } catch {
             let (status, text) = ConsoleRequestHandler.explain(error)
-            let title = status == 404 ? "Not found" : status == 403 ? "Not allowed" : "That did not work"
+            let title = status == 404 ? "Not found" : status == 403 ? "Access denied" : "Request failed"
             let body: Html = """
                 <h1>\(title)</h1>
                 \(Layout.note(.bad, content: "\(text)"))
@@ -76,7 +76,9 @@ struct ConsoleRequestHandler {
         case let problem as PageError: return (problem.status, problem.text)
         case let error as ClientError:
             guard case .refused(let code, _) = error else { return (502, "\(error)") }
-            guard !error.isAuthorizationFailure else { return (403, "You are not allowed to do that. \(error)") }
+            guard !error.isAuthorizationFailure else {
+                return (403, "You do not have permission for this operation. \(error)")
+            }
             switch code {
             case .unknownTopicOrPartition, .unknownTopicId, .groupIdNotFound, .transactionalIdNotFound:
                 return (404, "\(error)")
@@ -95,7 +97,7 @@ struct ConsoleRequestHandler {
                 Layout.document(Page(title: "Console", body: ""), for: nil), extraHeaders: [("Refresh", "0")])
         }
         guard request.method != .post else {
-            return ConsoleResponse.plain(PageError("You are not logged in any more. Nothing was changed.", status: 403))
+            return ConsoleResponse.plain(PageError("You are no longer logged in. Nothing was changed.", status: 403))
         }
         let requestedUrl = pageName + (request.query.isEmpty ? "" : "?\(request.query)")
         if pageName == "login" { return LoginForm.response(next: Query(request.query)["next"]) }
@@ -104,7 +106,7 @@ struct ConsoleRequestHandler {
 
     private func logIn(_ form: Query, request: HttpRequest) -> (HttpResponse, Duration) {
         guard !sessionStore.hasTooManyRejections else {
-            let text = "Too many logins were refused just now. Wait a few seconds, and try again."
+            let text = "Too many failed login attempts. Wait a few seconds and try again."
             return (ConsoleResponse.plain(PageError(text, status: 429)), .zero)
         }
         switch sessionStore.logIn(form["user"], password: form.untrimmed("password"), request: request) {

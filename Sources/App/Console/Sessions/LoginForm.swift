@@ -11,13 +11,13 @@ enum LoginForm {
             \(rejection.map { Layout.note(.bad, content: "\($0)") } ?? .none)
             <form method="post" action="login" class="stacked">
             <input type="hidden" name="next" value="\(next)">
-            <label for="user">Name</label>
+            <label for="user">Username</label>
             <input id="user" name="user" value="\(user)" autocomplete="username" autocapitalize="none" spellcheck="false" required\(nameFocus)>
             <label for="password">Password</label>
             <input id="password" name="password" type="password" autocomplete="current-password" required\(passwordFocus)>
             <button>Log in</button>
             </form>
-            <p class="hint">As with any client of this cluster: the name and the password that the broker knows.</p>
+            <p class="hint">Use the same credentials that you use to connect a client to this cluster.</p>
             </div>
             """
         return ConsoleResponse.html(

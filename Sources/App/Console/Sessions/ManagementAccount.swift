@@ -38,7 +38,7 @@ package struct ManagementAccount: Sendable {
         }
         guard let response else { throw .refused(.requestTimedOut, "The management API did not respond in time.") }
         guard response.status != 401 else {
-            throw .refused(.clusterAuthorizationFailed, "The management API refuses it for your user.")
+            throw .refused(.clusterAuthorizationFailed, "The management API denied access for your user.")
         }
         return try ManagementCall.result(status: response.status, body: response.body)
     }

@@ -87,9 +87,9 @@ final class SessionStore: Sendable {
     /// Authenticates to the node as an ordinary client and returns the new session ID, or a user-facing error.
     func logIn(_ user: String, password: String, request: HttpRequest) -> Result<String, LoginRejection> {
         guard !user.isEmpty, !password.isEmpty else {
-            return .failure(LoginRejection(text: "Enter your name and your password."))
+            return .failure(LoginRejection(text: "Enter your username and password."))
         }
-        var rejection = LoginRejection(text: "The name or the password is wrong.")
+        var rejection = LoginRejection(text: "Invalid username or password.")
         var management: UserSession.ManagementLogin?
         if let send = managementAccount?(user, password, request) {
             let account = ManagementAccount(send: send, loop: environment.loops[0])
@@ -101,7 +101,7 @@ final class SessionStore: Sendable {
             }
             guard let tags else {
                 return .failure(
-                    LoginRejection(text: "The name or the password is wrong, or the user has no management tag."))
+                    LoginRejection(text: "Invalid username or password, or the user has no management tag."))
             }
             management = UserSession.ManagementLogin(user: user, account: account, tags: tags)
         }

@@ -6,7 +6,7 @@ import KafkaProtocol
 
 extension UserSession {
     func topic(_ name: String) throws -> TopicInfo {
-        guard !name.isEmpty else { throw PageError("The address of this page lacks the name of a topic.", status: 404) }
+        guard !name.isEmpty else { throw PageError("The URL is missing a topic name.", status: 404) }
         let found: [TopicInfo] = try perform { $0.describeTopics([name], completion: $1) }
         guard let topic = found.first, !topic.error.isError else {
             let code = found.first?.error ?? .unknownTopicOrPartition

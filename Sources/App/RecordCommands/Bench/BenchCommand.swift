@@ -10,40 +10,41 @@ import Records
 
 package enum BenchCommand {
     package static let spec = CommandSpec(
-        name: "bench", aliases: ["perf"], summary: "Measure how fast records can be written and read.",
+        name: "bench", aliases: ["perf"], summary: "Benchmark produce and consume performance.",
         subcommands: [produce, consume])
 
     private static let produce = CommandSpec(
-        name: "produce", summary: "Write random records, and measure the time until each is stored.",
+        name: "produce", summary: "Produce random records and measure throughput and latency.",
         arguments: "TOPIC",
         details: """
-            The records stay in the topic. The last line is that of kafka-producer-perf-test. Times count from the moment in which the
-            command has a record until the broker has confirmed it; without --throughput, most of it is waiting for the records before.
+            The records remain in the topic. The last line of output has the format of kafka-producer-perf-test.
+            Latency is measured from when a record is generated until the broker acknowledges it. Without
+            --throughput, most of that time is spent queued behind earlier records.
             """,
         options: [
             OptionSpec("-n", "--num-records", value: "N", help: "Number of records. Default: 1000000."),
             OptionSpec("--size", "--record-size", value: "BYTES", help: "Size of each value. Default: 100."),
-            OptionSpec("--throughput", value: "N", help: "Records per second. Default: as many as possible."),
+            OptionSpec("--throughput", value: "N", help: "Records per second. Default: unlimited."),
             OptionSpec(
-                "--acks", value: "ACKS", choices: ["0", "1", "all"], help: "Acknowledgements: 0, 1 or all (default)."),
+                "--acks", value: "ACKS", choices: ["0", "1", "all"], help: "Required acks: 0, 1 or all (default)."),
             CommandSpec.compressionOption,
-            OptionSpec("--batch-size", value: "BYTES", help: "Limit of a batch before compression. Default: 524288."),
-            OptionSpec("--linger", value: "TIME", help: "Time that a batch waits for more records. Default: 5ms."),
+            OptionSpec("--batch-size", value: "BYTES", help: "Maximum batch size before compression. Default: 524288."),
+            OptionSpec("--linger", value: "TIME", help: "How long to wait for a batch to fill. Default: 5ms."),
         ],
         examples: [
             ("martlet bench produce test", "write a million records of 100 bytes"),
-            ("martlet bench produce test --size 1000 --throughput 5000 -n 50000", "times at a steady pace"),
+            ("martlet bench produce test --size 1000 --throughput 5000 -n 50000", "measure latency at a fixed rate"),
         ],
         run: { try ProduceBench($0).run() })
 
     private static let consume = CommandSpec(
-        name: "consume", summary: "Read a topic from its start, and measure the time of each fetch.",
+        name: "consume", summary: "Consume a topic from the beginning and measure throughput and fetch latency.",
         arguments: "TOPIC",
         options: [
-            OptionSpec("-n", "--messages", value: "N", help: "Stop after N records. Default: at the present end."),
-            OptionSpec("--fetch-max-bytes", value: "BYTES", help: "Limit of a fetch response. Default: 33554432."),
+            OptionSpec("-n", "--messages", value: "N", help: "Stop after N records. Default: stop at the current end."),
+            OptionSpec("--fetch-max-bytes", value: "BYTES", help: "Maximum fetch response size. Default: 33554432."),
         ],
-        examples: [("martlet bench consume test", "read all records of a topic")],
+        examples: [("martlet bench consume test", "read all records in a topic")],
         run: { try ConsumeBench($0).run() })
 
     /// Formats a duration such as `0.42 ms`.

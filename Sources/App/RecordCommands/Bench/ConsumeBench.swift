@@ -62,7 +62,7 @@ struct ConsumeBench {
                 if part.next < ends[part.partition] ?? .zero { positions.append((part.partition, part.next)) }
             }
             guard fetched.contains(where: { $0.next > $0.from }) else {
-                throw Failure("the broker returns no records below the end of \(topic)")
+                throw Failure("the broker returned no records before the end of \(topic) was reached")
             }
             if clock.now - shownAt >= .seconds(1) {
                 shownAt = clock.now

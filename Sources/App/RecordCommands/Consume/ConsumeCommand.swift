@@ -16,20 +16,22 @@ package enum ConsumeCommand {
     package static let spec = CommandSpec(
         name: "consume", summary: "Read records from topics.", arguments: "TOPIC…",
         details: """
-            Prints one value per line and follows the topic from its end. Offsets:
-              start, end, N       the first record, new records, offset N
+            By default, follows the topic from its end and prints one value per line. Offsets:
+              start, end, N       the first record, new records only, offset N
               +N, -N              N after the start or before the end of each partition
               :end, N:M, A:B      up to the current end; from A up to, but not including, B
-              @TIME, @-1h, @A:@B  by time: RFC 3339, seconds or milliseconds, or a duration ago; also s@MS and e@MS
+              @TIME, @-1h, @A:@B  by time: RFC 3339, epoch seconds or ms, or relative; also s@MS and e@MS
             A range never goes beyond the current end.
-            Format: %t topic, %p partition, %o offset, %T milliseconds since 1970, %D the same as a date, %k key, %s value,
-            %h headers, %K and %S the sizes of key and value (-1 for null), %% \\n \\t \\r \\0 \\xHH. As in rpk, %v{hex} and
-            %v{base64} encode the bytes, also with %k and %t, and %d{strftime[%F %T]} formats the time in UTC.
-            On a terminal, control characters appear as escapes such as \\u{1b}; files and pipes get the original bytes.
-            With -g, reading begins at the committed offsets of the group. Without a committed offset it begins at the end, or with
-            --from-beginning or -e at the start. Properties (-X): session.timeout.ms, heartbeat.interval.ms,
-            max.poll.interval.ms, auto.commit.interval.ms, enable.auto.commit, auto.offset.reset, group.protocol,
-            group.instance.id, group.remote.assignor, partition.assignment.strategy.
+            Format: %t topic, %p partition, %o offset, %T timestamp in epoch milliseconds, %D timestamp as a
+            date, %k key, %s value, %h headers, %K and %S key and value sizes (-1 for null), and the escapes
+            %% \\n \\t \\r \\0 \\xHH. As in rpk, %v{hex} and %v{base64} encode the bytes (also for %k and %t),
+            and %d{strftime[%F %T]} formats the timestamp in UTC.
+            On a terminal, control characters are escaped, as in \\u{1b}; files and pipes get the raw bytes.
+            With -g, consumption starts at the group's committed offsets. A partition with no committed offset
+            starts at the end, or at the beginning with --from-beginning or -e.
+            Properties (-X): session.timeout.ms, heartbeat.interval.ms, max.poll.interval.ms,
+            auto.commit.interval.ms, enable.auto.commit, auto.offset.reset, group.protocol, group.instance.id,
+            group.remote.assignor, partition.assignment.strategy.
             """,
         options: options,
         examples: [
@@ -39,9 +41,12 @@ package enum ConsumeCommand {
                 "martlet consume logs --offset -10 -e -f '%p:%o %k=%s\\n'",
                 "print the last ten records of each partition"
             ),
-            ("martlet consume logs --offset @-1h -o json", "print the records since one hour ago as JSON"),
-            ("martlet consume logs -p 3 --offset 100:200", "print the offsets 100 to 199 of partition 3"),
-            ("martlet consume logs -g readers", "read as a member of a group and commit the printed records"),
+            ("martlet consume logs --offset @-1h -o json", "print records as JSON, starting one hour ago"),
+            ("martlet consume logs -p 3 --offset 100:200", "print offsets 100 to 199 of partition 3"),
+            (
+                "martlet consume logs -g readers",
+                "consume in a consumer group and commit the offsets of printed records"
+            ),
             (
                 "martlet consume -g readers '^logs-.*' --group-protocol consumer",
                 "read all topics that match a regular expression"
@@ -54,33 +59,35 @@ package enum ConsumeCommand {
     }
 
     private static let options = [
-        OptionSpec("-t", "--topic", value: "TOPIC", help: "A topic, like the argument. May be repeated."),
         OptionSpec(
-            "--offset", value: "OFFSET", help: "Begin at this offset, or print a range; see above. Default: end."),
+            "-t", "--topic", value: "TOPIC", help: "Topic to consume, as an alternative to TOPIC. May be repeated."),
+        OptionSpec(
+            "--offset", value: "OFFSET", help: "Start offset or range; see above. Default: end."),
         OptionSpec("--from-beginning", "Same as --offset start."),
         OptionSpec(
             "-p", "--partition", "--partitions", value: "N,…", help: "Read only these partitions. May be repeated."),
         OptionSpec("-n", "--max-messages", "-c", "--num", value: "N", help: "Stop after N records."),
-        OptionSpec("-e", "--exit-eof", "Stop at the current end. Begins at the start unless --offset is given."),
+        OptionSpec("-e", "--exit-eof", "Stop at the current end. Starts from the beginning unless --offset is given."),
         OptionSpec(
-            "--until", value: "OFFSET", help: "Stop before this offset or @TIME, but at the current end at the latest."),
+            "--until", value: "OFFSET",
+            help: "Stop before this offset or @TIME, or at the current end if that comes first."),
         OptionSpec(
             "-f", "--format", value: "FORMAT", help: "Print each record with this template, or as json. Default: %s\\n."
         ),
         OptionSpec("-K", "--key-separator", value: "SEP", help: "Print the key and SEP before each value."),
         OptionSpec("-D", "--delimiter", value: "TEXT", help: "Print this text after each record. Default: \\n."),
         OptionSpec("-Z", "--print-null", "Print null as NULL."),
-        OptionSpec("-C", "-u", "No effect. Accepted for command lines of kcat."),
+        OptionSpec("-C", "-u", "No effect. Accepted for kcat compatibility."),
         OptionSpec(
             "-o", "--output", value: "FORMAT", choices: ["table", "json"],
-            help: "json prints one object per line. Also accepts the offsets of kcat."),
+            help: "json prints one object per line. Also accepts kcat-style offsets."),
         OptionSpec("-J", "--json", "Same as -o json."),
-        OptionSpec("--idle", "--timeout-ms", value: "TIME", help: "Stop when no record has arrived for this time."),
+        OptionSpec("--idle", "--timeout-ms", value: "TIME", help: "Exit if no record arrives for this long."),
         OptionSpec(
             "--formatter-property", "--consumer-property", value: "KEY=VALUE",
-            help: "Same as -X, with the names of Kafka's console consumer."),
-        OptionSpec("--raw", "Write control characters to a terminal without escapes."),
-        OptionSpec("-g", "-G", "--group", value: "GROUP", help: "Read as a member of this group."),
+            help: "Same as -X. Accepts kafka-console-consumer properties."),
+        OptionSpec("--raw", "Do not escape control characters on a terminal."),
+        OptionSpec("-g", "-G", "--group", value: "GROUP", help: "Consume as a member of this consumer group."),
         OptionSpec(
             "--group-protocol", value: "PROTOCOL", choices: ["classic", "consumer"],
             help: "Group protocol: classic (default) or consumer (KIP-848)."),
@@ -94,10 +101,10 @@ package enum ConsumeCommand {
             "--isolation", "--isolation-level", value: "LEVEL", choices: ["read_uncommitted", "read_committed"],
             help: "Isolation level: read_uncommitted (default) or read_committed."),
         OptionSpec("--read-committed", "Same as --isolation read_committed."),
-        OptionSpec("--fetch-max-bytes", value: "BYTES", help: "Limit of a fetch response. Default: 33554432."),
+        OptionSpec("--fetch-max-bytes", value: "BYTES", help: "Maximum fetch response size. Default: 33554432."),
         OptionSpec(
             "--out-of-range", value: "POLICY", choices: ["fail", "nearest", "earliest", "latest"],
-            help: "Reaction to an offset that the log does not have. Default: fail."),
+            help: "What to do if the offset is out of range. Default: fail."),
     ]
 }
 
@@ -223,7 +230,8 @@ private final class ConsumeJob {
         case .consumer(.end(let partition, _)):
             if stopOffsets[partition] != nil { unfinished.remove(partition) } else { printWaiting() }
         case .consumer(.reset(let partition, let from, let to)):
-            session.printDiagnostic("martlet consume: \(partition) has no offset \(from); continuing at \(to)")
+            session.printDiagnostic(
+                "martlet consume: offset \(from) is out of range for \(partition); continuing at \(to)")
             if let stop = stopOffsets[partition], to >= stop { unfinished.remove(partition) }
         case .consumer(.failed(_, let error)):
             try printer.output.flush()
@@ -299,7 +307,7 @@ extension Arguments {
     fileprivate func offsets(_ now: Timestamp) throws(UsageError) -> OffsetExpression {
         let text = try offsetArgument() ?? (has("--from-beginning") || has("-e") ? "start" : "end")
         guard var range = OffsetExpression(text, now: now) else {
-            throw UsageError(description: "'\(text)': expected an offset or a range, see martlet consume --help")
+            throw UsageError(description: "'\(text)': expected an offset or a range; see martlet consume --help")
         }
         if has("-e"), range.to == nil { range.to = .end }
         if let text = value("--until") {

@@ -45,7 +45,7 @@ final class GroupConsumeJob {
         printer = RecordPrinter(try arguments.recordFormat(), isJson: try arguments.wantsJson() || arguments.has("-J"))
         for option in ["--offset", "--until", "-p"] where arguments.value(option) != nil {
             throw UsageError(
-                description: "\(option) cannot be combined with -g: a group begins at its committed offsets")
+                description: "\(option) cannot be combined with -g: a group starts from its committed offsets")
         }
         session = try Session(arguments)
     }
@@ -196,7 +196,7 @@ extension Arguments {
         let properties = try properties()
         let names = try names(or: "-t")
         var settings = GroupConsumerSettings(group: value("-g") ?? "", topics: names.filter { !$0.hasPrefix("^") })
-        guard !settings.group.isEmpty else { throw UsageError(description: "-g needs the name of a group") }
+        guard !settings.group.isEmpty else { throw UsageError(description: "-g requires a group name") }
         let protocolName = value("--group-protocol") ?? properties["group.protocol"] ?? "classic"
         guard let chosen = GroupProtocol(rawValue: protocolName) else {
             throw UsageError(description: "--group-protocol \(protocolName): expected classic or consumer")

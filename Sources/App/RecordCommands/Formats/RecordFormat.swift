@@ -131,7 +131,7 @@ package struct RecordFormat: Sendable {
         case "h": return .headers
         case "K": return .keySize
         case "S", "V": return .valueSize
-        case let other: throw UsageError(description: "the format contains the unknown part %\(other); see --help")
+        case let other: throw UsageError(description: "unknown format specifier %\(other); see --help")
         }
     }
 

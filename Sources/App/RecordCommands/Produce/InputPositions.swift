@@ -65,13 +65,16 @@ final class InputPositions: Sendable {
         guard summary.lastTag > 0 else { return "no input was read" }
         func count(_ records: Int) -> String { records == 1 ? "1 record" : "\(records) records" }
         guard let first = summary.firstFailed ?? (summary.failed > 0 ? 0 : nil) else {
-            let next = isInterrupted ? "; continue after it" : ""
+            let next = isInterrupted ? "; resume after that point" : ""
             return "\(count(summary.stored)) stored, up to \(text(of: summary.lastTag))\(next)"
         }
         let location =
-            first == 0 ? "" : summary.failed == 1 ? " (\(text(of: first)))" : ", the first of them \(text(of: first))"
+            first == 0 ? "" : summary.failed == 1 ? " (\(text(of: first)))" : ", starting at \(text(of: first))"
         let reason = isInterrupted ? summary.error.map { " (\($0))" } ?? "" : ""
         return
-            "\(count(summary.stored)) stored, \(summary.failed) not\(location)\(reason); read up to \(text(of: summary.lastTag))"
+            """
+            \(count(summary.stored)) stored, \(summary.failed) not stored\(location)\(reason); read up to \
+            \(text(of: summary.lastTag))
+            """
     }
 }

@@ -16,25 +16,35 @@ package enum ProduceCommand {
     package static let spec = CommandSpec(
         name: "produce", summary: "Write records to a topic.", arguments: "TOPIC [FILE…]",
         details: """
-            Makes a record from each line of standard input, without its line end, and from each line of files with --lines.
-            Each other file becomes one record; - is standard input. --input json reads objects with key, value, headers,
-            partition and timestamp, as `martlet consume -o json` prints them. If the topic does not exist, the broker creates
-            it if auto.create.topics.enable is true, unless -X allow.auto.create.topics=false is given. After Ctrl-C the
-            command stores the records that it has read, and prints where to continue.
+            Produces one record per line of standard input or of each --lines file, without the line terminator.
+            Any other file becomes a single record; - means standard input. --input json reads objects with key,
+            value, headers, partition and timestamp, as printed by `martlet consume -o json`. A missing topic is
+            created if auto.create.topics.enable is true, unless you pass -X allow.auto.create.topics=false.
+            On Ctrl-C, the command sends the records it has already read and prints where to resume. With
+            --transactional-id, it also aborts the open transaction.
             """,
         options: options,
         examples: [
             ("martlet produce logs < access.log", "write a record for each line"),
             ("echo 'user-1:hello' | martlet produce -K : chat", "split lines into key and value at a colon"),
-            ("martlet consume a -o json -e | martlet produce b --input json", "copy records with keys and headers"),
-            ("martlet produce sales --lines sales.csv --text", "write the lines of a spreadsheet's text file"),
+            (
+                "martlet consume a -o json -e | martlet produce b --input json --ignore-partition",
+                "copy records with keys and headers"
+            ),
+            (
+                "martlet produce sales --lines sales.csv --text",
+                "write each line of a CSV file exported from a spreadsheet"
+            ),
             ("martlet produce images -k logo -l logo.png", "write a file as one record"),
             (
                 "printf 'a\\nb\\n' | martlet produce t -z zstd --report '%p %o\\n'",
-                "compress, and print the position of each record"
+                "compress batches and print each record's partition and offset"
             ),
             ("echo | martlet produce t -k user-1 -Z", "write a tombstone"),
-            ("martlet produce sales --lines sales.csv --transactional-id import", "write all lines of a file, or none"),
+            (
+                "martlet produce sales --lines sales.csv --transactional-id import",
+                "write all lines of a file in one transaction"
+            ),
         ],
         run: { try ProduceJob($0).run() })
 }
@@ -105,7 +115,7 @@ package final class ProduceJob {
         }
         guard let error = summary.error else {
             if StandardStream.error.isTerminal, report == nil, files.isEmpty {
-                session.printDiagnostic("\(count(summary.read)) to \(topic)")
+                session.printDiagnostic("produced \(count(summary.read)) to \(topic)")
             }
             return
         }
@@ -125,7 +135,10 @@ package final class ProduceJob {
         let topic = try session.value(created)
         let partitions = topic.partitions.count
         session.printDiagnostic(
-            "martlet produce: created topic '\(name)' with \(partitions) \(partitions == 1 ? "partition" : "partitions")"
+            """
+            martlet produce: created topic '\(name)' with \(partitions) \
+            \(partitions == 1 ? "partition" : "partitions")
+            """
         )
         return topic
     }
@@ -144,7 +157,7 @@ package final class ProduceJob {
             }
             guard !isFirst else { return }
             ProgressMeter.clear()
-            Diagnostics.print("martlet produce: stopped immediately; the last records may not be stored")
+            Diagnostics.print("martlet produce: stopped immediately; the last records may not have been stored")
             Process.exit(code)
         }
     }
@@ -167,16 +180,22 @@ package final class ProduceJob {
         if keyless.count > 0 {
             let verb = keyless.count == 1 ? "has" : "and \(keyless.count - 1) more have"
             session.printDiagnostic(
-                "martlet produce: \(positions.text(of: keyless.first)) \(verb) no key, since the separator of -K is missing"
+                """
+                martlet produce: \(positions.text(of: keyless.first)) \(verb) no key because the -K separator was \
+                not found
+                """
             )
         }
         let bytes = try feedFiles(feeder, meter: meter)
         let summary = feeder.finish()
         if summary.error == nil, !files.isEmpty {
             let source = files.count == 1 ? files[0] : "\(files.count) files"
-            let hint = hasMultilineFile ? "; use --lines to make a record from each line" : ""
+            let hint = hasMultilineFile ? "; use --lines to produce one record per line" : ""
             session.printDiagnostic(
-                "\(count(files.count)) of \(ProgressMeter.size(bytes)) from \(source.printable) to \(topic)\(hint)")
+                """
+                produced \(count(files.count)) (\(ProgressMeter.size(bytes))) from \(source.printable) to \
+                \(topic)\(hint)
+                """)
         }
         return summary
     }

@@ -56,7 +56,7 @@ package struct InputRecordParser: Sendable {
         } catch {
             if case .notUtf8(let byte) = error.reason { position = " (byte 0x\(String(byte, radix: 16)))" }
         }
-        throw Failure("the text is not UTF-8\(position), but perhaps Windows-1252 or Latin-1; save the file as UTF-8")
+        throw Failure("the text is not UTF-8\(position) and may be Windows-1252 or Latin-1; save the file as UTF-8")
     }
 
     /// Parses `{"key":…,"value":…,"headers":…,"partition":…,"timestamp":…}`. Other fields are ignored, so the output of
@@ -75,8 +75,10 @@ package struct InputRecordParser: Sendable {
         // Without this check, a misspelled field would make a tombstone, and compaction would delete the key.
         guard fields.contains(where: { $0.name == "value" || $0.name == "value_base64" }) else {
             throw Failure(
-                "the field 'value' is missing: each object describes a record, as {\"key\":…,\"value\":…}. To store the lines as they "
-                    + "are, leave out --input json; \"value\":null makes a tombstone")
+                """
+                the field 'value' is missing: each object must describe a record, as in {\"key\":…,\"value\":…}. \
+                To store the lines unchanged, omit --input json; \"value\":null produces a tombstone
+                """)
         }
         var record = ProducerRecord(partition: nil, key: nil, value: nil, headers: headers, timestamp: nil)
         for field in fields {
@@ -105,8 +107,11 @@ package struct InputRecordParser: Sendable {
             !InputRecordParser.hasWarnedOfSeconds.exchange(true, ordering: .relaxed)
         {
             Diagnostics.print(
-                "martlet: warning: the timestamp \(milliseconds) looks like seconds, but JSON timestamps are milliseconds. The record is"
-                    + " dated \(TimeExpression.text(time)), so retention may delete it at once; multiply the timestamps by 1000"
+                """
+                martlet: warning: the timestamp \(milliseconds) looks like seconds, but JSON timestamps are \
+                milliseconds. The record is dated \(TimeExpression.text(time)), so retention may delete it \
+                immediately; multiply the timestamps by 1000
+                """
             )
         }
         return time
@@ -122,7 +127,7 @@ package struct InputRecordParser: Sendable {
 
     private func number(_ value: Json, name: String) throws -> Int64? {
         if case .null = value { return nil }
-        guard let number = value.integer else { throw Failure("'\(name)' must be a whole number") }
+        guard let number = value.integer else { throw Failure("'\(name)' must be an integer") }
         return number
     }
 

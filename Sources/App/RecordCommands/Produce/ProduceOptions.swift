@@ -9,50 +9,53 @@ import Records
 
 extension ProduceCommand {
     package static let options = [
-        OptionSpec("-t", "--topic", value: "TOPIC", help: "The topic, instead of the first argument."),
-        OptionSpec("-P", "No effect. Accepted for command lines of kcat."),
+        OptionSpec("-t", "--topic", value: "TOPIC", help: "Topic to produce to, as an alternative to TOPIC."),
+        OptionSpec("-P", "No effect. Accepted for kcat compatibility."),
         OptionSpec(
             "-K", "--key-separator", value: "SEP",
-            help: "Split each line into key and value at SEP; \\t and \\xHH work."),
+            help: "Split each line into key and value at SEP. Supports \\t and \\xHH."),
         OptionSpec(
             "--input", "-I", value: "KIND", choices: ["lines", "json"], help: "Input format: lines (default) or json."),
         OptionSpec("--lines", value: "FILE", help: "Write a record for each line of a file. May be repeated."),
         OptionSpec("-l", "--file", value: "FILE", help: "Write a file as one record. May be repeated."),
-        OptionSpec("--text", "Read text: remove byte order mark and carriage returns, convert UTF-16 to UTF-8."),
-        OptionSpec("-D", "--delimiter", value: "CHAR", help: "End lines at this byte. Default: \\n."),
+        OptionSpec(
+            "--text", "Treat input as text: strip the byte order mark and trailing CRs, and convert UTF-16 to UTF-8."),
+        OptionSpec("-D", "--delimiter", value: "CHAR", help: "Single-byte record delimiter. Default: \\n."),
         OptionSpec("-k", "--key", value: "KEY", help: "Set the key of all records."),
         OptionSpec("-p", "--partition", value: "N", help: "Write all records to this partition."),
-        OptionSpec("--ignore-partition", "Choose partitions by key, and ignore those in the JSON."),
+        OptionSpec("--ignore-partition", "Ignore the partition field in JSON input and partition by key."),
         OptionSpec(
             "-H", "--header", value: "K=V",
-            help: "Add a header to all records; also K:V, or K for null. May be repeated."),
-        OptionSpec("--delay", value: "TIME", help: "Let the records appear after this time, such as 30s or 2h."),
+            help: "Add a header to all records. Also accepts K:V, or K for a null value. May be repeated."),
+        OptionSpec("--delay", value: "TIME", help: "Delay delivery by this duration, such as 30s or 2h."),
         OptionSpec(
-            "--deliver-at", value: "TIME", help: "Let the records appear at this time, such as 2026-11-21T09:41:25Z."),
+            "--deliver-at", value: "TIME", help: "Delay delivery until this time, such as 2026-11-21T09:41:25Z."),
         OptionSpec("-Z", "--tombstone", "Write empty values as null."),
         OptionSpec(
             "--acks", "-a", "--request-required-acks", value: "ACKS", choices: ["0", "1", "all"],
-            help: "Acknowledgements: 0, 1 or all (default)."),
+            help: "Required acks: 0, 1 or all (default)."),
         OptionSpec(
             "-z", "--compression", "--compression-codec", value: "CODEC",
             choices: ["none", "gzip", "snappy", "lz4", "zstd"],
             help: "Compress batches: none (default), gzip, snappy, lz4 or zstd."),
         OptionSpec("--compression-level", value: "N", help: "Compression level of the codec."),
-        OptionSpec("--batch-size", value: "BYTES", help: "Limit of a batch before compression. Default: 524288."),
-        OptionSpec("--linger", value: "TIME", help: "Time that a batch waits for more records. Default: 5ms."),
-        OptionSpec("--idempotent", "Fail if the broker provides no producer id."),
-        OptionSpec("--no-idempotence", "Write without a producer id."),
+        OptionSpec("--batch-size", value: "BYTES", help: "Maximum batch size before compression. Default: 524288."),
+        OptionSpec("--linger", value: "TIME", help: "How long to wait for a batch to fill. Default: 5ms."),
+        OptionSpec("--idempotent", "Require idempotence: fail if the broker provides no producer ID."),
+        OptionSpec("--no-idempotence", "Disable idempotence: produce without a producer ID."),
         OptionSpec(
             "--transactional-id", value: "ID",
             help:
-                "Write all records or none: they count when the input has ended. Another producer with this id is fenced."
+                "Produce in a transaction that commits at the end of the input. Fences other producers with this ID."
         ),
-        OptionSpec("--commit-every", value: "N", help: "Commit after each N records of a transaction, and continue."),
+        OptionSpec("--commit-every", value: "N", help: "Commit the transaction and start a new one every N records."),
         OptionSpec("--timestamp", value: "TIME", help: "Set the timestamp of all records."),
         OptionSpec(
             "--reader-property", "--producer-property", value: "KEY=VALUE",
-            help: "Same as -X, with the names of Kafka's console producer."),
-        OptionSpec("--report", value: "FORMAT", help: "Print this for each stored record: %t %p %o %T %D."),
+            help: "Same as -X. Accepts kafka-console-producer properties."),
+        OptionSpec(
+            "--report", value: "FORMAT", help: "Print a delivery report for each record in this format: %t %p %o %T %D."
+        ),
     ]
 }
 
@@ -90,12 +93,15 @@ extension Arguments {
     private func delayHeaders() throws -> [RecordHeader] {
         if let text = value("--delay") {
             guard !has("--deliver-at") else {
-                throw UsageError(description: "--delay and --deliver-at exclude each other")
+                throw UsageError(description: "--delay and --deliver-at cannot be combined")
             }
             // The header treats a bare number as milliseconds, but the option requires an explicit unit.
             guard text == "0" || Int64(text) == nil, RecordDelay.milliseconds(text) != nil else {
                 throw UsageError(
-                    description: "--delay \(text): expected a time with its unit, such as 500ms, 30s or 2h, or level3")
+                    description: """
+                        --delay \(text): expected a duration with a unit, such as 500ms, 30s or 2h, or a delay \
+                        level such as level3
+                        """)
             }
             return [RecordHeader(key: RecordDelay.delayHeader, value: ByteSlice(text.utf8))]
         }
@@ -103,7 +109,10 @@ extension Arguments {
         guard let time = TimeExpression.time(text, now: SystemClock().wallClock) else {
             throw UsageError(
                 description:
-                    "--deliver-at \(text): expected a time such as 2026-11-21T09:41:25Z; --delay counts from now")
+                    """
+                    --deliver-at \(text): expected a time such as 2026-11-21T09:41:25Z; use --delay for a \
+                    relative time
+                    """)
         }
         return [RecordHeader(key: RecordDelay.deliverAtHeader, value: ByteSlice("\(time.milliseconds)".utf8))]
     }
@@ -150,7 +159,7 @@ extension Arguments {
         settings.deliveryTimeout = try duration("--timeout") ?? .seconds(30)
         settings.transactionalId = value("--transactional-id") ?? properties["transactional.id"]
         if let id = settings.transactionalId {
-            guard !id.isEmpty else { throw UsageError(description: "--transactional-id needs a name") }
+            guard !id.isEmpty else { throw UsageError(description: "--transactional-id must not be empty") }
             guard settings.acks == -1, settings.idempotence != .off else {
                 throw UsageError(description: "--transactional-id needs --acks all and idempotence")
             }

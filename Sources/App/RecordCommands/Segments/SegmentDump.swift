@@ -54,8 +54,10 @@ package struct SegmentDump {
             }
         } else {
             throw UsageError(
-                description: "'\(name)' is not the name of a log file: expected 20 digits and .log, .index, .timeindex,"
-                    + " .txnindex or .snapshot, or a .checkpoint file of the metadata log")
+                description: """
+                    '\(name)' is not a log file name: expected 20 digits followed by .log, .index, .timeindex, \
+                    .txnindex or .snapshot, or a metadata log .checkpoint file
+                    """)
         }
     }
 
@@ -253,7 +255,7 @@ package struct SegmentDump {
             }
             if maxTimestamp > entry.timestamp {
                 try reportProblem(
-                    "up to offset \(offset) the greatest timestamp is \(maxTimestamp), not \(entry.timestamp)")
+                    "the maximum timestamp up to offset \(offset) is \(maxTimestamp), not \(entry.timestamp)")
             }
         }
         try checkTrailingBytes(bytes, used: index.entries.count * TimeIndex.entrySize)
@@ -263,6 +265,6 @@ package struct SegmentDump {
     private mutating func checkTrailingBytes(_ bytes: ByteSlice, used: Int) throws {
         let rest = bytes.dropFirst(used).array
         guard !rest.allSatisfy({ $0 == 0 }) else { return }
-        try reportProblem("the entries from byte \(used) on are out of order or incomplete")
+        try reportProblem("the entries starting at byte \(used) are out of order or incomplete")
     }
 }

@@ -12,39 +12,43 @@ import Reactor
 
 package enum TopicExport {
     package static let exportCommand = CommandSpec(
-        name: "export", summary: "Write a topic with its settings to standard output.", arguments: "TOPIC",
+        name: "export", summary: "Export a topic's records and settings to standard output.", arguments: "TOPIC",
         details: """
-            Prints all committed records up to the present end, with keys, values, headers, partitions and times. martlet topic import reads
-            them; offsets begin anew there.
+            Prints all committed records up to the current end, with their keys, values, headers, partitions and
+            timestamps. Restore them with martlet topic import, which assigns new offsets.
             """,
         options: [
             OptionSpec(
                 "--offset", value: "OFFSET",
-                help: "Begin here, or export a range, as in martlet consume. Default: start.")
+                help: "Start offset or range, as in martlet consume. Default: start.")
         ],
         examples: [
             ("martlet topic export orders > orders.json", "save a topic"),
-            ("martlet topic export orders | gzip > orders.json.gz", "save it compressed"),
-            ("martlet topic export orders | martlet topic import orders -b other:9092", "copy it to another cluster"),
+            ("martlet topic export orders | gzip > orders.json.gz", "save a compressed copy of a topic"),
+            (
+                "martlet topic export orders | martlet topic import orders -b other:9092",
+                "copy a topic to another cluster"
+            ),
         ],
         run: runExport)
 
     package static let importCommand = CommandSpec(
-        name: "import", summary: "Read a topic that martlet topic export has written.", arguments: "TOPIC [FILE…]",
+        name: "import", summary: "Import a topic from the output of martlet topic export.", arguments: "TOPIC [FILE…]",
         details: """
-            Creates the topic with the partitions and settings of the exported one, unless it exists. Without a file it reads standard input.
-            Records keep their partitions, order and times. As in any topic, retention deletes those that are too old.
+            If the topic does not exist, creates it with the exported partition count and settings. Reads
+            standard input if no file is given. Records keep their partitions, order and timestamps, so records
+            older than the topic's retention period will be deleted.
             """,
         options: [
             OptionSpec(
                 "--replication-factor", "-r", value: "R",
-                help: "Replicas of a new topic. Default: the broker's default."),
-            OptionSpec("--ignore-partition", "Choose partitions by key."),
+                help: "Replication factor if the topic is created. Default: the broker's default."),
+            OptionSpec("--ignore-partition", "Ignore the exported partition numbers and partition by key."),
             CommandSpec.compressionOption,
         ],
         examples: [
             ("martlet topic import orders orders.json", "restore a topic"),
-            ("zcat orders.json.gz | martlet topic import copy", "restore it under another name"),
+            ("zcat orders.json.gz | martlet topic import copy", "restore a topic under another name"),
         ],
         run: { try ProduceJob($0, isImport: true).run() })
 
@@ -89,7 +93,7 @@ struct ExportedTopic {
     func create(_ name: String, arguments: Arguments, session: Session) throws {
         let existing: [TopicInfo] = try session.admin { $0.describeTopics([name], completion: $1) }
         guard existing.first.map(\.error.isError) ?? true else {
-            return session.printDiagnostic("topic \(name) exists; it keeps its settings")
+            return session.printDiagnostic("topic \(name) already exists; its settings are unchanged")
         }
         var topic = NewTopic(name)
         topic.partitions = partitions
@@ -101,7 +105,7 @@ struct ExportedTopic {
         let newTopic = topic
         let outcomes: [Admin.Outcome] = try session.admin { $0.createTopics([newTopic], completion: $1) }
         if let error = outcomes.first?.error { throw Failure(error) }
-        let hint = usesLogAppendTime ? "; afterwards, set \(key)=LogAppendTime, which the original has" : ""
+        let hint = usesLogAppendTime ? "; after the import, set \(key)=LogAppendTime to match the original topic" : ""
         session.printDiagnostic("created topic \(name) with \(partitions) partitions\(hint)")
     }
 }

@@ -13,36 +13,37 @@ package enum TopicGrep {
     private static let maxFetchedBytes = 16 << 20
 
     package static let spec = CommandSpec(
-        name: "grep", aliases: ["search"], summary: "Search the records of a topic, newest first.",
+        name: "grep", aliases: ["search"], summary: "Search a topic's records, newest first.",
         arguments: "TOPIC [TEXT]",
         details: """
-            Prints the records whose value contains TEXT and that the options describe. Upper and lower case differ. The format is that of
-            martlet consume --help. The exit code is 1 if nothing is found.
+            Prints the records whose value contains TEXT and that match all filter options. Matching is
+            case-sensitive. See martlet consume --help for the format syntax. Exits with 1 if nothing matches.
             """,
         options: [
-            OptionSpec("--key", "-k", value: "TEXT", help: "Only records whose key contains this."),
+            OptionSpec("--key", "-k", value: "TEXT", help: "Only records whose key contains TEXT."),
             OptionSpec(
-                "--header", "-H", value: "NAME[=TEXT]", help: "Only records with this header, and with this text in it."
+                "--header", "-H", value: "NAME[=TEXT]",
+                help: "Only records with header NAME, optionally containing TEXT."
             ),
-            OptionSpec("--from", value: "TIME", help: "Only records from this time on, such as -2h or 2026-11-21."),
+            OptionSpec("--from", value: "TIME", help: "Only records at or after this time, such as -2h or 2026-11-21."),
             OptionSpec("--until", value: "TIME", help: "Only records up to this time."),
             OptionSpec("-p", "--partition", value: "N", help: "Only this partition."),
             OptionSpec("-n", "--max-messages", value: "N", help: "Stop after N records."),
             OptionSpec(
                 "-f", "--format", value: "FORMAT",
-                help: "Print each record in this format. Default: time, position, key and value."),
+                help: "Print each record in this format. Default: timestamp, partition, offset, key and value."),
             OptionSpec(
                 "-o", "--output", value: "FORMAT", choices: ["table", "json"], help: "json prints one object per line."),
         ],
         examples: [
-            ("martlet topic grep orders refused", "find records with a word"),
+            ("martlet topic grep orders refused", "find records that contain a word"),
             (
                 "martlet topic grep orders --key customer-7 --from -1d -n 10",
-                "the last ten records of a key since yesterday"
+                "print the ten newest records for a key from the last 24 hours"
             ),
             (
                 "martlet topic grep orders --header trace-id=4f2a -o json",
-                "find records by a header, and print them whole"
+                "find records by header and print them as JSON"
             ),
         ],
         runReturningExitCode: run)

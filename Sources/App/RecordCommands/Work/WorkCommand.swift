@@ -11,50 +11,55 @@ package enum WorkCommand {
     static let rejectExitCode: Int32 = 65
 
     package static let spec = CommandSpec(
-        name: "work", summary: "Process records of a work queue, each by one worker.", arguments: "TOPIC…",
+        name: "work", summary: "Process records from a share-group queue, optionally running a command for each.",
+        arguments: "TOPIC…",
         details: """
-            Joins a share group. Each record goes to one of its workers, and to another one if that fails or dies.
+            Joins a share group. Each record is delivered to one consumer, and redelivered if that one fails.
 
-            --exec runs a command of the shell for each record, with the value as standard input. Its exit code decides:
-              0        the record is done
-              65       nobody can process it: it goes to the dead letters, if the group has a topic for them
-              126, 127 the command cannot be run: the worker ends
-              others   the record is delivered again, up to the group's share.delivery.count.limit
-            The lock of the record is renewed while the command runs. It has these variables: RECORD_TOPIC, RECORD_PARTITION,
-            RECORD_OFFSET, RECORD_TIMESTAMP, RECORD_DELIVERY_COUNT, RECORD_KEY, and RECORD_HEADER_NAME for each header NAME, in
-            capitals and with _ for what is no letter or digit. Those with a zero byte or more than 32 KiB are left out; with -o json
-            the standard input is the whole record.
+            --exec runs a shell command for each record, with the value on standard input. Exit codes:
+              0        the record is acknowledged
+              65       the record is rejected, and dead-lettered if the group has a dead-letter topic
+              126, 127 the command cannot be run: the record is released and the worker exits
+              others   the record is redelivered, up to the group's share.delivery.count.limit
+            The record's lock is renewed while the command runs. The command gets these environment variables:
+            RECORD_TOPIC, RECORD_PARTITION, RECORD_OFFSET, RECORD_TIMESTAMP, RECORD_DELIVERY_COUNT, RECORD_KEY,
+            and RECORD_HEADER_NAME for each header, where NAME is uppercased and non-alphanumeric characters
+            become _. Variables that contain a NUL byte or exceed 32 KiB are omitted. With -o json, standard
+            input is the whole record as JSON.
 
-            Without --exec the records are printed, as by martlet consume, and are done then.
+            Without --exec, records are printed as in martlet consume and then acknowledged.
 
-            A new group begins with new records, unless --from-beginning is given. SIGTERM or Ctrl-C lets running commands finish; a
-            second one ends them, and their records are delivered again. A command that ignores SIGTERM is killed after five seconds.
+            A new group receives only new records unless you pass --from-beginning. SIGTERM or Ctrl-C lets
+            running commands finish; a second signal terminates them, and their records are redelivered. A
+            command that ignores SIGTERM is killed after five seconds.
             """,
         options: options,
         examples: [
-            ("martlet work mails -g senders --exec 'sendmail -t'", "send each record as a mail"),
-            ("martlet work queue.jobs --exec ./job", "work on the queue jobs of martlet queue"),
-            ("martlet work images -g thumbs --exec ./resize --parallel 4", "work on four records at once"),
+            ("martlet work mails -g senders --exec 'sendmail -t'", "send each record as an email"),
+            ("martlet work queue.jobs --exec ./job", "process the queue named jobs, created with martlet queue"),
+            ("martlet work images -g thumbs --exec ./resize --parallel 4", "process four records in parallel"),
             (
                 "martlet work jobs -g workers --from-beginning -n 10",
-                "print ten records that no other worker has, and finish them"
+                "print and acknowledge ten available records"
             ),
         ],
         run: { try WorkJob($0).run() })
 
     private static let options = [
-        OptionSpec("-t", "--topic", value: "TOPIC", help: "A topic, like the argument. May be repeated."),
         OptionSpec(
-            "-g", "-G", "--group", value: "GROUP", help: "The share group. A queue, such as queue.jobs, has its own."),
-        OptionSpec("--exec", value: "COMMAND", help: "Run this command of the shell for each record."),
-        OptionSpec("--parallel", "-j", value: "N", help: "Number of commands that run at once. Default: 1."),
+            "-t", "--topic", value: "TOPIC", help: "Topic to consume, as an alternative to TOPIC. May be repeated."),
+        OptionSpec(
+            "-g", "-G", "--group", value: "GROUP",
+            help: "Share group to join. Optional for a queue topic such as queue.jobs."),
+        OptionSpec("--exec", value: "COMMAND", help: "Run this shell command for each record."),
+        OptionSpec("--parallel", "-j", value: "N", help: "Number of commands to run in parallel. Default: 1."),
         OptionSpec(
             "--time-limit", value: "TIME",
-            help: "End a command that runs longer. Its record is delivered again. Default: 1h."),
+            help: "Terminate a command after this long and redeliver its record. Default: 1h."),
         OptionSpec(
-            "--from-beginning", "Let a new group begin with the first record: sets its share.auto.offset.reset."),
+            "--from-beginning", "Start a new group at the earliest record, by setting its share.auto.offset.reset."),
         OptionSpec("-n", "--max-messages", "-c", "--num", value: "N", help: "Stop after N records."),
-        OptionSpec("--idle", value: "TIME", help: "Stop when there was no record for this time."),
+        OptionSpec("--idle", value: "TIME", help: "Exit if no record arrives for this long."),
         OptionSpec(
             "-f", "--format", value: "FORMAT", help: "Without --exec: print each record in this format. Default: %s\\n."
         ),
@@ -62,6 +67,6 @@ package enum WorkCommand {
             "-K", "--key-separator", value: "SEP", help: "Without --exec: print the key and SEP before each value."),
         OptionSpec(
             "-o", "--output", value: "FORMAT", choices: ["table", "json"],
-            help: "json prints the record as a line of JSON, or gives it to the command."),
+            help: "json prints each record, or passes it to the command, as one line of JSON."),
     ]
 }

@@ -74,7 +74,8 @@ package final class WorkJob {
         let isQueue = queue != nil || (topics.count == 1 && topics[0].hasPrefix(QueueReport.prefix))
         guard let group = arguments.value("-g") ?? (isQueue ? topics[0] : nil), !group.isEmpty else {
             throw UsageError(
-                description: "-g is missing: the name of the share group. Only a queue, such as queue.jobs, has its own"
+                description:
+                    "-g is missing: specify a share group. It is optional only for a queue topic such as queue.jobs"
             )
         }
         var settings = ShareConsumerSettings(group: group, topics: topics)
@@ -123,9 +124,12 @@ package final class WorkJob {
         guard !session.isQuiet, groupSettings["share.auto.offset.reset"] == "latest" else { return }
         for (topic, count) in session.recordsBefore(group: settings.group, of: settings.topics) {
             session.printDiagnostic(
-                "martlet work: \(count) \(count == 1 ? "record was" : "records were") in \(topic) before this group, which begins with "
-                    + "new ones. A new group takes them with --from-beginning; this one after martlet group reset "
-                    + "\(settings.group.shellQuoted) --to-earliest --execute, while no worker runs")
+                """
+                martlet work: skipping \(count) existing \(count == 1 ? "record" : "records") in \(topic) because \
+                this group starts at the latest offset. To consume existing records, use --from-beginning with a \
+                new group, or stop all consumers and run martlet group reset \(settings.group.shellQuoted) \
+                --to-earliest --execute
+                """)
         }
     }
 
@@ -157,7 +161,7 @@ package final class WorkJob {
         let timeout = session.timeout
         let closed = loop.wait { consumer.value.close(deadline: loop.now + timeout, completion: $0) }
         if case .failure(let error) = closed {
-            session.printDiagnostic("martlet work: \(error); other workers may get these records again")
+            session.printDiagnostic("martlet work: \(error); these records may be redelivered")
         }
     }
 
@@ -189,9 +193,11 @@ package final class WorkJob {
         switch event {
         case .records(let records): try handleRecords(records)
         case .rejected(let partition, let offsets, let error):
-            report(partition, offsets: offsets, text: "\(error); other workers may get the record again")
+            report(partition, offsets: offsets, text: "\(error); the record may be redelivered")
         case .lost(let partition, let offsets):
-            report(partition, offsets: offsets, text: "the lock has ended, so that other workers may have the record")
+            report(
+                partition, offsets: offsets,
+                text: "the lock was lost, so the record may have been redelivered to another consumer")
         case .retrying(let partition, let error):
             session.printDiagnostic("martlet work: \(partition): \(error); trying again")
         case .failed(let error): stop(Failure(error))
@@ -329,7 +335,7 @@ package final class WorkJob {
         acknowledge(job.source, offset: offset, type: type)
         if type != .accept {
             let attempt = "delivery \(job.item.deliveryCount)"
-            let reason = job.hasTimedOut ? "ended after the time limit" : status.text
+            let reason = job.hasTimedOut ? "terminated after exceeding the time limit" : status.text
             report(
                 job.source.partition, offsets: [offset...offset],
                 text: "\(reason), \(type == .reject ? "rejected" : "released") (\(attempt))")
@@ -347,7 +353,7 @@ package final class WorkJob {
         hasWarnedOfDrops = true
         guard groupSettings[DeadLetterTopic.nameKey] == "" else { return }
         session.printDiagnostic(
-            "group \(settings.group) has no topic for dead letters, so rejected records are dropped; \(deadLetterAdvice)"
+            "group \(settings.group) has no dead-letter topic, so rejected records are dropped; \(deadLetterAdvice)"
         )
     }
 
@@ -360,12 +366,15 @@ package final class WorkJob {
         report(
             job.source.partition, offsets: [offset...offset],
             text:
-                "given up after \(job.item.deliveryCount) deliveries, and group \(settings.group) has no topic for dead letters; \(deadLetterAdvice)"
+                """
+                discarded after \(job.item.deliveryCount) delivery attempts because group \(settings.group) has \
+                no dead-letter topic; \(deadLetterAdvice)
+                """
         )
     }
 
     private var deadLetterAdvice: String {
-        "give it one: martlet group set \(settings.group.shellQuoted) \(DeadLetterTopic.nameKey)=dlq.NAME"
+        "configure one with: martlet group set \(settings.group.shellQuoted) \(DeadLetterTopic.nameKey)=dlq.NAME"
     }
 }
 
@@ -373,7 +382,7 @@ extension ChildProcess.TerminationStatus {
     fileprivate var text: String {
         switch self {
         case .exited(let code): "exit code \(code)"
-        case .killed(let signal): "ended by signal \(signal)"
+        case .killed(let signal): "killed by signal \(signal)"
         }
     }
 }

@@ -25,5 +25,5 @@ struct WorkTally: CustomStringConvertible {
     func clear() { ProgressMeter.clear() }
     func end() { meter.end() }
 
-    var description: String { "\(accepted) done, \(released) released, \(rejected) rejected" }
+    var description: String { "\(accepted) accepted, \(released) released, \(rejected) rejected" }
 }

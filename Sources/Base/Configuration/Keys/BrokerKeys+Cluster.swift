@@ -3,7 +3,7 @@
 extension BrokerKeys {
     package static let nodeId = Setting<Int>(
         "node.id", default: "1", range: .atLeast(0),
-        summary: "The id of this node, which must be unique in the cluster.")
+        summary: "The ID of this node, which must be unique in the cluster.")
     package static let brokerId = Setting<Int?>(
         "broker.id", range: .atLeast(0),
         summary: "The former name of node.id.")
@@ -12,46 +12,46 @@ extension BrokerKeys {
         summary: "The roles of this process: broker, controller, or both.")
     package static let clusterId = Setting<String?>(
         "cluster.id",
-        summary: "The cluster id with which the first start formats empty log directories.")
+        summary: "The cluster ID used to format empty log directories on first startup.")
     package static let controllerQuorumBootstrapServers = Setting<[String]>(
         "controller.quorum.bootstrap.servers", default: "",
-        summary: "The addresses of controllers, host:port.")
+        summary: "The controller addresses used to discover the metadata quorum, as a list of host:port.")
     package static let controllerQuorumVoters = Setting<[String]>(
         "controller.quorum.voters", default: "",
-        summary: "The voters of a static quorum, id@host:port.")
+        summary: "The voters of a static quorum, as a list of id@host:port.")
     package static let controllerQuorumElectionTimeoutMs = Setting<Int>(
         "controller.quorum.election.timeout.ms", default: "1000", range: .atLeast(0),
         summary: "The time without a leader after which a controller starts an election.")
     package static let controllerQuorumElectionBackoffMaxMs = Setting<Int>(
         "controller.quorum.election.backoff.max.ms", default: "1000", range: .atLeast(0),
-        summary: "The longest wait before another election.")
+        summary: "The maximum backoff before starting another election.")
     package static let controllerQuorumFetchTimeoutMs = Setting<Int>(
         "controller.quorum.fetch.timeout.ms", default: "2000", range: .atLeast(0),
         summary: "The time without a response from the leader after which a controller starts an election.")
     package static let controllerQuorumRequestTimeoutMs = Setting<Int>(
         "controller.quorum.request.timeout.ms", default: "2000", range: .atLeast(1),
-        summary: "The time that a controller waits for a response.")
+        summary: "How long a controller waits for the response to a quorum request.")
     package static let controllerQuorumRetryBackoffMs = Setting<Int>(
         "controller.quorum.retry.backoff.ms", default: "20", range: .atLeast(0),
-        summary: "The wait before a failed request is sent again.")
+        summary: "The backoff before retrying a failed quorum request.")
     static let controllerQuorumAppendLingerMs = Setting<Int>(
         "controller.quorum.append.linger.ms", default: "25", range: .atLeast(0), support: .notApplicable,
-        summary: "The time that the leader of the quorum collects writes.")
+        summary: "How long the quorum leader accumulates writes before flushing them.")
     package static let controllerQuorumAutoJoinEnable = Setting<Bool>(
         "controller.quorum.auto.join.enable", default: "false",
-        summary: "Whether a new controller joins the voters by itself.")
+        summary: "Whether a new controller automatically joins the quorum as a voter.")
     package static let controllerQuorumFetchSnapshotMaxBytes = Setting<Int>(
         "controller.quorum.fetch.snapshot.max.bytes", default: "1048576", range: .atLeast(1),
-        summary: "The largest part of a snapshot in a response.")
+        summary: "The maximum amount of snapshot data in one response.")
     package static let controllerQuorumFetchMaxBytes = Setting<Int>(
         "controller.quorum.fetch.max.bytes", default: "1048576", range: .atLeast(1),
-        summary: "The largest part of the metadata log in a response.")
+        summary: "The maximum amount of metadata log data in one fetch response.")
     static let controllerPerformanceSamplePeriodMs = Setting<Int>(
         "controller.performance.sample.period.ms", kind: .long, default: "60000", range: .atLeast(100),
-        support: .notApplicable, summary: "The time between performance reports of the controller.")
+        support: .notApplicable, summary: "The interval between controller performance reports.")
     static let controllerPerformanceAlwaysLogThresholdMs = Setting<Int>(
         "controller.performance.always.log.threshold.ms", kind: .long, default: "2000", range: .atLeast(0),
-        support: .notApplicable, summary: "Slower events of the controller are always logged.")
+        support: .notApplicable, summary: "Controller events that take longer than this are always logged.")
     static let controllerSocketTimeoutMs = Setting<Int>(
         "controller.socket.timeout.ms", default: "30000", support: .notApplicable,
         summary: "The time that a broker waits for a response from the controller.")
@@ -66,69 +66,73 @@ extension BrokerKeys {
         summary: "The time without a heartbeat after which the controller fences a broker.")
     package static let initialBrokerRegistrationTimeoutMs = Setting<Int>(
         "initial.broker.registration.timeout.ms", default: "60000",
-        summary: "How long a broker tries to register before it gives up.")
+        summary: "How long a broker tries to register with the controller before startup fails.")
     static let serverMaxStartupTimeMs = Setting<Int>(
         "server.max.startup.time.ms", kind: .long, default: "9223372036854775807", range: .atLeast(0),
-        support: .notApplicable, summary: "How long a start may take.")
+        support: .notApplicable, summary: "The maximum time allowed for startup.")
     package static let metadataLogDir = Setting<String?>(
         "metadata.log.dir",
-        summary: "The directory of the metadata log; the first of log.dirs if not set.")
+        summary: "The metadata log directory. Defaults to the first entry in log.dirs.")
     package static let metadataLogSegmentBytes = Setting<Int>(
         "metadata.log.segment.bytes", default: "1073741824", range: .atLeast(8_388_608),
-        summary: "The size at which a segment of the metadata log ends.")
+        summary: "The maximum size of a metadata log segment.")
     package static let metadataLogSegmentMs = Setting<Int>(
         "metadata.log.segment.ms", kind: .long, default: "604800000",
-        summary: "The span of time at which a segment of the metadata log ends.")
+        summary: "The maximum time before a new metadata log segment is rolled.")
     package static let internalMetadataLogSegmentBytes = Setting<Int?>(
         "internal.metadata.log.segment.bytes", range: .atLeast(8),
-        summary: "A metadata segment size below the usual minimum, for tests.")
+        summary: "Overrides the metadata log segment size, allowing values below the minimum. For testing only.")
     package static let metadataLogMaxRecordBytesBetweenSnapshots = Setting<Int>(
         "metadata.log.max.record.bytes.between.snapshots", kind: .long, default: "20971520", range: .atLeast(1),
-        summary: "The bytes of new records after which a node writes a snapshot.")
+        summary: "The number of bytes appended to the metadata log that triggers a new snapshot.")
     package static let metadataLogMaxSnapshotIntervalMs = Setting<Int>(
         "metadata.log.max.snapshot.interval.ms", kind: .long, default: "3600000", range: .atLeast(0),
         summary: "The time after which a node writes a snapshot if there are new records; 0 disables this.")
     package static let metadataMaxIdleIntervalMs = Setting<Int>(
         "metadata.max.idle.interval.ms", default: "500", range: .atLeast(0),
-        summary: "The interval of no-op records in an idle quorum; a single node writes none unless this is set.")
+        summary: """
+            The interval between no-op records in an idle quorum. A single node writes them only if this is set \
+            explicitly.
+            """)
     package static let metadataMaxRetentionBytes = Setting<Int>(
         "metadata.max.retention.bytes", kind: .long, default: "104857600",
         summary: """
-            Limit of the bytes of log and snapshots, above which the oldest are deleted; a negative value means no \
-            limit.
+            The maximum combined size of the metadata log and snapshots before the oldest are deleted; a negative \
+            value means no limit.
             """)
     package static let metadataMaxRetentionMs = Setting<Int>(
         "metadata.max.retention.ms", kind: .long, default: "604800000",
         summary: """
-            The age at which snapshots are deleted, with the log below the next one; a negative value means no limit.
+            How long a metadata snapshot, and the log up to the next snapshot, is retained; a negative value \
+            means no limit.
             """)
     static let internalMetadataMaxBatchSizeInBytes = Setting<Int>(
         "internal.metadata.max.batch.size.in.bytes", default: "8388608", support: .notApplicable,
-        summary: "The largest batch of the metadata log, for tests.")
+        summary: "The maximum batch size in the metadata log. For testing only.")
     static let internalMetadataDeleteDelayMillis = Setting<Int>(
         "internal.metadata.delete.delay.millis", kind: .long, default: "60000", support: .notApplicable,
-        summary: "How long a removed file of the metadata log stays on disk, for tests.")
+        summary: "The delay before a deleted metadata log file is removed from disk. For testing only.")
     static let unstableApiVersionsEnable = Setting<Bool>(
         "unstable.api.versions.enable", default: "false", support: .refused,
-        summary: "Announce unstable API versions.")
+        summary: "Whether unstable API versions are advertised.")
     static let unstableFeatureVersionsEnable = Setting<Bool>(
         "unstable.feature.versions.enable", default: "false", support: .refused,
-        summary: "Allow unstable feature levels.")
+        summary: "Whether unstable feature levels are allowed.")
     static let controlledShutdownEnable = Setting<Bool>(
         "controlled.shutdown.enable", default: "true", support: .notApplicable,
-        summary: "Move leadership away before a stop. A node always does.")
+        summary: "Whether leadership is moved to other brokers before shutdown. Martlet always does this.")
     static let controlledShutdownMaxRetries = Setting<Int>(
         "controlled.shutdown.max.retries", default: "3", support: .notApplicable,
-        summary: "Attempts to move leadership away.")
+        summary: "The maximum number of controlled shutdown retries.")
     static let controlledShutdownRetryBackoffMs = Setting<Int>(
         "controlled.shutdown.retry.backoff.ms", kind: .long, default: "5000", support: .notApplicable,
-        summary: "The wait between attempts to move leadership away.")
+        summary: "The backoff between controlled shutdown retries.")
     package static let leaderImbalanceCheckIntervalSeconds = Setting<Int>(
         "leader.imbalance.check.interval.seconds", kind: .long, default: "300", range: .atLeast(1),
-        summary: "The interval of preferred leader elections.")
+        summary: "The interval between automatic preferred leader elections.")
     static let leaderImbalancePerBrokerPercentage = Setting<Int>(
         "leader.imbalance.per.broker.percentage", default: "10", support: .notApplicable,
-        summary: "The imbalance that causes no election.")
+        summary: "The leader imbalance tolerated per broker before a preferred leader election is triggered.")
     package static let autoLeaderRebalanceEnable = Setting<Bool>(
         "auto.leader.rebalance.enable", default: "true",
         summary: "Whether the controller elects preferred leaders automatically.")
@@ -140,34 +144,34 @@ extension BrokerKeys {
         summary: "Whether a metadata request for an unknown topic creates it.")
     package static let numPartitions = Setting<Int>(
         "num.partitions", default: "1", range: .atLeast(1),
-        summary: "The default number of partitions of a topic.")
+        summary: "The default number of partitions per topic.")
     package static let defaultReplicationFactor = Setting<Int>(
         "default.replication.factor", default: "1", range: .atLeast(1),
-        summary: "The default number of replicas of a topic.")
+        summary: "The default replication factor for new topics.")
     package static let minInsyncReplicas = Setting<Int>(
         "min.insync.replicas", default: "1", range: .atLeast(1), mode: .clusterWide,
-        summary: "Replicas that must be in sync for a write with acks=all.")
+        summary: "The minimum number of in-sync replicas required for a write with acks=all.")
     package static let uncleanLeaderElectionEnable = Setting<Bool>(
         "unclean.leader.election.enable", default: "false", mode: .clusterWide,
-        summary: "Whether an out-of-sync replica may become the leader if no other is alive.")
+        summary: "Whether an out-of-sync replica can be elected leader as a last resort, which may lose data.")
     package static let uncleanLeaderElectionIntervalMs = Setting<Int>(
         "unclean.leader.election.interval.ms", kind: .long, default: "300000", range: .atLeast(1),
-        summary: "The interval of the search for partitions that need an unclean leader election.")
+        summary: "How often the controller checks for partitions that need an unclean leader election.")
     static let createTopicPolicyClassName = Setting<String?>(
         "create.topic.policy.class.name", support: .refused,
         summary: "A class that validates new topics.")
     static let alterConfigPolicyClassName = Setting<String?>(
         "alter.config.policy.class.name", support: .refused,
-        summary: "A class that validates changes of configurations.")
+        summary: "A class that validates configuration changes.")
     package static let replicaSelectorClass = Setting<String?>(
         "replica.selector.class",
         summary: "The class that picks the replica that a consumer reads from.")
     static let configProviders = Setting<[String]>(
         "config.providers", default: "", mode: .clusterWide, support: .refused,
-        summary: "Classes that supply values of other keys.")
+        summary: "Configuration providers, which supply the values of other settings.")
     package static let telemetryMaxBytes = Setting<Int>(
         "telemetry.max.bytes", default: "1048576", range: .atLeast(1),
-        summary: "The largest push of client metrics.")
+        summary: "The maximum size of a client metrics push.")
     static let earlyStartListeners = Setting<String?>(
         "early.start.listeners", support: .notApplicable,
         summary: "Listeners that open before the authorizer is ready.")

@@ -3,58 +3,59 @@
 extension BrokerKeys {
     package static let offsetsTopicNumPartitions = Setting<Int>(
         "offsets.topic.num.partitions", default: "50", range: .atLeast(1),
-        summary: "Partitions of the topic __consumer_offsets.")
+        summary: "The number of partitions of the __consumer_offsets topic.")
     package static let offsetsTopicReplicationFactor = Setting<Int>(
         "offsets.topic.replication.factor", default: "3", range: .atLeast(1),
-        summary: "Replicas of the topic __consumer_offsets.")
+        summary: "The replication factor of the __consumer_offsets topic.")
     package static let offsetsTopicSegmentBytes = Setting<Int>(
         "offsets.topic.segment.bytes", default: "104857600", range: .atLeast(1),
-        summary: "Segment size of the topic __consumer_offsets.")
+        summary: "The segment size of the __consumer_offsets topic.")
     package static let offsetsTopicCompressionCodec = Setting<Int>(
         "offsets.topic.compression.codec", default: "0",
-        summary: "Compression of the topic __consumer_offsets.")
+        summary: "The compression codec of the __consumer_offsets topic.")
     static let offsetsLoadBufferSize = Setting<Int>(
         "offsets.load.buffer.size", default: "5242880", range: .atLeast(1), support: .notApplicable,
-        summary: "Memory for loading the topic __consumer_offsets.")
+        summary: "The buffer size for loading the __consumer_offsets topic.")
     package static let offsetsCommitTimeoutMs = Setting<Int>(
         "offsets.commit.timeout.ms", default: "5000", range: .atLeast(1),
-        summary: "How long a commit waits for replicas.")
+        summary: "How long an offset commit waits for replication.")
     package static let offsetsRetentionMinutes = Setting<Int>(
         "offsets.retention.minutes", default: "10080", range: .atLeast(1),
-        summary: "How long offsets of an empty group are kept.")
+        summary: "How long committed offsets are retained after a group becomes empty.")
     package static let offsetsRetentionCheckIntervalMs = Setting<Int>(
         "offsets.retention.check.interval.ms", kind: .long, default: "600000", range: .atLeast(1),
-        summary: "The interval of the search for expired offsets.")
+        summary: "How often the coordinator checks for expired offsets.")
     package static let offsetMetadataMaxBytes = Setting<Int>(
         "offset.metadata.max.bytes", default: "4096",
-        summary: "Limit of the metadata of a committed offset.")
+        summary: "The maximum size of the metadata in an offset commit.")
     package static let groupInitialRebalanceDelayMs = Setting<Int>(
         "group.initial.rebalance.delay.ms", default: "3000",
-        summary: "How long a new group waits for members.")
+        summary: "How long a new group waits for more members before its first rebalance.")
     package static let groupMinSessionTimeoutMs = Setting<Int>(
         "group.min.session.timeout.ms", default: "6000",
-        summary: "The shortest session timeout of a member.")
+        summary: "The minimum session timeout for members of a classic group.")
     package static let groupMaxSessionTimeoutMs = Setting<Int>(
         "group.max.session.timeout.ms", default: "1800000",
-        summary: "The longest session timeout of a member.")
+        summary: "The maximum session timeout for members of a classic group.")
     package static let groupMaxSize = Setting<Int>(
         "group.max.size", default: "2147483647", range: .atLeast(1),
-        summary: "Limit of the members of a group.")
+        summary: "The maximum number of members in a classic group.")
     package static let groupCoordinatorRebalanceProtocols = Setting<[String]>(
         "group.coordinator.rebalance.protocols", default: "classic,consumer,streams",
-        summary: "The supported group protocols.")
+        summary: "The enabled group rebalance protocols.")
     static let groupCoordinatorThreads = Setting<Int>(
         "group.coordinator.threads", default: "4", range: .atLeast(1), support: .notApplicable,
-        summary: "Threads of the group coordinator.")
+        summary: "The number of group coordinator threads.")
     static let groupCoordinatorBackgroundThreads = Setting<Int>(
         "group.coordinator.background.threads", default: "2", range: .atLeast(1), support: .notApplicable,
-        summary: "Threads for assignments.")
+        summary: "The number of background threads that compute assignments.")
     static let groupCoordinatorAppendLingerMs = Setting<Int>(
         "group.coordinator.append.linger.ms", default: "-1", range: .atLeast(-1), support: .notApplicable,
-        summary: "The time that the coordinator collects writes.")
+        summary: "How long the group coordinator accumulates writes before flushing them.")
     static let groupCoordinatorCachedBufferMaxBytes = Setting<Int>(
         "group.coordinator.cached.buffer.max.bytes", default: "1048588", range: .atLeast(524_288), mode: .clusterWide,
-        support: .notApplicable, summary: "The largest write buffer that the coordinator keeps.")
+        support: .notApplicable,
+        summary: "The maximum size of a write buffer that the group coordinator retains for reuse.")
     package static let groupConsumerSessionTimeoutMs = Setting<Int>(
         "group.consumer.session.timeout.ms", default: "45000", range: .atLeast(1),
         summary: "The time without a heartbeat after which the coordinator removes a member.")
@@ -66,7 +67,7 @@ extension BrokerKeys {
         summary: "The longest session timeout that a consumer group may set.")
     package static let groupConsumerHeartbeatIntervalMs = Setting<Int>(
         "group.consumer.heartbeat.interval.ms", default: "5000", range: .atLeast(1),
-        summary: "The time between heartbeats of a member.")
+        summary: "The heartbeat interval for consumer group members.")
     package static let groupConsumerMinHeartbeatIntervalMs = Setting<Int>(
         "group.consumer.min.heartbeat.interval.ms", default: "5000", range: .atLeast(1),
         summary: "The shortest heartbeat interval that a consumer group may set.")
@@ -75,24 +76,24 @@ extension BrokerKeys {
         summary: "The longest heartbeat interval that a consumer group may set.")
     package static let groupConsumerMaxSize = Setting<Int>(
         "group.consumer.max.size", default: "2147483647", range: .atLeast(1),
-        summary: "Limit of the members of a group.")
+        summary: "The maximum number of members in a group that uses the consumer protocol.")
     package static let groupConsumerAssignors = Setting<[String]>(
         "group.consumer.assignors", default: "uniform,range",
         range: .oneOf([
             "uniform", "range", "org.apache.kafka.coordinator.group.assignor.UniformAssignor",
             "org.apache.kafka.coordinator.group.assignor.RangeAssignor",
         ]),
-        summary: "The assignors that consumers may choose, the default first.")
+        summary: "The server-side assignors available to consumers. The first is the default.")
     package static let groupConsumerMigrationPolicy = Setting<String>(
         "group.consumer.migration.policy", default: "bidirectional",
         range: .oneOf(["disabled", "downgrade", "upgrade", "bidirectional"]),
-        summary: "Which changes of the group protocol are allowed.")
+        summary: "The directions in which a group can migrate between the classic and consumer protocols.")
     package static let groupConsumerRegexRefreshIntervalMs = Setting<Int>(
         "group.consumer.regex.refresh.interval.ms", default: "600000", range: .atLeast(10000),
-        summary: "The interval at which regular expressions are matched again.")
+        summary: "How often regular expression subscriptions are reevaluated.")
     package static let groupConsumerAssignmentIntervalMs = Setting<Int>(
         "group.consumer.assignment.interval.ms", default: "1000", range: .atLeast(0), mode: .clusterWide,
-        summary: "The least time between two assignments.")
+        summary: "The minimum interval between assignment updates for a group.")
     package static let groupConsumerMinAssignmentIntervalMs = Setting<Int>(
         "group.consumer.min.assignment.interval.ms", default: "0", range: .atLeast(0),
         summary: "The shortest time between two assignments that a consumer group may set.")
@@ -101,7 +102,7 @@ extension BrokerKeys {
         summary: "The longest time between two assignments that a consumer group may set.")
     static let groupConsumerAssignorOffloadEnable = Setting<Bool>(
         "group.consumer.assignor.offload.enable", default: "true", mode: .clusterWide, support: .notApplicable,
-        summary: "Whether assignments are computed beside the coordinator.")
+        summary: "Whether assignments are computed on a background thread.")
     package static let groupShareSessionTimeoutMs = Setting<Int>(
         "group.share.session.timeout.ms", default: "45000", range: .atLeast(1),
         summary: "The time without a heartbeat after which the coordinator removes a member of a share group.")
@@ -113,7 +114,7 @@ extension BrokerKeys {
         summary: "The longest session timeout that a share group may set.")
     package static let groupShareHeartbeatIntervalMs = Setting<Int>(
         "group.share.heartbeat.interval.ms", default: "5000", range: .atLeast(1),
-        summary: "The time between heartbeats of a member of a share group.")
+        summary: "The heartbeat interval for share group members.")
     package static let groupShareMinHeartbeatIntervalMs = Setting<Int>(
         "group.share.min.heartbeat.interval.ms", default: "5000", range: .atLeast(1),
         summary: "The shortest heartbeat interval that a share group may set.")
@@ -122,7 +123,7 @@ extension BrokerKeys {
         summary: "The longest heartbeat interval that a share group may set.")
     package static let groupShareAssignmentIntervalMs = Setting<Int>(
         "group.share.assignment.interval.ms", default: "1000", range: .atLeast(0), mode: .clusterWide,
-        summary: "The least time between two assignments.")
+        summary: "The minimum interval between assignment updates for a group.")
     package static let groupShareMinAssignmentIntervalMs = Setting<Int>(
         "group.share.min.assignment.interval.ms", default: "0", range: .atLeast(0),
         summary: "The shortest time between two assignments that a share group may set.")
@@ -131,26 +132,26 @@ extension BrokerKeys {
         summary: "The longest time between two assignments that a share group may set.")
     static let groupShareAssignorOffloadEnable = Setting<Bool>(
         "group.share.assignor.offload.enable", default: "true", mode: .clusterWide, support: .notApplicable,
-        summary: "Whether assignments are computed beside the coordinator.")
+        summary: "Whether assignments are computed on a background thread.")
     package static let groupShareMaxSize = Setting<Int>(
         "group.share.max.size", default: "200", range: .between(1, 1000),
-        summary: "The most members of a share group.")
+        summary: "The maximum number of members in a share group.")
     static let groupShareAssignors = Setting<[String]>(
         "group.share.assignors", default: "simple",
         range: .oneOf(["simple", "org.apache.kafka.coordinator.group.assignor.SimpleAssignor"]), support: .ignored,
-        summary: "The assignors of share groups; there is only simple.")
+        summary: "The share group assignors. Only simple is available.")
     package static let groupShareMaxShareSessions = Setting<Int>(
         "group.share.max.share.sessions", default: "2000", range: .atLeast(1),
-        summary: "The most share sessions.")
+        summary: "The maximum number of share sessions per broker.")
     package static let groupShareDeliveryCountLimit = Setting<Int>(
         "group.share.delivery.count.limit", default: "5", range: .between(2, 10),
-        summary: "Delivery attempts before a record is dropped.")
+        summary: "The maximum number of delivery attempts before a record is dead-lettered or discarded.")
     package static let groupShareMinDeliveryCountLimit = Setting<Int>(
         "group.share.min.delivery.count.limit", default: "2", range: .between(2, 5),
-        summary: "The smallest limit of delivery attempts that a share group may set.")
+        summary: "The lowest delivery attempt limit that a share group may set.")
     package static let groupShareMaxDeliveryCountLimit = Setting<Int>(
         "group.share.max.delivery.count.limit", default: "10", range: .between(5, 25),
-        summary: "The greatest limit of delivery attempts that a share group may set.")
+        summary: "The highest delivery attempt limit that a share group may set.")
     package static let groupShareRecordLockDurationMs = Setting<Int>(
         "group.share.record.lock.duration.ms", default: "30000", range: .between(1000, 3_600_000),
         summary: "How long an acquired record stays locked.")
@@ -162,25 +163,25 @@ extension BrokerKeys {
         summary: "The longest lock duration that a share group may set.")
     package static let groupSharePartitionMaxRecordLocks = Setting<Int>(
         "group.share.partition.max.record.locks", default: "2000", range: .between(100, 10000),
-        summary: "Records of a partition that may be locked at once.")
+        summary: "The maximum number of records that a share group can have locked per partition.")
     package static let groupShareMinPartitionMaxRecordLocks = Setting<Int>(
         "group.share.min.partition.max.record.locks", default: "100", range: .between(100, 2000),
-        summary: "The smallest limit of locked records of a partition that a share group may set.")
+        summary: "The lowest per-partition record lock limit that a share group may set.")
     package static let groupShareMaxPartitionMaxRecordLocks = Setting<Int>(
         "group.share.max.partition.max.record.locks", default: "4000", range: .between(2000, 10000),
-        summary: "The greatest limit of locked records of a partition that a share group may set.")
+        summary: "The highest per-partition record lock limit that a share group may set.")
     package static let groupShareMaxReleaseBackoffMs = Setting<Int>(
         "group.share.max.release.backoff.ms", default: "60000", range: .atLeast(1), mode: .clusterWide,
-        summary: "The longest delay of released records that a group may set.")
+        summary: "The longest backoff for released records that a share group may set.")
     package static let groupShareInitializeRetryIntervalMs = Setting<Int>(
         "group.share.initialize.retry.interval.ms", default: "30000", range: .atLeast(1),
-        summary: "The wait before share group state is initialized again.")
+        summary: "The backoff before retrying the initialization of share group state.")
     static let groupSharePersisterClassName = Setting<String>(
         "group.share.persister.class.name", default: "org.apache.kafka.server.share.persister.DefaultStatePersister",
-        support: .notApplicable, summary: "The class that keeps share group state.")
+        support: .notApplicable, summary: "The class that persists share group state.")
     static let groupShareDlqManagerClassName = Setting<String>(
         "group.share.dlq.manager.class.name", default: "org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager",
-        support: .notApplicable, summary: "The class that writes dead letters.")
+        support: .notApplicable, summary: "The class that writes to dead-letter queues.")
     package static let groupStreamsSessionTimeoutMs = Setting<Int>(
         "group.streams.session.timeout.ms", default: "45000", range: .atLeast(1),
         summary: "The time without a heartbeat after which the coordinator removes a member of a streams group.")
@@ -192,7 +193,7 @@ extension BrokerKeys {
         summary: "The longest session timeout that a streams group may set.")
     package static let groupStreamsHeartbeatIntervalMs = Setting<Int>(
         "group.streams.heartbeat.interval.ms", default: "5000", range: .atLeast(1),
-        summary: "The time between heartbeats of a member of a streams group.")
+        summary: "The heartbeat interval for streams group members.")
     package static let groupStreamsMinHeartbeatIntervalMs = Setting<Int>(
         "group.streams.min.heartbeat.interval.ms", default: "5000", range: .atLeast(1),
         summary: "The shortest heartbeat interval that a streams group may set.")
@@ -201,7 +202,7 @@ extension BrokerKeys {
         summary: "The longest heartbeat interval that a streams group may set.")
     package static let groupStreamsAssignmentIntervalMs = Setting<Int>(
         "group.streams.assignment.interval.ms", default: "1000", range: .atLeast(0), mode: .clusterWide,
-        summary: "The least time between two assignments.")
+        summary: "The minimum interval between assignment updates for a group.")
     package static let groupStreamsMinAssignmentIntervalMs = Setting<Int>(
         "group.streams.min.assignment.interval.ms", default: "0", range: .atLeast(0),
         summary: "The shortest time between two assignments that a streams group may set.")
@@ -210,47 +211,47 @@ extension BrokerKeys {
         summary: "The longest time between two assignments that a streams group may set.")
     static let groupStreamsAssignorOffloadEnable = Setting<Bool>(
         "group.streams.assignor.offload.enable", default: "true", mode: .clusterWide, support: .notApplicable,
-        summary: "Whether assignments are computed beside the coordinator.")
+        summary: "Whether assignments are computed on a background thread.")
     package static let groupStreamsAssignors = Setting<[String]>(
         "group.streams.assignors", default: "sticky",
         range: .oneOf(["sticky", "org.apache.kafka.coordinator.group.streams.assignor.StickyTaskAssignor"]),
-        summary: "The supported assignors.")
+        summary: "The task assignors available to streams groups.")
     package static let groupStreamsRackAwareAssignmentTags = Setting<[String]>(
         "group.streams.rack.aware.assignment.tags", default: "",
         summary: """
-            Client tags that members should have: those without them are told so. As in Kafka, the sticky assignor \
-            does not use them.
+            The client tags for rack-aware assignment. Members that lack them are notified. As in Kafka, the \
+            sticky assignor ignores them.
             """)
     package static let groupStreamsAcceptableRecoveryLag = Setting<Int>(
         "group.streams.acceptable.recovery.lag", kind: .long, default: "10000", range: .atLeast(0),
-        summary: "How far a copy may lag and still count as caught up; members are told so.")
+        summary: "The maximum lag at which a task replica is considered caught up. The value is sent to members.")
     package static let groupStreamsTaskOffsetIntervalMs = Setting<Int>(
         "group.streams.task.offset.interval.ms", default: "60000", range: .atLeast(1),
         summary: "How often members report the offsets of their tasks.")
     package static let groupStreamsMinTaskOffsetIntervalMs = Setting<Int>(
         "group.streams.min.task.offset.interval.ms", default: "15000", range: .atLeast(1),
-        summary: "The shortest interval of reported offsets that a streams group may set.")
+        summary: "The shortest task offset reporting interval that a streams group may set.")
     package static let groupStreamsNumWarmupReplicas = Setting<Int>(
         "group.streams.num.warmup.replicas", default: "2", range: .atLeast(0),
-        summary: "Copies that may be warmed up at once. As in Kafka, the sticky assignor makes none.")
+        summary: "The maximum number of concurrent warmup replicas. As in Kafka, the sticky assignor creates none.")
     package static let groupStreamsMaxWarmupReplicas = Setting<Int>(
         "group.streams.max.warmup.replicas", default: "20", range: .atLeast(0),
-        summary: "The most copies warmed up at once that a streams group may set.")
+        summary: "The highest number of warmup replicas that a streams group may set.")
     static let groupStreamsTopologyDescriptionPluginClass = Setting<String?>(
         "group.streams.topology.description.plugin.class", support: .ignored,
-        summary: "A class that keeps descriptions of topologies. Martlet loads no classes of Java.")
+        summary: "A class that stores topology descriptions. Martlet does not load Java classes.")
     package static let groupStreamsMaxSize = Setting<Int>(
         "group.streams.max.size", default: "2147483647", range: .atLeast(1),
-        summary: "The most members of a streams group.")
+        summary: "The maximum number of members in a streams group.")
     package static let groupStreamsNumStandbyReplicas = Setting<Int>(
         "group.streams.num.standby.replicas", default: "0", range: .atLeast(0),
-        summary: "Standby copies of each task.")
+        summary: "The number of standby replicas per task.")
     package static let groupStreamsMaxStandbyReplicas = Setting<Int>(
         "group.streams.max.standby.replicas", default: "2", range: .atLeast(0),
-        summary: "The most standby copies.")
+        summary: "The highest number of standby replicas that a streams group may set.")
     package static let groupStreamsInitialRebalanceDelayMs = Setting<Int>(
         "group.streams.initial.rebalance.delay.ms", default: "3000", range: .atLeast(0),
-        summary: "How long a new streams group waits for members.")
+        summary: "How long a new streams group waits for more members before its first rebalance.")
 
     static let groupsSection: [ConfigurationKey] = [
         offsetsTopicNumPartitions.key, offsetsTopicReplicationFactor.key, offsetsTopicSegmentBytes.key,

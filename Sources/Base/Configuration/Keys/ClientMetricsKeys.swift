@@ -3,13 +3,16 @@
 package enum ClientMetricsKeys {
     package static let metrics = Setting<[String]>(
         "metrics", default: "", mode: .clusterWide,
-        summary: "Prefixes of the metrics that clients push; * for all, and none without a value.")
+        summary: "The name prefixes of the metrics that clients push; * means all, and an empty value means none.")
     package static let intervalMs = Setting<Int>(
         "interval.ms", default: "300000", range: .between(100, 3_600_000), mode: .clusterWide,
-        summary: "The time between two pushes.")
+        summary: "How often clients push metrics.")
     package static let match = Setting<[String]>(
         "match", default: "", range: .clients, mode: .clusterWide,
-        summary: "Which clients the subscription is for, such as client_id=shop-.*; all without a value.")
+        summary: """
+            Patterns that select the subscription's clients, such as client_id=shop-.*; an empty value matches \
+            all clients.
+            """)
 
     static let all: [ConfigurationKey] = [
         metrics.key, intervalMs.key, match.key,

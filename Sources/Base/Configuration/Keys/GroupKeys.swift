@@ -7,121 +7,123 @@ package enum GroupKeys {
         summary: "The time without a heartbeat after which the coordinator removes a member.")
     package static let consumerHeartbeatIntervalMs = Setting<Int>(
         "consumer.heartbeat.interval.ms", default: "5000", range: .atLeast(1), mode: .clusterWide,
-        summary: "The time between heartbeats of a member.")
+        summary: "The heartbeat interval for consumer group members.")
     package static let consumerAssignmentIntervalMs = Setting<Int>(
         "consumer.assignment.interval.ms", default: "1000", range: .atLeast(0), mode: .clusterWide,
-        summary: "The least time between two assignments.")
+        summary: "The minimum interval between assignment updates for a group.")
     static let consumerAssignorOffloadEnable = Setting<Bool>(
         "consumer.assignor.offload.enable", default: "true", mode: .clusterWide, support: .notApplicable,
-        summary: "Whether assignments are computed beside the coordinator.")
+        summary: "Whether assignments are computed on a background thread.")
     package static let shareSessionTimeoutMs = Setting<Int>(
         "share.session.timeout.ms", default: "45000", range: .atLeast(1), mode: .clusterWide,
-        summary: "The time without a heartbeat after which the coordinator removes a share member.")
+        summary: "The time without a heartbeat after which the coordinator removes a share group member.")
     package static let shareHeartbeatIntervalMs = Setting<Int>(
         "share.heartbeat.interval.ms", default: "5000", range: .atLeast(1), mode: .clusterWide,
-        summary: "The time between heartbeats of a share member.")
+        summary: "The heartbeat interval for share group members.")
     package static let shareAssignmentIntervalMs = Setting<Int>(
         "share.assignment.interval.ms", default: "1000", range: .atLeast(0), mode: .clusterWide,
-        summary: "The least time between two assignments of a share group.")
+        summary: "The minimum interval between assignment updates for a share group.")
     static let shareAssignorOffloadEnable = Setting<Bool>(
         "share.assignor.offload.enable", default: "true", mode: .clusterWide, support: .notApplicable,
-        summary: "Whether share assignments are computed beside the coordinator.")
+        summary: "Whether share group assignments are computed on a background thread.")
     package static let shareRecordLockDurationMs = Setting<Int>(
         "share.record.lock.duration.ms", default: "30000", range: .atLeast(1000), mode: .clusterWide,
         summary: "How long an acquired record stays locked.")
     package static let shareDeliveryCountLimit = Setting<Int>(
         "share.delivery.count.limit", default: "5", range: .atLeast(2), mode: .clusterWide,
-        summary: "Delivery attempts before a record is dropped.")
+        summary: "The maximum number of delivery attempts before a record is dead-lettered or discarded.")
     package static let sharePartitionMaxRecordLocks = Setting<Int>(
         "share.partition.max.record.locks", default: "2000", range: .atLeast(100), mode: .clusterWide,
-        summary: "Records of a partition that may be locked at once.")
+        summary: "The maximum number of records that a share group can have locked per partition.")
     package static let shareRenewAcknowledgeEnable = Setting<Bool>(
         "share.renew.acknowledge.enable", default: "true", mode: .clusterWide,
-        summary: "Whether a lock may be renewed.")
+        summary: "Whether consumers can renew record locks.")
     package static let shareAutoOffsetReset = Setting<String>(
         "share.auto.offset.reset", default: "latest", range: .shareStart, mode: .clusterWide,
-        summary: "Where a share group begins: earliest, latest, by_duration:….")
+        summary: "The initial offset of a share group: earliest, latest or by_duration:<ISO 8601 duration>.")
     package static let shareIsolationLevel = Setting<String>(
         "share.isolation.level", default: "read_uncommitted", range: .oneOf(["read_committed", "read_uncommitted"]),
-        mode: .clusterWide, summary: "Which records a share group sees.")
+        mode: .clusterWide, summary: "Whether a share group receives all transactional records or only committed ones.")
     package static let errorsDeadletterqueueTopicName = Setting<String>(
         "errors.deadletterqueue.topic.name", default: "", mode: .clusterWide,
-        summary: "The topic for dropped records.")
+        summary: "The dead-letter topic for records that the group fails to process.")
     package static let errorsDeadletterqueueCopyRecordEnable = Setting<Bool>(
         "errors.deadletterqueue.copy.record.enable", default: "false", mode: .clusterWide,
-        summary: "Whether a dead letter carries the record itself.")
+        summary: "Whether the original record's content is copied to the dead-letter topic.")
     package static let streamsSessionTimeoutMs = Setting<Int>(
         "streams.session.timeout.ms", default: "45000", range: .atLeast(1), mode: .clusterWide,
-        summary: "The time without a heartbeat after which the coordinator removes a streams member.")
+        summary: "The time without a heartbeat after which the coordinator removes a streams group member.")
     package static let streamsHeartbeatIntervalMs = Setting<Int>(
         "streams.heartbeat.interval.ms", default: "5000", range: .atLeast(1), mode: .clusterWide,
-        summary: "The time between heartbeats of a streams member.")
+        summary: "The heartbeat interval for streams group members.")
     package static let streamsAssignorName = Setting<String>(
         "streams.assignor.name", default: "sticky", range: .oneOf(["sticky"]), mode: .clusterWide,
-        summary: "The assignor of the group.")
+        summary: "The task assignor for the streams group.")
     package static let streamsRackAwareAssignmentTags = Setting<[String]>(
         "streams.rack.aware.assignment.tags", default: "", mode: .clusterWide,
         summary: """
-            Client tags that members should have: those without them are told so. As in Kafka, the sticky assignor \
-            does not use them.
+            The client tags for rack-aware assignment. Members that lack them are notified. As in Kafka, the \
+            sticky assignor ignores them.
             """)
     package static let streamsAcceptableRecoveryLag = Setting<Int>(
         "streams.acceptable.recovery.lag", kind: .long, default: "10000", range: .atLeast(0), mode: .clusterWide,
-        summary: "How far a copy may lag and still count as caught up; members are told so.")
+        summary: "The maximum lag at which a task replica is considered caught up. The value is sent to members.")
     package static let streamsTaskOffsetIntervalMs = Setting<Int>(
         "streams.task.offset.interval.ms", default: "60000", range: .atLeast(1), mode: .clusterWide,
         summary: "How often members report the offsets of their tasks.")
     package static let streamsNumWarmupReplicas = Setting<Int>(
         "streams.num.warmup.replicas", default: "2", range: .atLeast(0), mode: .clusterWide,
-        summary: "Copies that may be warmed up at once. As in Kafka, the sticky assignor makes none.")
+        summary: "The maximum number of concurrent warmup replicas. As in Kafka, the sticky assignor creates none.")
     package static let streamsNumStandbyReplicas = Setting<Int>(
         "streams.num.standby.replicas", default: "0", range: .atLeast(0), mode: .clusterWide,
-        summary: "Standby copies of each task.")
+        summary: "The number of standby replicas per task.")
     package static let streamsInitialRebalanceDelayMs = Setting<Int>(
         "streams.initial.rebalance.delay.ms", default: "3000", range: .atLeast(0), mode: .clusterWide,
-        summary: "How long a new streams group waits for members.")
+        summary: "How long a new streams group waits for more members before its first rebalance.")
     package static let streamsAssignmentIntervalMs = Setting<Int>(
         "streams.assignment.interval.ms", default: "1000", range: .atLeast(0), mode: .clusterWide,
-        summary: "The least time between two assignments of a streams group.")
+        summary: "The minimum interval between assignment updates for a streams group.")
     package static let pausedUntilMs = Setting<Int>(
         "martlet.paused.until.ms", kind: .long, default: "0", range: .atLeast(-1), mode: .clusterWide,
         summary: """
-            The end of the group's pause; -1 means until it is resumed. Members of a paused group have no partitions.
+            The timestamp until which the group is paused; -1 means until it is resumed. Members of a paused \
+            group are assigned no partitions.
             """)
     package static let shareReleaseBackoffMode = Setting<String>(
         "share.release.backoff.mode", default: "off", range: .oneOf(["off", "fixed", "exponential"]),
-        mode: .clusterWide, summary: "Whether records that come back from a member wait before their next delivery.")
+        mode: .clusterWide, summary: "The backoff strategy for redelivering released records.")
     package static let shareReleaseBackoffMs = Setting<Int>(
         "share.release.backoff.ms", kind: .long, default: "2000", range: .atLeast(1), mode: .clusterWide,
-        summary: "The delay after the first failed delivery. With exponential it doubles with each further one.")
+        summary:
+            "The backoff after the first failed delivery attempt. In exponential mode it doubles after each attempt.")
     package static let shareReleaseBackoffMaxMs = Setting<Int>(
         "share.release.backoff.max.ms", kind: .long, default: "60000", range: .atLeast(1), mode: .clusterWide,
-        summary: "The longest delay of a released record.")
+        summary: "The maximum backoff before a released record is redelivered.")
     package static let shareRetryDelays = Setting<[String]>(
         "martlet.share.retry.delays", default: "", range: .delays, mode: .clusterWide,
         summary: """
-            Delays after the failed deliveries of a record, such as 10s,1m,10m; the last one counts for all further \
-            ones, and rocketmq stands for 1s,5s,10s,30s,1m and so on up to 2h. They survive a change of the leader, \
-            and up to 10,000 delayed records of a partition do not hold up new ones.
+            The retry delays after each failed delivery attempt, such as 10s,1m,10m. The last delay applies to \
+            all later attempts; rocketmq is shorthand for 1s,5s,10s,30s,1m and so on up to 2h. Delays survive \
+            leader changes, and up to 10,000 records per partition can await a retry without blocking new records.
             """)
     package static let shareKeyOrderEnable = Setting<Bool>(
         "martlet.share.key.order.enable", default: "false", mode: .clusterWide,
         summary: """
-            Whether records with the same key are delivered one after the other: the next one waits until the last one \
-            is done.
+            Whether records with the same key are delivered in order, one at a time. Each waits until the \
+            previous one is acknowledged or discarded.
             """)
     package static let sharePriorityEnable = Setting<Bool>(
         "martlet.share.priority.enable", default: "false", mode: .clusterWide,
-        summary: "Whether records with a higher number in their header priority (0 to 31, else 4) are delivered first.")
+        summary: "Whether records with a higher priority header (0 to 31, default 4) are delivered first.")
     package static let shareMemberMaxRecords = Setting<Int>(
         "martlet.share.member.max.records", default: "0", range: .atLeast(0), mode: .clusterWide,
-        summary: "Records of one broker that a member may have at once; 0 for no limit of its own.")
+        summary: "The maximum number of unacked records per member on each broker; 0 means no per-member limit.")
     package static let shareSingleActive = Setting<Bool>(
         "martlet.share.single.active", default: "false", mode: .clusterWide,
-        summary: "Whether one member gets all records of a partition, while the others stand by.")
+        summary: "Whether a single active consumer receives all records of a partition while the others stand by.")
     static let streamsAssignorOffloadEnable = Setting<Bool>(
         "streams.assignor.offload.enable", default: "true", mode: .clusterWide, support: .notApplicable,
-        summary: "Whether streams assignments are computed beside the coordinator.")
+        summary: "Whether streams group assignments are computed on a background thread.")
 
     static let all: [ConfigurationKey] = [
         consumerSessionTimeoutMs.key, consumerHeartbeatIntervalMs.key, consumerAssignmentIntervalMs.key,

@@ -4,161 +4,185 @@
 package enum TopicKeys {
     package static let cleanupPolicy = Setting<[String]>(
         "cleanup.policy", default: "delete", range: .oneOf(["delete", "compact"]), mode: .clusterWide,
-        summary: "What happens to old segments: delete, compact, or both; empty keeps all.")
+        summary: "The cleanup policy for old segments: delete, compact, or both. An empty value retains all segments.")
     package static let compressionType = Setting<String>(
         "compression.type", default: "producer",
         range: .oneOf(["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]), mode: .clusterWide,
-        summary: "The compression of stored batches; producer keeps the codec of the producer.")
+        summary: "The compression codec for stored batches; producer keeps the producer's codec.")
     package static let compressionGzipLevel = Setting<Int>(
         "compression.gzip.level", default: "-1", range: .oneOf(["-1", "1", "2", "3", "4", "5", "6", "7", "8", "9"]),
-        mode: .clusterWide, summary: "Level for gzip when the broker compresses; -1 is the library's default.")
+        mode: .clusterWide,
+        summary: "The gzip level used when the broker compresses batches; -1 uses the library's default.")
     package static let compressionLz4Level = Setting<Int>(
         "compression.lz4.level", default: "9", range: .between(1, 17), mode: .clusterWide,
-        summary: "Level for lz4 when the broker compresses.")
+        summary: "The lz4 level used when the broker compresses batches.")
     package static let compressionZstdLevel = Setting<Int>(
         "compression.zstd.level", default: "3", range: .between(-131_072, 22), mode: .clusterWide,
-        summary: "Level for zstd when the broker compresses.")
+        summary: "The zstd level used when the broker compresses batches.")
     package static let deleteRetentionMs = Setting<Int>(
         "delete.retention.ms", kind: .long, default: "86400000", range: .atLeast(0), mode: .clusterWide,
-        summary: "How long a tombstone stays readable in a compacted topic.")
+        summary: "How long tombstones are retained in a compacted topic.")
     package static let durability = Setting<String>(
         "durability", default: "page-cache", range: .oneOf(["page-cache", "fsync"]), mode: .clusterWide,
-        summary: "When a record is acknowledged: after the write to the page cache, or after the sync to the disk.")
+        summary: "When a record is acknowledged: once it is written to the page cache, or once it is synced to disk.")
     package static let errorsDeadletterqueueGroupEnable = Setting<Bool>(
         "errors.deadletterqueue.group.enable", default: "false", mode: .clusterWide,
-        summary: "Whether share groups may write dead letters to this topic.")
+        summary: "Whether share groups can use this topic as a dead-letter queue.")
     package static let fileDeleteDelayMs = Setting<Int>(
         "file.delete.delay.ms", kind: .long, default: "60000", range: .atLeast(0), mode: .clusterWide,
-        summary: "How long a removed file stays on disk.")
+        summary: "The delay before a deleted segment's files are removed from disk.")
     package static let flushMessages = Setting<Int>(
         "flush.messages", kind: .long, default: "9223372036854775807", range: .atLeast(1), mode: .clusterWide,
-        summary: "The number of records after which the log is synced.")
+        summary: "The number of records after which the log is flushed to disk.")
     package static let flushMs = Setting<Int>(
         "flush.ms", kind: .long, default: "9223372036854775807", range: .atLeast(0), mode: .clusterWide,
-        summary: "The time after which the log is synced.")
+        summary: "The time after which the log is flushed to disk.")
     package static let followerReplicationThrottledReplicas = Setting<[String]>(
         "follower.replication.throttled.replicas", default: "", range: .replicas, mode: .clusterWide,
-        summary: "Throttled followers, partition:broker,…, or * for all.")
+        summary: "The replicas throttled on the follower side, as a list of partition:broker, or * for all.")
     package static let indexIntervalBytes = Setting<Int>(
         "index.interval.bytes", default: "4096", range: .atLeast(0), mode: .clusterWide,
-        summary: "The minimum distance of index entries in bytes.")
+        summary: "The minimum number of log bytes between index entries.")
     package static let internalSegmentBytes = Setting<Int?>(
         "internal.segment.bytes", range: .atLeast(1), mode: .clusterWide,
-        summary: "A segment size below the usual minimum, for tests.")
+        summary: "Overrides the segment size, allowing values below the minimum. For testing only.")
     package static let leaderReplicationThrottledReplicas = Setting<[String]>(
         "leader.replication.throttled.replicas", default: "", range: .replicas, mode: .clusterWide,
-        summary: "Replicas for which leaders are throttled, partition:broker,…, or * for all.")
+        summary: "The replicas throttled on the leader side, as a list of partition:broker, or * for all.")
     package static let localRetentionBytes = Setting<Int>(
         "local.retention.bytes", kind: .long, default: "-2", range: .atLeast(-2), mode: .clusterWide,
-        summary: "Bytes of a partition that stay on the disk though the bucket has them; -2 follows retention.bytes.")
+        summary:
+            "The bytes per partition retained on local disk when tiered storage is enabled; -2 uses retention.bytes.")
     package static let localRetentionMs = Setting<Int>(
         "local.retention.ms", kind: .long, default: "-2", range: .atLeast(-2), mode: .clusterWide,
-        summary: "How long records stay on the disk though the bucket has them; -2 follows retention.ms.")
+        summary: "How long records in tiered storage are also retained on local disk; -2 uses retention.ms.")
     package static let amqpDeclaration = Setting<String>(
         "martlet.amqp.declaration", default: "", mode: .clusterWide,
-        summary: "How a client of AMQP has declared the queue that this topic is. Brokers write it.")
+        summary: "The declaration of the AMQP queue backed by this topic. Managed by the brokers.")
     package static let amqpName = Setting<String>(
         "martlet.amqp.name", default: "", mode: .clusterWide,
-        summary: "The virtual host and the name of that queue, for people. Brokers write it.")
+        summary:
+            "The human-readable virtual host and name of the AMQP queue backed by this topic. Managed by the brokers.")
     package static let amqpPolicy = Setting<String>(
         "martlet.amqp.policy", default: "", mode: .clusterWide,
-        summary: "The age and the bytes that a policy of AMQP has given a stream as its retention; brokers set it.")
+        summary: "The retention time and size that an AMQP policy has applied to this stream. Managed by the brokers.")
     package static let dedupWindowMs = Setting<Int>(
         "martlet.dedup.window.ms", kind: .long, default: "0", range: .between(0, 31_536_000_000), mode: .clusterWide,
-        summary: "For how long a partition stores no further record with the same header martlet-id; 0 stores all.")
+        summary: """
+            The deduplication window, during which a partition drops records that repeat a martlet-id header; 0 \
+            disables deduplication.
+            """)
     package static let queue = Setting<Bool>(
         "martlet.queue", default: "false", mode: .clusterWide,
         summary: """
-            Whether the topic is a queue: it has one partition and a share group of its name, and records go when they \
-            are done.
+            Whether the topic is a queue. A queue has one partition and a share group with the same name, and \
+            deletes records after they are acknowledged.
             """)
     package static let queueGroups = Setting<[String]>(
         "martlet.queue.groups", default: "", mode: .clusterWide,
-        summary: "The share groups that must do the records of the topic. A queue without a value has its own group.")
+        summary: """
+            The share groups that must process the topic's records. For a queue, defaults to the group with the \
+            same name.
+            """)
     package static let queueKeepMs = Setting<Int>(
         "martlet.queue.keep.ms", kind: .long, default: "60000", range: .between(0, 31_536_000_000), mode: .clusterWide,
-        summary: "How long a queue keeps records that are done, for other readers and for a reset of its group.")
+        summary: "How long a queue retains acknowledged records, for other readers and for offset resets.")
     package static let queueMaxBytes = Setting<Int>(
         "martlet.queue.max.bytes", kind: .long, default: "-1", range: .atLeast(-1), mode: .clusterWide,
-        summary: "Bytes of a partition that may wait for a member of one of martlet.queue.groups; -1 is no limit.")
+        summary: """
+            The maximum bytes per partition awaiting delivery to any group in martlet.queue.groups; -1 means no \
+            limit.
+            """)
     package static let queueMaxRecords = Setting<Int>(
         "martlet.queue.max.records", kind: .long, default: "-1", range: .atLeast(-1), mode: .clusterWide,
-        summary: "Records of a partition that may wait for a member of one of martlet.queue.groups; -1 is no limit.")
+        summary: """
+            The maximum number of records per partition awaiting delivery to any group in martlet.queue.groups; \
+            -1 means no limit.
+            """)
     package static let queueOverflow = Setting<String>(
         "martlet.queue.overflow", default: "drop-oldest", range: .oneOf(["drop-oldest", "reject"]), mode: .clusterWide,
-        summary: "What a queue does at its limit: it gives up the oldest records, or makes producers try again.")
+        summary: "The behavior of a full queue: drop the oldest records, or reject new ones so that producers retry.")
     package static let recordTtlMs = Setting<Int>(
         "martlet.record.ttl.ms", kind: .long, default: "-1", range: .atLeast(-1), mode: .clusterWide,
-        summary: "The age from which on share groups give a record up instead of delivering it; -1 is no limit.")
+        summary: """
+            The time to live (TTL) of a record, after which share groups expire it instead of delivering it; -1 \
+            means no limit.
+            """)
     package static let remoteEpoch = Setting<Int>(
         "martlet.remote.epoch", default: "0", range: .between(0, 2_000_000_000), mode: .clusterWide,
-        summary: "The first leader epoch of a topic that was restored from the bucket. Brokers keep it.")
+        summary: "The first leader epoch of a topic restored from tiered storage. Managed by the brokers.")
     package static let remoteId = Setting<String>(
         "martlet.remote.id", default: "", mode: .clusterWide,
-        summary: "The id under which the bucket has the records, if it is not that of the topic. Brokers keep it.")
+        summary: """
+            The ID under which the topic is stored in tiered storage, if it differs from the topic ID. Managed by \
+            the brokers.
+            """)
     package static let maxCompactionLagMs = Setting<Int>(
         "max.compaction.lag.ms", kind: .long, default: "9223372036854775807", range: .atLeast(1), mode: .clusterWide,
-        summary: "The longest time that a record stays uncompacted.")
+        summary: "The maximum time before a record becomes eligible for compaction.")
     package static let maxMessageBytes = Setting<Int>(
         "max.message.bytes", default: "1048588", range: .atLeast(0), mode: .clusterWide,
-        summary: "The largest record batch.")
+        summary: "The maximum size of a record batch.")
     package static let messageTimestampAfterMaxMs = Setting<Int>(
         "message.timestamp.after.max.ms", kind: .long, default: "3600000", range: .atLeast(0), mode: .clusterWide,
-        summary: "How far a record's timestamp may lie ahead of the broker's clock.")
+        summary: "How far a record's timestamp can be ahead of the broker's clock.")
     package static let messageTimestampBeforeMaxMs = Setting<Int>(
         "message.timestamp.before.max.ms", kind: .long, default: "9223372036854775807", range: .atLeast(0),
-        mode: .clusterWide, summary: "How far a record's timestamp may lie behind the broker's clock.")
+        mode: .clusterWide, summary: "How far a record's timestamp can be behind the broker's clock.")
     package static let messageTimestampType = Setting<String>(
         "message.timestamp.type", default: "CreateTime", range: .oneOf(["CreateTime", "LogAppendTime"]),
-        mode: .clusterWide, summary: "The source of record timestamps: producer or broker.")
+        mode: .clusterWide,
+        summary: "The source of record timestamps: the producer (CreateTime) or the broker (LogAppendTime).")
     package static let minCleanableDirtyRatio = Setting<Double>(
         "min.cleanable.dirty.ratio", default: "0.5", range: .between(0, 1), mode: .clusterWide,
-        summary: "The share of uncompacted bytes at which compaction begins.")
+        summary: "The fraction of a log that must be uncompacted before it is eligible for compaction.")
     package static let minCompactionLagMs = Setting<Int>(
         "min.compaction.lag.ms", kind: .long, default: "0", range: .atLeast(0), mode: .clusterWide,
-        summary: "The shortest time that a record stays uncompacted.")
+        summary: "The minimum time that a record remains uncompacted.")
     package static let minInsyncReplicas = Setting<Int>(
         "min.insync.replicas", default: "1", range: .atLeast(1), mode: .clusterWide,
-        summary: "Replicas that must be in sync for a write with acks=all.")
+        summary: "The minimum number of in-sync replicas required for a write with acks=all.")
     static let preallocate = Setting<Bool>(
         "preallocate", default: "false", mode: .clusterWide, support: .notApplicable,
-        summary: "Reserve the file of a new segment.")
+        summary: "Whether disk space is preallocated for new segments.")
     static let remoteCopyLagBytes = Setting<Int>(
         "remote.copy.lag.bytes", kind: .long, default: "-1", range: .atLeast(-2), mode: .clusterWide, support: .ignored,
-        summary: "Bytes that may wait for the copy to remote storage.")
+        summary: "The number of bytes that can wait to be uploaded to tiered storage.")
     static let remoteCopyLagMs = Setting<Int>(
         "remote.copy.lag.ms", kind: .long, default: "0", range: .atLeast(-2), mode: .clusterWide, support: .ignored,
-        summary: "Time that a segment may wait for the copy to remote storage.")
+        summary: "How long a segment can wait to be uploaded to tiered storage.")
     package static let remoteLogCopyDisable = Setting<Bool>(
         "remote.log.copy.disable", default: "false", mode: .clusterWide,
-        summary: "Whether uploads have stopped; what the bucket has can still be read.")
+        summary: "Whether uploads to tiered storage are disabled. Records already uploaded remain readable.")
     package static let remoteLogDeleteOnDisable = Setting<Bool>(
         "remote.log.delete.on.disable", default: "false", mode: .clusterWide,
-        summary: "Allows remote.storage.enable=false, which deletes the records in the bucket.")
+        summary: "Allows setting remote.storage.enable=false, which deletes the topic's records from tiered storage.")
     package static let remoteStorageEnable = Setting<Bool>(
         "remote.storage.enable", default: "false", mode: .clusterWide,
-        summary: "Whether the records are copied to the bucket, so that old ones can leave the disk.")
+        summary:
+            "Whether the topic uses tiered storage, so that old records can be removed from local disk after upload.")
     package static let retentionBytes = Setting<Int>(
         "retention.bytes", kind: .long, default: "-1", mode: .clusterWide,
-        summary: "Bytes kept of a partition; a negative value is no limit.")
+        summary: "The maximum size of a partition before old segments are deleted; a negative value means no limit.")
     package static let retentionMs = Setting<Int>(
         "retention.ms", kind: .long, default: "604800000", range: .atLeast(-1), mode: .clusterWide,
-        summary: "Time that records are kept; -1 is no limit.")
+        summary: "How long records are retained; -1 means no limit.")
     package static let segmentBytes = Setting<Int>(
         "segment.bytes", default: "1073741824", range: .atLeast(1_048_576), mode: .clusterWide,
-        summary: "The size at which a segment ends.")
+        summary: "The maximum size of a log segment.")
     package static let segmentIndexBytes = Setting<Int>(
         "segment.index.bytes", default: "10485760", range: .atLeast(4), mode: .clusterWide,
-        summary: "Limit of the size of an index file.")
+        summary: "The maximum size of an index file.")
     package static let segmentJitterMs = Setting<Int>(
         "segment.jitter.ms", kind: .long, default: "0", range: .atLeast(0), mode: .clusterWide,
-        summary: "The maximum random reduction of segment.ms, so that partitions do not roll at the same time.")
+        summary:
+            "The maximum random jitter subtracted from segment.ms, so that partitions do not roll at the same time.")
     package static let segmentMs = Setting<Int>(
         "segment.ms", kind: .long, default: "604800000", range: .atLeast(1), mode: .clusterWide,
-        summary: "The span of time at which a segment ends.")
+        summary: "The maximum time before a new log segment is rolled.")
     package static let uncleanLeaderElectionEnable = Setting<Bool>(
         "unclean.leader.election.enable", default: "false", mode: .clusterWide,
-        summary: "Whether an out-of-sync replica may become the leader if no other is alive.")
+        summary: "Whether an out-of-sync replica can be elected leader as a last resort, which may lose data.")
 
     static let all: [ConfigurationKey] = [
         cleanupPolicy.key, compressionType.key, compressionGzipLevel.key, compressionLz4Level.key,

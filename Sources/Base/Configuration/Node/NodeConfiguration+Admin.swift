@@ -17,9 +17,11 @@ extension NodeConfiguration {
     package func consoleRejection(at listener: Listener) -> String? {
         guard self[NodeConfiguration.consoleKey] != "all", !listener.isLoopback else { return nil }
         let address = listener.host.isEmpty ? "0.0.0.0" : listener.host
-        return "This listener has the address \(address), which other machines may reach."
-            + " Set \(NodeConfiguration.consoleKey)=all if they shall have the console, too, and let a proxy give them"
-            + " HTTPS: this listener does not encrypt passwords."
+        return """
+            This listener is bound to \(address), which may be reachable from other hosts. To serve the console \
+            on it, set \(NodeConfiguration.consoleKey)=all and put it behind an HTTPS proxy, because this \
+            listener does not encrypt passwords.
+            """
     }
 
     package func servesConsole(at listener: Listener) -> Bool {
@@ -53,7 +55,10 @@ extension NodeConfiguration {
             return ConfigurationProblem(
                 key: key,
                 reason:
-                    "'\(text)' is not http://HOST:PORT, such as http://127.0.0.1:\(port); an empty value turns the listener off"
+                    """
+                    '\(text)' is not http://HOST:PORT, such as http://127.0.0.1:\(port); an empty value turns the \
+                    listener off
+                    """
             )
         }
     }

@@ -24,14 +24,17 @@ extension NodeConfiguration {
                 ConfigurationProblem(
                     key: "authorizer.class.name",
                     reason:
-                        "names '\(name)', which Martlet does not have; expected \(NodeConfiguration.authorizer), whose rules it follows"
+                        "'\(name)' is not supported; use \(NodeConfiguration.authorizer), which Martlet implements"
                 ))
         }
         for text in superUserNames where Principal(text)?.name.isEmpty ?? true {
             problems.append(
                 ConfigurationProblem(
                     key: "super.users",
-                    reason: "has '\(text)' without a type; expected names like User:alice, with semicolons between them"
+                    reason: """
+                        '\(text)' has no principal type; expected a semicolon-separated list of principals such \
+                        as User:alice
+                        """
                 ))
         }
         return problems

@@ -32,7 +32,7 @@ extension NodeConfiguration {
             + list(BrokerKeys.metadataLogDir.name).map({ ("metadata.log.dir", $0) })
         {
             guard let mistake = TypingMistake.error(forDirectory: directory) else { continue }
-            let reason = "'\(directory)' would be the exact name of the directory; \(mistake)"
+            let reason = "'\(directory)' would be used literally as the directory name; \(mistake)"
             if isFormatted(directory) {
                 warnings.append("\(key): \(reason)")
             } else {

@@ -54,7 +54,7 @@ extension NodeConfiguration {
         problems += duplicateListenerProblems()
         if isBroker, advertised.isEmpty, let open = brokerListeners.first(where: \.isWildcard) {
             warnings.append(
-                "clients get the address localhost for \(open.name); set advertised.listeners for clients on other machines"
+                "advertising localhost for \(open.name); set advertised.listeners so that remote clients can connect"
             )
         }
         let known = brokerListeners.map(\.name)
@@ -78,8 +78,10 @@ extension NodeConfiguration {
             })
         {
             warnings.append(
-                "ssl.client.auth has no effect on \(listener), where clients log in; set"
-                    + " \(ListenerKey.name("ssl.client.auth", of: listener)) if they must have certificates, too")
+                """
+                ssl.client.auth has no effect on \(listener), which uses SASL; set \
+                \(ListenerKey.name("ssl.client.auth", of: listener)) to also require client certificates
+                """)
         }
         if let warning = openListenersWarning { warnings.append(warning) }
         if configured[BrokerKeys.saslJaasConfig.name] != nil {
@@ -103,8 +105,10 @@ extension NodeConfiguration {
         }
         guard !open.isEmpty else { return nil }
         let names = open.map { "\($0.name)://\($0.host):\($0.port)" }.joined(separator: ", ")
-        return "whoever reaches \(names) can read and change everything, since no login is needed there;"
-            + " use the protocol SASL_SSL (Docs/security.md), or listen on 127.0.0.1 alone"
+        return """
+            anyone who can reach \(names) can read and change everything, because no authentication is required; \
+            use SASL_SSL (Docs/security.md), or listen only on 127.0.0.1
+            """
     }
 
     /// Finds duplicate names and ports. An IPv4 and an IPv6 listener may have the same port (KIP-797).
@@ -185,10 +189,10 @@ package struct Listener: Hashable, Sendable {
         let expected = "'\(text)' is not NAME://HOST:PORT"
         if let mistake = TypingMistake(in: text) {
             return "\(expected) (\(mistake.cause))"
-                + (mistake.intended.map { "; write \(TypingMistake.corrected($0))" } ?? "")
+                + (mistake.intended.map { "; use \(TypingMistake.corrected($0))" } ?? "")
         }
         if !text.contains("://"), Listener("PLAINTEXT://" + text) != nil {
-            return "\(expected); write PLAINTEXT://\(text)"
+            return "\(expected); use PLAINTEXT://\(text)"
         }
         return expected + ", such as PLAINTEXT://:9092"
     }

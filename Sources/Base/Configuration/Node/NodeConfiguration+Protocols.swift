@@ -15,7 +15,7 @@ extension NodeConfiguration {
                 problems.append(
                     ConfigurationProblem(
                         key: NodeConfiguration.mapKey,
-                        reason: "'\(entry)' must be NAME:PROTOCOL with a protocol of \(known)"))
+                        reason: "'\(entry)' must be NAME:PROTOCOL, where PROTOCOL is one of \(known)"))
                 continue
             }
             map[parts[0]] = parts[1]
@@ -35,9 +35,10 @@ extension NodeConfiguration {
         controllerListenerNames.filter { protocols[$0] == nil }.map { name in
             ConfigurationProblem(
                 key: "controller.listener.names",
-                reason: "\(NodeConfiguration.mapKey) has no protocol for \(name); add \(name):SSL or another one of "
+                reason:
+                    "\(NodeConfiguration.mapKey) has no protocol for \(name); add \(name):SSL or use another protocol from "
                     + NodeConfiguration.protocolNames.joined(separator: ", ")
-                    + ". With PLAINTEXT, whoever reaches its port can change everything")
+                    + ". With PLAINTEXT, anyone who can reach the port can change everything")
         }
     }
 
@@ -51,7 +52,10 @@ extension NodeConfiguration {
         return ConfigurationProblem(
             key: key,
             reason:
-                "asks for \(configuredProtocol), but brokers would connect to \(used.name), which has \(used.protocolName);"
-                + " name a listener with \(configuredProtocol) in inter.broker.listener.name, and remove this key")
+                """
+                is \(configuredProtocol), but brokers would connect to \(used.name), which uses \
+                \(used.protocolName); set inter.broker.listener.name to a listener that uses \
+                \(configuredProtocol), and remove this setting
+                """)
     }
 }

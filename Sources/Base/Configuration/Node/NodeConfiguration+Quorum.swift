@@ -91,7 +91,7 @@ extension NodeConfiguration {
             if: isController && !voters.isEmpty && !isVoter)
         report(votersKey, "contains this node, which is not a controller", if: !isController && isVoter)
         report(
-            serversKey, "a broker without the role controller needs the address of a controller",
+            serversKey, "a broker without the controller role needs the address of a controller",
             if: !isController && voters.isEmpty && servers.isEmpty)
         let isReachable = listeners.contains { controllerListenerNames.contains($0.name) }
         report(

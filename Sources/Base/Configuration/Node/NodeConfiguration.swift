@@ -36,7 +36,7 @@ package struct NodeConfiguration: Sendable {
     package init(
         _ values: [ConfiguredValue], acceptsUnsupported: Bool = false, rejectsUnknown: Bool = false,
         isForStartup: Bool = true, isFormatted: (String) -> Bool = { _ in false },
-        readJaasFile: (String) -> JaasFile = { _ in JaasFile(problem: "it was not read") }
+        readJaasFile: (String) -> JaasFile = { _ in JaasFile(problem: "the file was not read") }
     ) throws(InvalidConfiguration) {
         var problems: [ConfigurationProblem] = []
         let values = values.map(NodeConfiguration.normalized)
@@ -46,7 +46,7 @@ package struct NodeConfiguration: Sendable {
         {
             problems.append(
                 ConfigurationProblem(
-                    key: old.key, reason: "is \(old.value), and node.id is \(new.value)", source: old.source))
+                    key: old.key, reason: "is \(old.value), but node.id is \(new.value)", source: old.source))
         }
         for value in values { apply(value) }
         var checked: Set<String> = []
@@ -115,14 +115,19 @@ package struct NodeConfiguration: Sendable {
             if previous.origin > value.origin || value.source == clusterIdVariable { return }
             if previous.origin == .file, value.origin == .file, previous.value != value.value {
                 warnings.append(
-                    "the file contains \(value.key) twice; \(value.source) counts, and \(previous.source) is ignored")
+                    """
+                    the file contains \(value.key) twice; \(value.source) takes precedence, and \
+                    \(previous.source) is ignored
+                    """)
             }
             if previous.origin == .file, value.origin == .environment,
                 NodeConfiguration.widensAccess(value, over: previous)
             {
                 warnings.append(
-                    "\(value.source) sets \(key)=\(value.value), overriding '\(previous.value)' in \(previous.source); unset the variable to"
-                        + " use the file's value")
+                    """
+                    \(value.source) sets \(key)=\(value.value), overriding '\(previous.value)' in \
+                    \(previous.source); unset the variable to use the file's value
+                    """)
             }
         }
         configured[key] = value
@@ -156,7 +161,7 @@ package struct NodeConfiguration: Sendable {
             if let advice = ListenerKey.advice(on: value.key) { return problem(advice) }
             if NodeConfiguration.unsupportedPrefixes.contains(where: value.key.hasPrefix) {
                 if let similar = KeyTable.broker.suggestion(for: value.key) {
-                    return problem("is an unknown key; did you mean \(similar)?")
+                    return problem("is an unknown setting; did you mean \(similar)?")
                 }
                 return unsupportedError(for: value, acceptsUnsupported: acceptsUnsupported).map(problem)
             }
@@ -170,7 +175,7 @@ package struct NodeConfiguration: Sendable {
             }
             // Also catch topic setting names whose broker equivalent is named differently.
             if let similar = KeyTable.broker.suggestion(for: value.key) ?? topicSynonyms[value.key]?.first {
-                return problem("is an unknown key; did you mean \(similar)?")
+                return problem("is an unknown setting; did you mean \(similar)?")
             }
             unknownKeys.append(value.key)
             return nil
@@ -186,7 +191,7 @@ package struct NodeConfiguration: Sendable {
         let isText = key.kind == .string || key.kind == .list
         if isText, !NodeConfiguration.directoryKeys.contains(key.name), let mistake = TypingMistake(in: value.value) {
             // The value may belong to another program, where it is valid.
-            warnings.append("\(key.name) has exactly the value '\(value.value)': \(mistake.cause)")
+            warnings.append("\(key.name) is set to the literal value '\(value.value)': \(mistake.cause)")
         }
         return nil
     }
@@ -194,9 +199,9 @@ package struct NodeConfiguration: Sendable {
     /// Adds one warning that lists all unknown settings or, if `rejectsUnknown` is set, returns an error for each.
     private mutating func reportUnknownKeys(_ rejectsUnknown: Bool) -> [ConfigurationProblem] {
         guard !unknownKeys.isEmpty else { return [] }
-        if rejectsUnknown { return unknownKeys.map { ConfigurationProblem(key: $0, reason: "is an unknown key") } }
+        if rejectsUnknown { return unknownKeys.map { ConfigurationProblem(key: $0, reason: "is an unknown setting") } }
         let names = unknownKeys.map(\.printable).joined(separator: ", ")
-        warnings.append("\(names): unknown, and without effect; remove what no other program reads")
+        warnings.append("ignoring unknown settings: \(names); remove them unless another program reads them")
         return []
     }
 
@@ -204,7 +209,10 @@ package struct NodeConfiguration: Sendable {
     private mutating func unsupportedError(for value: ConfiguredValue, acceptsUnsupported: Bool) -> String? {
         guard acceptsUnsupported else {
             return
-                "is not supported, and ignoring it could weaken security or durability; --accept-unbuilt starts without it"
+                """
+                is not supported, and ignoring it could weaken security or durability; use --allow-unsupported to \
+                start anyway
+                """
         }
         warnings.append("\(value.key) is not supported and is ignored")
         return nil

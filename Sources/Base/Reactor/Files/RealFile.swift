@@ -36,7 +36,7 @@ package final class RealFile: File {
     }
 
     package func read(at position: Int, count: Int) throws(FileError) -> ByteSlice {
-        precondition(position >= 0 && count >= 0, "a range of a file")
+        precondition(position >= 0 && count >= 0, "negative file position or length")
         guard count > 0 else { return .empty }
         let memory = Memory(capacity: count)
         var bytesRead = 0
@@ -56,7 +56,7 @@ package final class RealFile: File {
     }
 
     package func write(_ slices: [ByteSlice], at position: Int) throws(FileError) {
-        precondition(position >= 0, "a position in a file")
+        precondition(position >= 0, "negative file position")
         var rest = slices[...]
         var skipped = 0
         var position = position
@@ -79,7 +79,7 @@ package final class RealFile: File {
     }
 
     package func write(_ slice: ByteSlice, at position: Int) throws(FileError) {
-        precondition(position >= 0, "a position in a file")
+        precondition(position >= 0, "negative file position")
         guard !slice.isEmpty else { return }
         // Safety: the slice keeps its buffer alive during the call.
         let result = unsafe withUnsafePointer(to: slice.ioVector) {
@@ -114,7 +114,7 @@ package final class RealFile: File {
     }
 
     package func truncate(to size: Int) throws(FileError) {
-        precondition(size >= 0, "a size of a file")
+        precondition(size >= 0, "negative file size")
         var result = calls.truncate(descriptor.raw, to: size)
         while result == -EINTR { result = calls.truncate(descriptor.raw, to: size) }
         guard result == 0 else { throw error(Int(result), operation: "ftruncate") }
@@ -141,7 +141,8 @@ package final class RealFile: File {
 extension FileError {
     /// Creates an error from an errno value.
     init(errno number: Int32, operation: String, path: String) {
-        precondition(number != EBADF && number != EFAULT, "\(operation) on an open file with memory of ours")
+        precondition(
+            number != EBADF && number != EFAULT, "\(operation) was called with an invalid file descriptor or buffer")
         let kind: Kind =
             switch number {
             case ENOENT, ENOTDIR: .notFound

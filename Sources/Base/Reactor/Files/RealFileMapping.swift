@@ -29,8 +29,8 @@ package final class RealFileMapping: FileMapping, @unchecked Sendable {
     private static let isFaultHandlerInstalled = martlet_install_fault_handler() == 0
 
     init(_ descriptor: Int32, count: Int, path: String) throws(FileError) {
-        precondition(count >= 0, "a count of bytes")
-        precondition(RealFileMapping.isFaultHandlerInstalled, "a signal handler can be set")
+        precondition(count >= 0, "negative mapping length")
+        precondition(RealFileMapping.isFaultHandlerInstalled, "cannot install a signal handler")
         self.count = count
         self.path = path
         guard count > 0 else {
@@ -65,7 +65,7 @@ package final class RealFileMapping: FileMapping, @unchecked Sendable {
     }
 
     package func copy(at position: Int, count: Int, into memory: Memory) throws(FileError) {
-        precondition(position >= 0 && count >= 0 && count <= self.count - position, "a range inside the window")
+        precondition(position >= 0 && count >= 0 && count <= self.count - position, "range is outside the mapping")
         // Safety: the source range was checked above, and `Memory` checks the destination range.
         try unsafe memory.withMutableBytes(in: 0..<count) { target throws(FileError) in
             try unsafe copyOut(position, length: count, target: target.baseAddress)
@@ -76,7 +76,7 @@ package final class RealFileMapping: FileMapping, @unchecked Sendable {
         _ type: Value.Type, at position: Int
     ) throws(FileError) -> Value {
         let size = MemoryLayout<Value>.size
-        precondition(position >= 0 && size <= count - position, "a range inside the window")
+        precondition(position >= 0 && size <= count - position, "range is outside the mapping")
         var value: Value = 0
         // Safety: `value` is `size` bytes long, and every bit pattern is a valid integer.
         try unsafe withUnsafeMutableBytes(of: &value) { target throws(FileError) in

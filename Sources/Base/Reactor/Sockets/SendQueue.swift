@@ -58,7 +58,7 @@ struct SendQueue {
 
     /// Removes the first `count` bytes, which were sent.
     mutating func advance(_ count: Int) {
-        precondition(count <= unsentBytes, "no more was sent than there was")
+        precondition(count <= unsentBytes, "sent more bytes than were queued")
         unsentBytes -= count
         guard unsentBytes > 0 else { return removeAll() }
         headBytesSent += count

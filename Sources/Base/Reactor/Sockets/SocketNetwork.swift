@@ -66,7 +66,7 @@ package final class SocketNetwork: Network {
         _ address: SocketAddress, on loop: any EventLoop,
         completion: @escaping (Result<any Transport, NetworkError>) -> Void
     ) {
-        guard let loop = loop as? RealLoop else { preconditionFailure("a loop of another environment") }
+        guard let loop = loop as? RealLoop else { preconditionFailure("event loop belongs to another environment") }
         loop.assertInside()
         let connector = SocketConnector(loop, deadline: loop.now + connectTimeout, completion: completion)
         if let numeric = try? PeerAddress.resolve(address, listening: false, numericOnly: true) {

@@ -63,7 +63,7 @@ package final class SocketTransport: Transport, EventSource {
 
     package func start(_ handler: any TransportHandler) {
         owner.assertInside()
-        precondition(watch == nil && self.handler == nil, "a connection is started once")
+        precondition(watch == nil && self.handler == nil, "connection was already started")
         guard socket >= 0 else { return }
         self.handler = handler
         interest = isReading ? .reading : []
@@ -232,7 +232,7 @@ package final class SocketTransport: Transport, EventSource {
     private func failure(_ result: Int, operation: String) -> NetworkError? {
         let number = Int32(clamping: -result)
         if number == EAGAIN || number == EINTR { return nil }
-        precondition(number != EBADF && number != EFAULT, "\(operation) on an open socket with memory of ours")
+        precondition(number != EBADF && number != EFAULT, "\(operation) was called with an invalid socket or buffer")
         return NetworkError(errno: number, operation: operation)
     }
 
@@ -289,7 +289,7 @@ package final class SocketTransport: Transport, EventSource {
             handleSendResult(sent, of: count, operation: "sendmsg")
         case .file(let region):
             guard let file = region.source as? RealFile else {
-                preconditionFailure("a region of a file that another file system opened")
+                preconditionFailure("file region belongs to another file system")
             }
             let sent = owner.calls.sendFile(
                 socket, from: file.descriptor.raw, at: region.position, count: region.count)

@@ -44,21 +44,21 @@ extension BalanceReport {
     /// The state as a human-readable sentence without a final period.
     package var summary: String {
         switch state {
-        case .off: "the balance is off" + (reason.isEmpty ? "" : ": \(reason)")
-        case .paused: "the balance is paused: \(reason)"
+        case .off: "the balancer is off" + (reason.isEmpty ? "" : ": \(reason)")
+        case .paused: "the balancer is paused: \(reason)"
         case .balanced:
             obstacleCount > 0
-                ? "the balance cannot make the moves that are needed" : "no move would improve the balance"
-        case .suggesting: "the balance suggests \(plannedText); nothing moves until martlet.balance is on"
-        case .moving: "the balance copies \(counted(copies.count, singular: "replica")) now, and plans \(plannedText)"
+                ? "the balancer cannot make the required moves" : "no move would improve the balance"
+        case .suggesting: "the balancer proposes \(plannedText); nothing moves until martlet.balance is on"
+        case .moving: "the balancer is copying \(counted(copies.count, singular: "replica")) and plans \(plannedText)"
         }
     }
 
     private var plannedText: String {
         let leaders = moves.count { $0.kind == .leader }
-        guard !moves.isEmpty else { return "no further move" }
+        guard !moves.isEmpty else { return "no further moves" }
         return
             "to move \(counted(leaders, singular: "leader")) and \(counted(moves.count - leaders, singular: "replica"))"
-            + (isPartial ? " at first" : "")
+            + (isPartial ? " as a first step" : "")
     }
 }

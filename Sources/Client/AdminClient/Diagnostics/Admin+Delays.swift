@@ -134,7 +134,8 @@ extension Admin {
             var found = DelayedRecords()
             var remaining = metadata.brokers.count
             var failure = ClientError.refused(
-                .unsupportedVersion, "the brokers run Apache Kafka, or a Martlet without delayed records")
+                .unsupportedVersion,
+                "the brokers run Apache Kafka or a Martlet version that does not support delayed records")
             let finish = { (result: Result<Request.Response, ClientError>?) in
                 switch result {
                 case nil: break

@@ -80,13 +80,17 @@ extension ShareRecords {
     private mutating func addLoss(_ parts: [String]) {
         guard parts.count >= 4, let count = Int(parts[1]) else { return }
         let causes = [
-            "failed": "after \(parts[2]) deliveries", "expired": "by expiry", "overflow": "since the queue was full",
+            "failed": "after \(parts[2]) delivery attempts", "expired": "on expiry",
+            "overflow": "because the queue was full",
         ]
         let (subject, offsets) =
-            count == 1 ? ("1 record was", "offset") : ("\(count) records were", "the last at offsets")
+            count == 1 ? ("1 record was", "offset") : ("\(count) records were", "most recently at offsets")
         losses.append(
-            "\(subject) given up \(causes[parts[0]] ?? "as \(parts[0])") without a dead letter (\(offsets) \(parts[3]))"
-                .printable)
+            """
+            \(subject) discarded \(causes[parts[0]] ?? "as \(parts[0])"), without being dead-lettered (\(offsets) \
+            \(parts[3]))
+            """
+            .printable)
     }
 
     private mutating func setCounts(_ parts: [String]) {

@@ -14,8 +14,10 @@ package struct GroupEventRun: Sendable {
     /// Describes the repetition. Nil for a single occurrence.
     package var text: String? {
         guard count > 1 else { return nil }
-        guard events.count > 1 else { return "the same event came \(count) times since then; here is the last one" }
-        return "the same \(events.count) events came \(count) times since then; here are the last ones"
+        guard events.count > 1 else {
+            return "the same event has occurred \(count) times since then; showing the latest"
+        }
+        return "the same \(events.count) events have occurred \(count) times since then; showing the latest"
     }
 }
 

@@ -111,8 +111,11 @@ package struct GroupStall: Sendable {
             candidates.count == 1
             ? "\(candidates[0].partition.topic):\(candidates[0].partition.partition)" : "TOPIC:PARTITION"
         return
-            "if a log names a record that fails, go on behind it before the members restart: martlet group reset \(group.shellQuoted) \(position) "
-            + "--to-offset OFFSET --fence --execute, where OFFSET is the one after the record"
+            """
+            if the consumer logs show a failing record, skip it before the members restart: martlet group reset \
+            \(group.shellQuoted) \(position) --to-offset OFFSET --fence --execute, where OFFSET is the record's \
+            offset plus one
+            """
     }
 
     /// The cause and remedy, for terminal output.
@@ -123,14 +126,18 @@ package struct GroupStall: Sendable {
         let position = "\(candidates.count == 1 ? "" : "one of ")\(names)\(more), or soon after"
         switch cause {
         case .member(let member):
-            let nothing = progressesElsewhere ? "nothing there" : "nothing"
+            let nothing = progressesElsewhere ? "nothing on the stalled partitions" : "nothing"
             return
-                "\(member.clientId) at \(member.address) has committed \(nothing) for \(time), though records wait; it may hang "
-                + "at \(position); see its log, and restart it"
+                """
+                \(member.clientId) at \(member.address) has committed \(nothing) for \(time) despite consumer \
+                lag; it may be stuck at \(position); check its log and restart it
+                """
         case .departures(let count):
             return
-                "\(count) members have gone within \(time), and none has come further; they may fail at \(position); see their "
-                + "logs"
+                """
+                \(count) members have left within \(time) without making progress; they may be failing at \
+                \(position); check their logs
+                """
         }
     }
 }

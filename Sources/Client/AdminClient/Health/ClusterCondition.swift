@@ -70,11 +70,11 @@ package struct ClusterCondition: Sendable {
         // An unsupported request does not mean that the quorum has no leader.
         guard case .failure(let error) = quorum, !error.isUnsupported else { return [] }
         guard !error.isAuthorizationFailure else {
-            let text = "the metadata quorum may have problems that you must not see"
+            let text = "you are not authorized to check the health of the metadata quorum"
             return [
                 ClusterProblem(
                     .warning, kind: ClusterProblem.hidden, text: text,
-                    remedy: "this needs the right to describe the cluster")
+                    remedy: "this requires the Describe permission on the cluster")
             ]
         }
         return [ClusterProblem(.noQuorum, kind: "no-quorum", text: error.quorumText)]
@@ -85,8 +85,8 @@ package struct ClusterCondition: Sendable {
         return unresponsive.map { voter in
             ClusterProblem(
                 .degraded, kind: "silent-voter",
-                text: "voter \(voter) does not follow the leader of the metadata quorum",
-                remedy: isFenced(voter) ? nil : "look at the log of that node, and start it")
+                text: "voter \(voter) is not fetching from the metadata quorum leader",
+                remedy: isFenced(voter) ? nil : "check the node's log and start it")
         }
     }
 
@@ -94,11 +94,11 @@ package struct ClusterCondition: Sendable {
 
     private var offlinePartitions: [ClusterProblem] {
         guard partitions.offline.count > 0 else { return [] }
-        let rest = "no leader: nobody can read or write there"
+        let rest = "no leader: clients cannot produce or consume"
         return [
             ClusterProblem(
                 .offline, kind: "offline-partition", of: partitions.offline, singular: "has \(rest)",
-                plural: "have \(rest)", remedy: "start the brokers with the replicas")
+                plural: "have \(rest)", remedy: "start the brokers that host the replicas")
         ]
     }
 
@@ -109,17 +109,20 @@ package struct ClusterCondition: Sendable {
             ClusterProblem(
                 .degraded, kind: "few-in-sync",
                 text:
-                    "\(counted(count, singular: "partition refuses", plural: "partitions refuse")) writes with acks=all: too few replicas are in sync"
+                    """
+                    \(counted(count, singular: "partition rejects", plural: "partitions reject")) writes with \
+                    acks=all: too few replicas are in sync
+                    """
             )
         ]
     }
 
     private var missingReplicas: [ClusterProblem] {
         partitions.outOfSync.sorted { $0.key < $1.key }.map { node, affected in
-            let rest = "the replica on broker \(node)"
+            let rest = "an out-of-sync replica on broker \(node)"
             return ClusterProblem(
-                .degraded, kind: "under-replicated", of: affected, singular: "lacks \(rest)", plural: "lack \(rest)",
-                remedy: isFenced(node) ? nil : "the broker catches up, or its log says why not")
+                .degraded, kind: "under-replicated", of: affected, singular: "has \(rest)", plural: "have \(rest)",
+                remedy: isFenced(node) ? nil : "wait for the broker to catch up; if it does not, check its log")
         }
     }
 
@@ -131,8 +134,8 @@ package struct ClusterCondition: Sendable {
         nodes.filter(\.isFenced).map { node in
             ClusterProblem(
                 .degraded, kind: "fenced-broker",
-                text: "broker \(node.broker.id) is down: the controller gets no heartbeats from it",
-                remedy: "look at its log, and start it")
+                text: "broker \(node.broker.id) is down: the controller is not receiving its heartbeats",
+                remedy: "check its log and start it")
         }
     }
 
@@ -159,7 +162,7 @@ extension QuorumDescription {
 
 extension ClientError {
     /// Explains why describing the quorum failed.
-    package var quorumText: String { isLeaderless ? "no controller leads the metadata quorum" : "\(self)" }
+    package var quorumText: String { isLeaderless ? "the metadata quorum has no leader" : "\(self)" }
 
     /// Whether the error means that the quorum has no known leader.
     private var isLeaderless: Bool {

@@ -25,105 +25,136 @@ private struct MetricCheck: Sendable {
     static let all = [
         MetricCheck(
             metric: "martlet_folder_full", severity: .offline, kind: "full-disk",
-            text: "rejects producers, since the disk of {folder} is full", remedy: diskSpaceRemedy),
+            text: "is rejecting writes because the disk containing {folder} is full", remedy: diskSpaceRemedy),
         MetricCheck(
             metric: "martlet_folder_nearly_full", severity: .degraded, kind: "nearly-full-disk",
-            text: "throttles producers, since the disk of {folder} is nearly full", remedy: diskSpaceRemedy),
+            text: "is throttling producers because the disk containing {folder} is nearly full", remedy: diskSpaceRemedy
+        ),
         MetricCheck(
             metric: "martlet_log_missing_records", severity: .degraded, kind: "missing-records",
-            text: "has lost records of {partition} at the offsets {offsets}", remedy: "see the log of the broker"),
+            text: "has lost records from {partition} at offsets {offsets}", remedy: "check the broker's log"),
         MetricCheck(
             metric: "martlet_late_transactions", severity: .warning, kind: "late-transaction",
             text: "has {value} partition{s} with a hanging transaction",
-            remedy: "`martlet transaction find-hanging` names them"),
+            remedy: "list them with `martlet transaction find-hanging`"),
         MetricCheck(
             metric: certificateMetric, severity: .degraded, kind: "expired-certificate",
-            text: "has an expired certificate on the listener {listener}: clients cannot connect",
-            remedy: "replace the file, and send SIGHUP", applies: { $0 < 0 }),
+            text: "has an expired certificate on listener {listener}: clients cannot connect",
+            remedy: "replace the certificate file and send SIGHUP", applies: { $0 < 0 }),
         MetricCheck(
             metric: certificateMetric, severity: .warning, kind: "old-certificate",
-            text: "has a certificate on the listener {listener} that expires in {value} day{s}",
-            remedy: "replace the file, and send SIGHUP", applies: { (0...30).contains($0) }),
+            text: "has a certificate on listener {listener} that expires in {value} day{s}",
+            remedy: "replace the certificate file and send SIGHUP", applies: { (0...30).contains($0) }),
         // Every upgraded node reports identical text, so duplicates collapse.
         MetricCheck(
             metric: "martlet_feature_waiting", severity: .warning, kind: "waiting-feature", subject: "the cluster",
-            text: "does not offer {feature} until {until}",
-            remedy: "end the upgrade, or the move from Apache Kafka: martlet cluster nodes, martlet cluster quorum"),
+            text: "cannot enable {feature} until {until}",
+            remedy: """
+                finish the upgrade or the migration from Apache Kafka; see martlet cluster nodes and martlet \
+                cluster quorum
+                """),
         MetricCheck(
             metric: "martlet_balance_impossible_moves", severity: .warning, kind: "impossible-moves",
-            subject: "the balance", text: "cannot make {value} move{s} away from lost or drained brokers",
-            remedy: "`martlet cluster balance` says why"),
+            subject: "the balancer", text: "cannot make {value} move{s} away from lost or drained brokers",
+            remedy: "run `martlet cluster balance` for the reason"),
         MetricCheck(
             metric: "martlet_queue_stalled_seconds", severity: .degraded, kind: "stalled-queue",
-            text: "has been unable to {operation} of {topic} for {time}", remedy: "the broker's log has the cause",
+            text: "has been unable to {operation} of {topic} for {time}",
+            remedy: "check the broker's log for the cause",
             // A normal failover is shorter than this.
             applies: { $0 >= 10 }),
         MetricCheck(
             metric: "martlet_delayed_lateness_seconds", severity: .degraded, kind: "late-records",
-            text: "has delayed records that are due for {time}",
+            text: "has delayed records that are {time} overdue",
             remedy:
-                "their topic has no leader, too few replicas in sync, or is a full queue: the log of the broker names it",
+                """
+                the destination topic has no leader, has too few in-sync replicas, or is a full queue; the \
+                broker's log identifies the topic
+                """,
             applies: { $0 >= 60 }),
         MetricCheck(
             metric: "martlet_bucket_problem_seconds", severity: .degraded, kind: "bucket",
-            text: "has a problem with the bucket: {cause}", remedy: "{remedy}",
+            text: "has a tiered storage problem: {cause}", remedy: "{remedy}",
             // Allow time for a failed request to be retried.
             applies: { $0 >= 3 }),
         MetricCheck(
             metric: "martlet_bucket_missing_records", severity: .degraded, kind: "missing-objects",
-            text: "finds {value} record{s} of topic {topic} neither on its disk nor in the bucket",
-            remedy: "its log names the offsets: put their objects back, or give them up by martlet topic delete-records"
+            text: "cannot find {value} record{s} of topic {topic} on disk or in tiered storage",
+            remedy: """
+                the broker's log lists the offsets; restore the missing objects, or discard the records with \
+                martlet topic delete-records
+                """
         ),
         MetricCheck(
             metric: "martlet_bucket_lateness_seconds", severity: .degraded, kind: "late-uploads",
-            text: "is {time} late with the uploads of topic {topic}: a restore would miss more, and the disk fills",
-            remedy: "see its problems with the bucket, remote.log.manager.copy.max.bytes.per.second, and its log",
+            text: """
+                is {time} behind on uploading topic {topic} to tiered storage: a restore would lose more records, \
+                and disk usage is growing
+                """,
+            remedy:
+                "check the broker's tiered storage errors, its log and remote.log.manager.copy.max.bytes.per.second",
             applies: { $0 >= 300 }),
         MetricCheck(
             metric: "martlet_bucket_unreadable_records", severity: .degraded, kind: "damaged-uploads",
-            text: "cannot upload {value} record{s} of topic {topic}, because its copy is damaged",
-            remedy: "its log names the partition: make another replica the leader, which then uploads its copy"),
+            text: "cannot upload {value} record{s} of topic {topic} because its replica is corrupt",
+            remedy: """
+                find the partition in the broker's log and move leadership to another replica, which will upload \
+                its own copy
+                """),
         MetricCheck(
             metric: "martlet_bucket_foreign_writers", severity: .warning, kind: "foreign-objects",
-            subject: "the bucket", text: "has objects of topic {topic} from a copy of this cluster; they are ignored",
-            remedy: "stop the copy or give it another rsm.config.key.prefix; the leader's log names the objects"),
+            subject: "the bucket",
+            text: "contains objects for topic {topic} written by a clone of this cluster; they are ignored",
+            remedy: "stop the clone or give it a different rsm.config.key.prefix; the leader's log lists the objects"),
         MetricCheck(
             metric: "martlet_bucket_unknown_topics", severity: .warning, kind: "unknown-objects", subject: "the bucket",
-            text: "has {value} topic{s} that the cluster does not know", remedy: "`martlet topic restore` lists them"),
+            text: "contains {value} topic{s} unknown to the cluster", remedy: "list them with `martlet topic restore`"),
         MetricCheck(
             metric: ClusterProblem.groupStallMetric, severity: .warning, kind: ClusterProblem.groupStall,
-            subject: "group {group}", text: "has committed nothing of topic {topic} for {time}, though records wait",
+            subject: "group {group}",
+            text: "has not committed offsets for topic {topic} for {time} despite consumer lag",
             remedy: "see `martlet group explain {group}`",
             // Some groups commit once a minute.
             applies: { $0 >= 120 }),
         MetricCheck(
             metric: "martlet_streams_not_ready_seconds", severity: .warning, kind: "streams-not-ready",
             subject: "group {group}", text: "has had no tasks for {time} because of {reason}",
-            remedy: "`martlet group explain {group}` names the topics",
+            remedy: "run `martlet group explain {group}` to list the affected topics",
             // Allow time for internal topics to be created.
             applies: { $0 >= 30 }),
         MetricCheck(
             metric: "martlet_share_next_try_seconds", severity: .warning, kind: "share-standstill",
             subject: "group {group}",
             text:
-                "gives its members nothing of topic {topic}: it has as many failed records as it may have, and all wait for their "
-                + "next try",
-            remedy: "`martlet group explain {group}` says until when; shorter martlet.share.retry.delays avoid it",
+                """
+                is receiving no records from topic {topic}: it has reached its limit of failed records, and all \
+                of them are waiting for a retry
+                """,
+            remedy: """
+                run `martlet group explain {group}` to see when delivery resumes; shorten \
+                martlet.share.retry.delays to avoid this
+                """,
             // A shorter stall would end before an operator could read the warning.
             applies: { $0 >= 30 }),
         MetricCheck(
             metric: "martlet_share_unwritten_dead_letters", severity: .degraded,
             kind: ClusterProblem.unwrittenDeadLetters,
             subject: "group {group}",
-            text: "has {value} record{s} of topic {topic} whose dead letter{s} cannot be written",
-            remedy: "`martlet group explain {group}` says why"),
+            text: "has {value} record{s} from topic {topic} that cannot be written to the dead-letter queue",
+            remedy: "run `martlet group explain {group}` for the reason"),
         MetricCheck(
             metric: "martlet_share_failed_without_dead_letters", severity: .warning, kind: "lost-jobs",
             subject: "group {group}",
             text:
-                "has given up {value} record{s} of topic {topic} after the last delivery, and has no topic for dead letters",
+                """
+                has discarded {value} record{s} from topic {topic} after the last delivery attempt because it has \
+                no dead-letter queue
+                """,
             remedy:
-                "`martlet group explain {group}` names them; `martlet group set {group} errors.deadletterqueue.topic.name=dlq.NAME` keeps the next"
+                """
+                list them with `martlet group explain {group}`; to keep future failures, run `martlet group set \
+                {group} errors.deadletterqueue.topic.name=dlq.NAME`
+                """
         ),
     ]
 
@@ -160,14 +191,14 @@ extension ClusterProblem {
 
     fileprivate static func reportFailures(of report: NodeReport) -> [ClusterProblem] {
         guard let failure = report.failure, !failure.isUnsupported, !failure.isAuthorizationFailure else { return [] }
-        let text = "broker \(report.node) does not report its log directories: \(failure)"
+        let text = "broker \(report.node) did not report its log directories: \(failure)"
         return [ClusterProblem(.degraded, kind: "silent-broker", text: text)]
     }
 
     fileprivate static func directories(of report: NodeReport) -> [ClusterProblem] {
         report.directories.filter { $0.failure != nil }.map { directory in
             let text = "log directory \(directory.path) of broker \(report.node) is offline"
-            return ClusterProblem(.degraded, kind: "offline-folder", text: text, remedy: "see the log of the broker")
+            return ClusterProblem(.degraded, kind: "offline-folder", text: text, remedy: "check the broker's log")
         }
     }
 }

@@ -8,7 +8,7 @@ import KafkaProtocol
 extension Admin {
     package func listAcls(_ filter: AclFilter, completion: @escaping ResultHandler<[AclBinding]>) {
         send(filter.describeRequest, to: .any, completion: completion) { response throws(ClientError) in
-            try response.errorCode.check("the access rules", message: response.errorMessage)
+            try response.errorCode.check("the ACLs", message: response.errorMessage)
             return AclBinding.rules(response)
         }
     }
@@ -28,7 +28,7 @@ extension Admin {
         let request = DeleteAclsRequest { $0.filters = filters.map(\.deleteFilter) }
         send(request, to: .any, completion: completion) { response throws(ClientError) in
             for result in response.filterResults {
-                try result.errorCode.check("the access rules", message: result.errorMessage)
+                try result.errorCode.check("the ACLs", message: result.errorMessage)
             }
             return AclBinding.rules(response)
         }

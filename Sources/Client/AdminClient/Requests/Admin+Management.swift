@@ -70,7 +70,11 @@ extension BlockingClient {
     package func manage(_ call: ManagementCall) throws(ClientError) -> Json {
         guard call.body.utf8.count <= ManagementCall.maxBodyBytes else {
             throw .refused(
-                .messageTooLarge, "a request may have \(ManagementCall.maxBodyBytes) bytes of JSON: send less at once")
+                .messageTooLarge,
+                """
+                the request exceeds the limit of \(ManagementCall.maxBodyBytes) bytes of JSON; split it into \
+                smaller requests
+                """)
         }
         let reply: String = try perform { call.send(by: $0, completion: $1) }
         guard let status = Int(reply.prefix(3)) else {
@@ -86,7 +90,7 @@ extension ManagementCall {
     /// Parses a response, and throws for an error status as `manage` describes.
     package static func result(status: Int, body bytes: [UInt8]) throws(ClientError) -> Json {
         guard let body = bytes.isEmpty ? .null : try? JsonReader.read(ByteSlice(bytes)) else {
-            throw .refused(.corruptMessage, "the response of the broker is no JSON")
+            throw .refused(.corruptMessage, "the broker's response is not valid JSON")
         }
         guard status >= 400 else { return body }
         let code: ErrorCode =

@@ -69,14 +69,14 @@ package enum ConfigResource: Hashable, Sendable {
         switch self {
         case .topic(let name): "topic '\(name)'"
         case .group(let name), .shareRecords(let name, _): "group '\(name)'"
-        case .broker(nil): "the default of all brokers"
+        case .broker(nil): "the cluster-wide broker defaults"
         case .broker(let id?), .metrics(let id), .clientMetrics(_, let id), .connections(let id), .events(let id),
             .rejections(let id), .ports(let id):
             "broker \(id)"
         case .subscription(let name): "subscription '\(name)'"
-        case .amqp: "the definitions of AMQP"
+        case .amqp: "the AMQP definitions"
         case .bucket: "the bucket"
-        case .balance: "the balance of the cluster"
+        case .balance: "the balancer"
         }
     }
 

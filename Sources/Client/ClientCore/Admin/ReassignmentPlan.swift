@@ -118,7 +118,7 @@ package struct ReassignmentPlan: Sendable {
             return unassignable.append((key, "broker \(unknown) does not exist"))
         }
         guard Set(replicas).count == replicas.count else {
-            return unassignable.append((key, "its replicas contain a broker twice"))
+            return unassignable.append((key, "the replica list contains a duplicate broker"))
         }
         guard !(moves + pending).contains(where: { $0.partition == key }) else {
             return unassignable.append((key, "the plan contains the partition twice"))
@@ -149,7 +149,7 @@ package struct ReassignmentPlan: Sendable {
             let inOtherRacks = free.filter { id in rack(id).map { !racks.contains($0) } ?? false }
             guard let next = leastLoaded(inOtherRacks.isEmpty ? free : inOtherRacks, counts: replicaCounts) else {
                 return unassignable.append(
-                    (key, "the partition needs \(count) replicas, and fewer allowed brokers are alive"))
+                    (key, "the partition needs \(count) replicas, but too few eligible brokers are online"))
             }
             target.append(next)
             replicaCounts[next, default: 0] += 1

@@ -119,9 +119,9 @@ package struct FetchedRecordIterator {
             let header = batch.header
             current = header.baseOffset
             guard header.magic == BatchHeader.currentMagic else {
-                throw failure("a record batch has the unknown format \(header.magic)")
+                throw failure("a record batch has unknown format version \(header.magic)")
             }
-            guard batch.hasValidChecksum else { throw failure("the checksum of a record batch is wrong") }
+            guard batch.hasValidChecksum else { throw failure("a record batch has an invalid checksum") }
             trackAbortedTransactions(batch)
             if header.isControl || header.lastOffset < fetched.from { continue }
             if header.isTransactional, abortedProducers.contains(header.producerId) { continue }

@@ -69,11 +69,11 @@ package struct DeadLetter: Sendable {
         let group = group ?? "the group"
         switch reason {
         case DeadLetter.tooManyDeliveries:
-            let count = deliveryCount.map { $0 == "1" ? "once" : "\($0) times" } ?? "as often as its limit allows"
-            return "\(group) got it \(count), and never finished it"
+            let count = deliveryCount.map { $0 == "1" ? "once" : "\($0) times" } ?? "the maximum number of times"
+            return "it was delivered to \(group) \(count) and never acknowledged"
         case DeadLetter.rejection: return "a member of \(group) rejected it"
-        case "Record expired.": return "it expired before \(group) had done it"
-        case "Queue exceeded its length limit.": return "it was the oldest when the queue was full"
+        case "Record expired.": return "it expired before \(group) acknowledged it"
+        case "Queue exceeded its length limit.": return "it was the oldest record when the queue overflowed"
         default: return reason
         }
     }

@@ -17,7 +17,7 @@ extension ClassicMembership {
         guard let assignor else {
             let name = response.protocolName ?? ""
             return completion(
-                .failure(.invalid("the coordinator chose the assignor '\(name)', which this member does not offer")))
+                .failure(.invalid("the coordinator chose the assignor '\(name)', which this member does not support")))
         }
         let members: [ClassicAssignor.Member]
         do {
@@ -42,7 +42,7 @@ extension ClassicMembership {
         guard case .stable(let leadership?) = state else { return }
         let counts = leadership.partitionCounts
         guard !counts.contains(where: { client.metadata[$0.key]?.partitions.count ?? 0 > $0.value }) else {
-            return join(reason: "a topic has got more partitions")
+            return join(reason: "partitions were added to a topic")
         }
         let topics = counts.keys.sorted()
         guard mayRefresh, topics.contains(where: client.isStale) else { return }

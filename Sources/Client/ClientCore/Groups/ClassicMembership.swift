@@ -137,7 +137,7 @@ final class ClassicMembership: Membership {
                     [],
                     leadership: Leadership(partitionCounts: leadership.partitionCounts, hasUnassigned: hasUnassigned))
             // An assignment requires topic metadata. Rejoin, so that the next generation's leader retries the lookup.
-            case .failure(.timedOut): join(reason: "the topics are not known")
+            case .failure(.timedOut): join(reason: "topic metadata is unavailable")
             case .failure(let error): fail(error)
             }
         }
@@ -150,7 +150,7 @@ final class ClassicMembership: Membership {
         let attempt = attempt
         _ = loop.schedule(at: loop.now + settings.rebalanceTimeout) { [weak self] in
             guard let self, attempt == self.attempt, case .stable = state else { return }
-            join(reason: "partitions have no owner")
+            join(reason: "some partitions are unassigned")
         }
     }
 
@@ -222,7 +222,7 @@ final class ClassicMembership: Membership {
             if isRevoking { scheduleHeartbeat() } else { join(reason: "a rebalance is in progress") }
         case .unknownMemberId, .illegalGeneration:
             if code == .unknownMemberId { identity.memberId = "" }
-            rejoinWithoutPartitions("the coordinator does not know the member")
+            rejoinWithoutPartitions("the coordinator does not recognize the member")
         default: fail(.refused(code, subject: "group '\(settings.group)'", message: nil))
         }
     }

@@ -116,7 +116,10 @@ extension GroupConsumer {
             return completion(
                 .failure(
                     .invalid(
-                        "group '\(settings.group)' has no committed offset of \(partitions[0]), and offset reset is 'none'"
+                        """
+                        group '\(settings.group)' has no committed offset for \(partitions[0]), and offset reset \
+                        is 'none'
+                        """
                     ))
             )
         }
@@ -264,7 +267,8 @@ extension GroupConsumer {
             }
             if !stored.isEmpty { onEvent?(.committed(stored)) }
             guard let firstError else { return .success(()) }
-            let error = ClientError.refused(firstError, subject: "commit of group '\(settings.group)'", message: nil)
+            let error = ClientError.refused(
+                firstError, subject: "offset commit for group '\(settings.group)'", message: nil)
             onEvent?(.commitFailed(error))
             // Ignore fencing errors that refer to an earlier member identity.
             if Self.fencingErrors.contains(firstError), commit.member == identity {

@@ -124,7 +124,7 @@ extension Producer {
         }
         guard let channel = client.channel(to: node) else {
             for (queue, batch) in batches {
-                requeue(batch, queue: queue, reason: .other("broker \(node) cannot be reached now"))
+                requeue(batch, queue: queue, reason: .other("broker \(node) is unreachable"))
             }
             return
         }
@@ -183,7 +183,7 @@ extension Producer {
         }
         for (queue, batch) in batches {
             guard let item = items[queue.partition] else {
-                requeue(batch, queue: queue, reason: .other("the broker's response lacks \(queue.partition)"))
+                requeue(batch, queue: queue, reason: .other("the broker's response is missing \(queue.partition)"))
                 continue
             }
             handlePartitionResponse(

@@ -55,7 +55,7 @@ final class ProducerTransaction {
 
 extension Producer {
     private static let fenced = ClientError.refused(
-        .producerFenced, "another producer has the same transactional id now")
+        .producerFenced, "this producer was fenced by another producer with the same transactional id")
 
     // MARK: Identity
 
@@ -144,8 +144,8 @@ extension Producer {
         scheduleDrain()
         flush(until: deadline) { [self] isComplete in
             guard isComplete else {
-                let reason = AttemptError.other("a broker has not responded to its records")
-                return completion(.failure(.timedOut("the abort of a transaction", last: reason)))
+                let reason = AttemptError.other("a broker has not acknowledged the transaction's records")
+                return completion(.failure(.timedOut("aborting the transaction", last: reason)))
             }
             end(transaction, isCommitted: false, deadline: deadline, completion: completion)
         }
@@ -207,10 +207,11 @@ extension Producer {
     private static func failure(of result: Result<EndTxnResponse, ClientError>, isCommitted: Bool) -> ClientError {
         switch result {
         case .failure(.timedOut(_, let last)):
-            .timedOut(isCommitted ? "the commit, which may have succeeded," : "the abort of a transaction", last: last)
+            .timedOut(isCommitted ? "the commit, which may have succeeded," : "aborting the transaction", last: last)
         case .failure(let error): error
         case .success:
-            .invalid("this client needs transaction.version 2, and the cluster has a lower level; upgrade the feature")
+            .invalid(
+                "this client requires transaction.version 2, but the cluster has a lower level; upgrade the feature")
         }
     }
 

@@ -105,9 +105,9 @@ package struct AcquiredRecords: Sendable {
 
     private static func records(of batch: RecordBatch) throws(CorruptBatchError) -> [Record] {
         guard batch.header.magic == BatchHeader.currentMagic else {
-            throw CorruptBatchError(reason: "a record batch has the unknown format \(batch.header.magic)")
+            throw CorruptBatchError(reason: "a record batch has unknown format version \(batch.header.magic)")
         }
-        guard batch.hasValidChecksum else { throw CorruptBatchError(reason: "the checksum of a record batch is wrong") }
+        guard batch.hasValidChecksum else { throw CorruptBatchError(reason: "a record batch has an invalid checksum") }
         var found: [Record] = []
         do throws(RecordError) {
             var reader = try RecordReader(batch, maxDecompressedBytes: FetchedRecordIterator.maxDecompressedBytes)

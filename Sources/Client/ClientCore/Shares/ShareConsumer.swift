@@ -192,7 +192,7 @@ package final class ShareConsumer {
         }
         commit { outcome = $0 }
         _ = loop.schedule(at: deadline) { [weak self] in
-            self?.closeHandler?(.timedOut("the end of the share session", last: nil))
+            self?.closeHandler?(.timedOut("closing the share session", last: nil))
         }
     }
 

@@ -35,8 +35,11 @@ struct ReplicaCapacity {
             throw ApiError(
                 .policyViolation,
                 message:
-                    "Broker \(id) would get \(count) more partitions, but its limit of open files allows only \(max(0, capacity)) more."
-                    + " Raise the limit of broker \(id) (ulimit -n, LimitNOFILE), or delete topics.")
+                    """
+                    Broker \(id) would get \(count) more partitions, but its open file limit allows only \
+                    \(max(0, capacity)) more. Raise the limit on broker \(id) (ulimit -n, LimitNOFILE), or delete \
+                    topics.
+                    """)
         }
         for (id, count) in added { remaining[id]? -= count }
     }

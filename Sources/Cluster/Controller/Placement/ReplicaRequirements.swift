@@ -40,8 +40,11 @@ extension Controller {
             throw ApiError(
                 code,
                 message:
-                    "Broker \(unsupported) runs Apache Kafka or an older release of Martlet, and does not support \(feature.name)."
-                    + " Use other brokers, or first remove the topic's setting. A delay log is deleted two hours after its day ends."
+                    """
+                    Broker \(unsupported) runs Apache Kafka or an older release of Martlet, and does not support \
+                    \(feature.name). Use other brokers, or first remove the topic's setting. Topics that store \
+                    delayed records are deleted two hours after the end of the day they cover.
+                    """
             )
         }
     }

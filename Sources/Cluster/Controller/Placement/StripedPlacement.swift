@@ -117,7 +117,8 @@ struct StripedPlacement {
     /// Returns the replicas of the next partition. The caller has checked that there are enough brokers, and an active
     /// one.
     mutating func next(factor: Int, using random: inout some RandomNumberGenerator) -> [NodeId] {
-        precondition(factor <= count && activeCount > 0, "enough brokers, and an active one")
+        precondition(
+            factor <= count && activeCount > 0, "placement requires enough brokers, at least one of them active")
         removeFullBrokers(factor: factor)
         if round >= activeCount, activeCount > 1 { shuffle(using: &random) }
         if firstRackIndex == racks.count { firstRackIndex = 0 }

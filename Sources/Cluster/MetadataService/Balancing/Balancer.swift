@@ -40,7 +40,8 @@ final class Balancer {
         self.driver = driver
         image = driver.controller.image
         status = BalanceStatus(
-            report: BalanceReport(image.balanceSettings(driver.node), reason: "the controller makes its first plan"))
+            report: BalanceReport(
+                image.balanceSettings(driver.node), reason: "the controller is computing its first plan"))
         loads.updateDownBrokers(of: image, at: driver.loop.now)
         beginStepSoon()
     }
@@ -112,7 +113,7 @@ final class Balancer {
             guard !isClosed else { return }
             if let failure {
                 driver.logger.warning(
-                    "controller", message: "the balance cannot begin its moves; it tries again",
+                    "controller", message: "the balancer cannot start its moves; retrying",
                     fields: [("reason", "\(failure)")])
             } else {
                 record(step)
@@ -132,7 +133,7 @@ final class Balancer {
         for move in step.movesToStart.map(\.move) {
             status.moveCounts[move.reason, default: 0] += 1
             if move.kind == .replica { activeReplicaMoves.append(move) }
-            let text = move.kind == .replica ? "the balance copies a replica" : "the balance moves a leader"
+            let text = move.kind == .replica ? "the balancer is copying a replica" : "the balancer is moving a leader"
             driver.logger.info(
                 "controller", message: text,
                 fields: fields(move) + [("bytes", "\(move.bytes)"), ("reason", move.explanation)])
@@ -140,7 +141,7 @@ final class Balancer {
         for move in step.cancellations.map(\.move) {
             activeReplicaMoves.removeAll { $0.partition == move.partition }
             driver.logger.warning(
-                "controller", message: "the balance has cancelled a copy",
+                "controller", message: "the balancer canceled a replica move",
                 fields: fields(move) + [("reason", move.explanation)])
         }
     }
@@ -152,7 +153,9 @@ final class Balancer {
     private func logFinishedMoves() {
         for copy in activeReplicaMoves where !isRunning(copy) {
             let didComplete = partition(of: copy)?.replicas.contains(copy.to) ?? false
-            let text = didComplete ? "the balance has moved a replica" : "somebody else has ended a copy of the balance"
+            let text =
+                didComplete
+                ? "the balancer moved a replica" : "a replica move started by the balancer was canceled externally"
             driver.logger.info("controller", message: text, fields: fields(copy))
         }
         activeReplicaMoves = activeReplicaMoves.filter(isRunning)
@@ -167,13 +170,16 @@ final class Balancer {
             logger.warning(
                 "controller",
                 message:
-                    "a broker has been down for martlet.balance.replace.after.ms; the balance plans to replace its replicas",
+                    """
+                    a broker has been down for martlet.balance.replace.after.ms; the balancer plans to replace \
+                    its replicas
+                    """,
                 fields: [("broker", "\(broker.id)"), ("replicas", "\(broker.current.replicas)")])
         }
         if let first = report.obstacles.first, before.obstacles.isEmpty {
             logger.warning(
                 "controller",
-                message: "the balance cannot make moves that are needed; martlet cluster balance names them",
+                message: "the balancer cannot make some required moves; run martlet cluster balance to list them",
                 fields: [
                     ("count", "\(report.obstacleCount)"), ("partition", "\(first.partition)"), ("reason", first.reason),
                 ])
@@ -183,14 +189,15 @@ final class Balancer {
         switch report.state {
         case .paused where before.state == .paused && !before.brokers.isEmpty:
             logger.info(
-                "controller", message: "the balance stays paused", fields: [("reason", report.reason)],
+                "controller", message: "the balancer is still paused", fields: [("reason", report.reason)],
                 atMostEvery: .seconds(10))
-        case .paused: logger.info("controller", message: "the balance is paused", fields: [("reason", report.reason)])
-        case .balanced: logger.info("controller", message: "the balance has nothing to move")
+        case .paused: logger.info("controller", message: "the balancer is paused", fields: [("reason", report.reason)])
+        case .balanced: logger.info("controller", message: "the balancer has nothing to move")
         case .suggesting:
             logger.info(
-                "controller", message: "the balance suggests moves; martlet cluster balance prints them", fields: cost)
-        case .moving: logger.info("controller", message: "the balance carries out a plan", fields: cost)
+                "controller", message: "the balancer suggests moves; run martlet cluster balance to list them",
+                fields: cost)
+        case .moving: logger.info("controller", message: "the balancer is executing a plan", fields: cost)
         case .off: break
         }
     }

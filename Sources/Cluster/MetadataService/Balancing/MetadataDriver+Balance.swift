@@ -45,7 +45,7 @@ extension DescribeConfigsRequest: ControllerRequest {
         let settings = driver.controller.image.balanceSettings(driver.node)
         // Ignore a report that predates a mode change.
         let latestReport = (driver.balancer?.status.report).flatMap { $0.mode == settings.mode ? $0 : nil }
-        let report = latestReport ?? BalanceReport(settings, reason: "the controller makes its first plan")
+        let report = latestReport ?? BalanceReport(settings, reason: "the controller is computing its first plan")
         completion(.success(Response { $0.results = resources.map { .init(report, name: $0.resourceName) } }))
     }
 

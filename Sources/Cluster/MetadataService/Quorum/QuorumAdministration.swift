@@ -182,8 +182,11 @@ extension AddRaftVoterRequest: ControllerRequest {
         else {
             var response = errorResponse(.invalidRequest)
             response.errorMessage =
-                "Node \(voterId) has not registered as this release of Martlet, and could drop the definitions of AMQP from its snapshots."
-                + " Upgrade it; or save them with martlet amqp export, and delete them."
+                """
+                Node \(voterId) has not registered as running this Martlet release and could drop AMQP \
+                definitions from its snapshots. Upgrade it, or save the definitions with martlet amqp export and \
+                then delete them.
+                """
             return completion(.success(response))
         }
         let deadline = driver.loop.now + .milliseconds(max(0, timeoutMs))

@@ -91,13 +91,13 @@ package final class ControllerClient {
             return found.isEmpty ? nil : found.joined(separator: ", ")
         }
         if let foreign = refusing(.clusterIdMismatch) {
-            return "a controller of another cluster responds at \(foreign)"
+            return "the controller at \(foreign) belongs to another cluster"
         }
         if let refusing = refusing(.missingPermission) {
-            return "controllers refuse this node (\(refusing)): \(missingPermissionAdvice)"
+            return "controllers denied access to this node (\(refusing)): \(missingPermissionAdvice)"
         }
         let missing = driver.unresponsiveVotersDescription
-        return "the metadata quorum has no leader" + (missing.isEmpty ? "" : "; voters that do not respond: \(missing)")
+        return "the metadata quorum has no leader" + (missing.isEmpty ? "" : "; unresponsive voters: \(missing)")
     }
 
     private func logUnavailableReason() {

@@ -143,7 +143,7 @@ extension UpdateFeaturesRequest: ControllerRequest {
             guard error == nil else {
                 var response = self.errorResponse(.invalidUpdateVersion)
                 response.errorMessage =
-                    "The log cannot name the voters yet: all of them must have fetched from the leader first."
+                    "The voter set cannot be stored in the metadata log until every voter has fetched from the leader."
                 return completion(error == .notLeader ? .failure(.notController) : .success(response))
             }
             driver.submit(
@@ -158,7 +158,8 @@ extension AllocateProducerIdsRequest: ControllerRequest {
             return completion(.success(errorResponse(.staleBrokerEpoch)))
         }
         guard driver.controller.canAllocateProducerIds else {
-            driver.logger.error("controller", message: "all producer ids are used up: idempotent producers get no id")
+            driver.logger.error(
+                "controller", message: "producer IDs are exhausted: new idempotent producers cannot start")
             return completion(.success(errorResponse(.unknownServerError)))
         }
         driver.submit({ $0.allocateProducerIds(for: NodeId(self.brokerId), epoch: self.brokerEpoch) }) { result in

@@ -203,7 +203,7 @@ extension ClusterEvent {
                     value: isSecret(record.name, kind: kind) ? "" : String((record.value ?? "").prefix(maxValueLength)))
             case .accessControlEntry(let record):
                 return Change(kind: "rule-created", subject: record.principal, detail: record.resourceName)
-            case .removeAccessControlEntry: return Change(kind: "rule-deleted", subject: "a rule")
+            case .removeAccessControlEntry: return Change(kind: "rule-deleted", subject: "an ACL")
             case .userScramCredential(let record): return Change(kind: "password-set", subject: record.name)
             case .removeUserScramCredential(let record): return Change(kind: "password-removed", subject: record.name)
             case .clientQuota(let record): return Change(kind: "quota-changed", subject: record.key)

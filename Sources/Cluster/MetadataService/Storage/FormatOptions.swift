@@ -36,8 +36,10 @@ package struct FormatOptions: Sendable {
     package static func automatic(_ node: NodeConfiguration) throws(StartFailure) -> FormatOptions {
         guard !node.hasQuorumPeers || node[BrokerKeys.clusterId] != nil else {
             throw .refused(
-                "the log directories are not formatted, and the cluster has other nodes: format all nodes with the same cluster id"
-                    + " (martlet storage format)")
+                """
+                the log directories are not formatted, and the cluster has other nodes: format all nodes with the \
+                same cluster id (martlet storage format)
+                """)
         }
         return try fromConfiguration(node)
     }
@@ -47,8 +49,10 @@ package struct FormatOptions: Sendable {
         if !node.isController || !node.configuredVoters.isEmpty { return FormatOptions(voters: .none) }
         guard !node.hasQuorumPeers else {
             throw .refused(
-                "the configuration does not name the first voters: give martlet storage format one of --standalone,"
-                    + " --initial-controllers and --no-initial-controllers")
+                """
+                the configuration does not specify the initial voters: run martlet storage format with \
+                --standalone, --initial-controllers or --no-initial-controllers
+                """)
         }
         return FormatOptions(voters: .standalone)
     }
@@ -61,15 +65,15 @@ package struct FormatOptions: Sendable {
         switch level {
         case 0:
             guard !isDynamic else {
-                throw .refused("kraft.version=0 does not allow \(options): the configuration names the voters")
+                throw .refused("kraft.version=0 does not allow \(options): the voters come from the configuration")
             }
             guard !node.configuredVoters.isEmpty || !node.isController else {
-                throw .refused("kraft.version=0 needs controller.quorum.voters to name the voters")
+                throw .refused("kraft.version=0 requires controller.quorum.voters")
             }
             voters = .none
         case 1:
             guard isDynamic || voters != .none else { throw .refused("kraft.version=1 needs \(options)") }
-        default: throw .refused("kraft.version has the levels 0 to 1, not \(level)")
+        default: throw .refused("kraft.version must be 0 or 1, not \(level)")
         }
     }
 
@@ -95,7 +99,7 @@ package struct FormatOptions: Sendable {
         guard case .controllers(let specs) = voters else { return nil }
         let parsed = try FormatOptions.parse(specs)
         guard let localVoter = parsed.first(where: { $0.key.id == node }) else {
-            throw .refused("the initial controllers do not name this node, whose node.id is \(node)")
+            throw .refused("the initial controllers do not include this node, whose node.id is \(node)")
         }
         return localVoter.key.directory
     }
@@ -129,7 +133,7 @@ package struct FormatOptions: Sendable {
             if host.hasPrefix("["), host.hasSuffix("]") { host = String(host.dropFirst().dropLast()) }
             let key = ReplicaKey(id: NodeId(id), directory: directory)
             guard !voters.contains(where: { $0.key.id == key.id }) else {
-                throw .refused("the initial controllers name controller \(id) twice")
+                throw .refused("controller \(id) appears twice in the initial controllers")
             }
             voters.append(Voter(key: key, endpoints: [Voter.Endpoint(name: "", host: host, port: port)]))
         }
@@ -155,21 +159,21 @@ package struct FormatOptions: Sendable {
     package func records() throws(StartFailure) -> [VersionedRecord] {
         for (name, level) in levels.sorted(by: { $0.key < $1.key }) {
             guard let known = SupportedFeatures.all.first(where: { $0.name == name }) else {
-                throw .refused("this release has no feature \(name)")
+                throw .refused("this release does not support the feature \(name)")
             }
             guard known.range.contains(level) else {
                 throw .refused(
-                    "\(name) has the levels \(known.range.lowerBound) to \(known.range.upperBound), not \(level)")
+                    "\(name) supports levels \(known.range.lowerBound) to \(known.range.upperBound), not \(level)")
             }
         }
         let metadataLevel = levels[FormatOptions.metadataVersion] ?? .max
         guard users.isEmpty || metadataLevel >= FormatOptions.scramMetadataVersion else {
-            throw .refused("users need metadata.version=\(FormatOptions.scramMetadataVersion) (3.5) at least")
+            throw .refused("SCRAM users require metadata.version=\(FormatOptions.scramMetadataVersion) (3.5) or later")
         }
         let elrFeature = "eligible.leader.replicas.version"
         guard levels[elrFeature] ?? 0 == 0 || metadataLevel >= FormatOptions.elrMetadataVersion else {
             throw .refused(
-                "\(elrFeature)=1 needs metadata.version=\(FormatOptions.elrMetadataVersion) (4.0) at least")
+                "\(elrFeature)=1 needs metadata.version=\(FormatOptions.elrMetadataVersion) (4.0) or later")
         }
         let features: [VersionedRecord] = SupportedFeatures.bootstrapRecords.compactMap { entry in
             guard case .featureLevel(var record) = entry.record else { return entry }

@@ -81,7 +81,7 @@ package struct MetadataInspection: Sendable {
             while let batch = try scanner.next() {
                 guard batch.header.lastOffset >= start else { continue }
                 guard batch.header.baseOffset <= next else {
-                    return "\(path): records from offset \(next) on are missing"
+                    return "\(path): records from offset \(next) onward are missing"
                 }
                 try replay.apply(batch)
                 next = batch.header.nextOffset

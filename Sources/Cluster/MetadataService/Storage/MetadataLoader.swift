@@ -129,7 +129,8 @@ package struct MetadataLoader: Sendable {
                 return (file, try store.batches(of: file))
             } catch {
                 logger.error(
-                    "metadata", message: "skipped a damaged metadata snapshot; an older one and the log replace it",
+                    "metadata",
+                    message: "skipped a corrupt metadata snapshot; recovering from an older snapshot and the log",
                     fields: [("reason", "\(error)")]
                 )
                 failure = failure ?? error
@@ -139,7 +140,7 @@ package struct MetadataLoader: Sendable {
         guard start == .zero else {
             throw .malformed(
                 path: store.directory,
-                reason: "the log begins at offset \(start), and no snapshot has the metadata below it")
+                reason: "the log begins at offset \(start), and no snapshot covers the earlier offsets")
         }
         return nil
     }
@@ -154,14 +155,14 @@ package struct MetadataLoader: Sendable {
         if start == nil, checkpointed > snapshot {
             throw .malformed(
                 path: store.directory,
-                reason: "the log is missing, although it was durable below offset \(checkpointed)")
+                reason: "the log is missing, although it was synced up to offset \(checkpointed)")
         }
         let verification = try LogVerification(
             directory: store.directory, fileSystem: directory.fileSystem, recoveryPoint: recoveryPoint,
             isClean: directory.isClean, maxEpoch: maxEpoch)
         if let truncation = try verification.run() {
             logger.warning(
-                "metadata", message: "truncated the metadata log: its end was not durable before the last stop",
+                "metadata", message: "truncated the metadata log: its tail was not synced before the last shutdown",
                 fields: [
                     ("file", truncation.path), ("position", "\(truncation.position)"),
                     ("bytes", "\(truncation.byteCount)"),

@@ -121,7 +121,7 @@ extension MetadataStore {
         }
         guard batches.first.flatMap(MetadataStore.controlTypes)?.first == .snapshotHeader,
             batches.last.flatMap(MetadataStore.controlTypes)?.last == .snapshotFooter
-        else { throw .corrupt(path: path, position: size, reason: "the snapshot has no header or no footer") }
+        else { throw .corrupt(path: path, position: size, reason: "the snapshot is missing its header or footer") }
         return batches
     }
 

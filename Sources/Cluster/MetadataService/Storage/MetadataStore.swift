@@ -41,9 +41,12 @@ package struct MetadataStore: Sendable {
             throw .malformed(
                 path: path,
                 reason:
-                    "leaderEpoch \(epoch) is no epoch that elections lead to (0 to \(QuorumState.firstInvalidEpoch.rawValue - 1)):"
-                    + " the file is damaged, or a damaged controller sent the epoch. Restore the file from a backup, or set leaderEpoch"
-                    + " to the highest epoch that the controllers' logs name with \"leads the quorum\"")
+                    """
+                    leaderEpoch \(epoch) is outside the valid range (0 to \
+                    \(QuorumState.firstInvalidEpoch.rawValue - 1)): the file is corrupt, or a faulty controller \
+                    sent the epoch. Restore the file from a backup, or set leaderEpoch to the highest epoch that \
+                    any controller logged with \"leads the quorum\"
+                    """)
         }
         return QuorumState(
             epoch: LeaderEpoch(Int32(clamping: epoch)), leader: NodeId(Int32(clamping: leader)),

@@ -89,7 +89,7 @@ package enum ServerAssignor: String, CaseIterable, Sendable {
             case .uniform: UniformAssignment.solve(problem)
             case .range: RangeAssignment.solve(problem)
             }
-        assert(ServerAssignor.hasUniqueOwners(result), "a partition has one owner")
+        assert(ServerAssignor.hasUniqueOwners(result), "a partition must have only one owner")
         return result
     }
 

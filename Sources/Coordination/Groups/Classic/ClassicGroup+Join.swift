@@ -151,7 +151,7 @@ extension ClassicGroup {
         replace(old, with: new)
         history.recordHeartbeat(memberId, moment: context.moment)
         history.record(
-            .memberJoined, member: memberId, reason: "it replaces the static member \(old.id)", moment: context.moment)
+            .memberJoined, member: memberId, reason: "it replaced static member \(old.id)", moment: context.moment)
         if wasPendingSync { pendingSync.insert(memberId) }
         expectHeartbeat(memberId, moment: context.moment)
         update(memberId, from: request)

@@ -124,7 +124,7 @@ extension ClassicGroup {
         // A member with a parked request cannot send heartbeats. Its session timer restarts when the response is sent.
         if member.hasParkedRequest, !member.isNew { return }
         recordFencing(
-            of: memberId, reason: "it sent no heartbeat for its session timeout of \(member.sessionTimeout) ms",
+            of: memberId, reason: "it sent no heartbeat within its session timeout of \(member.sessionTimeout) ms",
             moment: context.moment)
         removeMember(member, result: &result)
         rebalanceAfterRemoval(context, result: &result)

@@ -103,7 +103,7 @@ extension ClassicGroup {
         guard state == .completingRebalance || state == .stable, !pendingSync.isEmpty else { return }
         for memberId in pendingSync.sorted() {
             remove(memberId)
-            recordFencing(of: memberId, reason: "it sent no SyncGroup in time", moment: context.moment)
+            recordFencing(of: memberId, reason: "it did not send SyncGroup in time", moment: context.moment)
         }
         prepareRebalance(context, result: &result)
     }

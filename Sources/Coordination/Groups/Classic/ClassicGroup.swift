@@ -41,7 +41,7 @@ package struct ClassicGroup: Sendable {
     /// When the group entered its current state; nil if loaded from a record version without that timestamp.
     package internal(set) var stateSince: Timestamp?
     package internal(set) var generation: Int32 = 0 {
-        didSet { precondition(generation > oldValue || oldValue == .max, "the generation of a group rises") }
+        didSet { precondition(generation > oldValue || oldValue == .max, "the group generation must increase") }
     }
     /// Nil for a group that only stores offsets.
     package internal(set) var protocolType: String?
@@ -54,7 +54,7 @@ package struct ClassicGroup: Sendable {
     var pendingSync: Set<String> = []
     /// The number of members with a parked JoinGroup request: `0 <= joiningCount <= members.count`.
     private(set) var joiningCount = 0 {
-        didSet { precondition(joiningCount >= 0, "only a member that waits stops to wait") }
+        didSet { precondition(joiningCount >= 0, "the number of joining members must not be negative") }
     }
     /// The number of members that support each protocol.
     private var protocolCounts: [String: Int] = [:]

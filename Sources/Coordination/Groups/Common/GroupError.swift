@@ -43,8 +43,10 @@ package struct GroupError: Error, Hashable, Sendable {
         GroupError(
             .unreleasedInstanceId,
             message:
-                "Static member \(memberId) with instance id \(instance) cannot join the group because the instance id is owned by "
-                + "\(owner) member.")
+                """
+                Static member \(memberId) with instance id \(instance) cannot join the group because the instance \
+                id is owned by \(owner) member.
+                """)
     }
 
     static func fencedInstance(_ memberId: String, instance: String, by owner: String) -> GroupError {
@@ -65,7 +67,10 @@ package struct GroupError: Error, Hashable, Sendable {
         GroupError(
             .invalidRequest,
             message:
-                "The subscription is too large: the member must fit into a record of \(settings.maxRecordBytes) bytes.")
+                """
+                The subscription is too large: the member metadata must fit into a record of \
+                \(settings.maxRecordBytes) bytes.
+                """)
     }
 
     var heartbeatResponse: ConsumerGroupHeartbeatResponse {

@@ -180,7 +180,8 @@ extension ConsumerGroup {
     private func checkOwners(of next: ConsumerGroupMember, before member: ConsumerGroupMember) {
         for (topic, partitions) in next.assigned {
             for partition in partitions.keys where member.assigned[topic]?[partition] == nil {
-                precondition(owners[topic]?[partition] ?? member.id == member.id, "a partition has one owner")
+                precondition(
+                    owners[topic]?[partition] ?? member.id == member.id, "a partition must have only one owner")
             }
         }
     }

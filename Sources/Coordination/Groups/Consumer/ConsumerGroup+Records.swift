@@ -36,7 +36,7 @@ extension ConsumerGroup {
     mutating func emitEpoch(_ epoch: Int32, hash: Int64, result: inout GroupResult) {
         // A new group starts at epoch 1, but an upgraded group then adopts the classic generation ID, which can be any
         // value.
-        precondition(epoch > self.epoch || self.epoch == .max || self.epoch == 1, "the epoch of a group only rises")
+        precondition(epoch > self.epoch || self.epoch == .max || self.epoch == 1, "the group epoch must increase")
         let value = ConsumerGroupMetadataValue {
             $0.epoch = epoch
             $0.metadataHash = hash

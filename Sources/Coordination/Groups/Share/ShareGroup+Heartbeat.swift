@@ -94,7 +94,10 @@ extension ShareGroup {
         throw GroupError(
             .fencedMemberEpoch,
             message:
-                "The member epoch \(epoch) is \(order) than the present one, \(member.epoch). The member must join again with epoch 0."
+                """
+                The member epoch \(epoch) is \(order) than the current epoch \(member.epoch). The member must \
+                rejoin with epoch 0.
+                """
         )
     }
 
@@ -110,7 +113,7 @@ extension ShareGroup {
         } else if member.topics != before.topics {
             let topics = member.topics.prefix(20).joined(separator: ", ")
             history.record(
-                .subscriptionChanged, member: member.id, reason: "it reads \(topics)", moment: context.moment)
+                .subscriptionChanged, member: member.id, reason: "it subscribed to \(topics)", moment: context.moment)
         }
         emitMember(member, result: &result)
         return member.topics != before.topics
@@ -127,7 +130,7 @@ extension ShareGroup {
     mutating func tick(_ context: GroupContext, result: inout GroupResult) {
         let timeout = context.forGroup(id).settings.share.sessionTimeout.wholeMilliseconds
         for key in timers.due(context.moment.now) where members[key.memberId] != nil {
-            let reason = "it sent no heartbeat for its session timeout of \(timeout) ms"
+            let reason = "it sent no heartbeat within its session timeout of \(timeout) ms"
             history.record(.memberFenced, member: key.memberId, reason: reason, moment: context.moment)
             remove(key.memberId, context: context, result: &result)
         }

@@ -33,7 +33,7 @@ extension ShareGroup {
     }
 
     mutating func emitEpoch(_ epoch: Int32, hash: Int64, result: inout GroupResult) {
-        precondition(epoch > self.epoch || self.epoch == .max, "the epoch of a group only rises")
+        precondition(epoch > self.epoch || self.epoch == .max, "the group epoch must increase")
         let value = ShareGroupMetadataValue {
             $0.epoch = epoch
             $0.metadataHash = hash

@@ -97,15 +97,19 @@ struct ConfiguredTopology: Sendable {
             }
             guard unresolved.count < writers.count else {
                 throw .invalidTopology(
-                    "Failed to compute number of partitions for all repartition topics. There may be loops in the topology that "
-                        + "cannot be resolved.")
+                    """
+                    Failed to compute number of partitions for all repartition topics. There may be loops in the \
+                    topology that cannot be resolved.
+                    """)
             }
             writers = unresolved
         }
         guard read.allSatisfy({ partitions[$0.name] != nil }) else {
             throw .invalidTopology(
-                "Failed to compute number of partitions for all repartition topics, because a repartition source topic is never "
-                    + "used as a sink topic.")
+                """
+                Failed to compute number of partitions for all repartition topics, because a repartition source \
+                topic is never used as a sink topic.
+                """)
         }
     }
 
@@ -138,8 +142,10 @@ struct ConfiguredTopology: Sendable {
                 throw StreamsStatus(
                     .incorrectlyPartitionedTopics,
                     detail:
-                        "Number of partitions [\(topic.partitions)] of repartition topic [\(topic.name)] doesn't match number of "
-                        + "partitions [\(count)] of the source topic.")
+                        """
+                        Number of partitions [\(topic.partitions)] of repartition topic [\(topic.name)] doesn't \
+                        match number of partitions [\(count)] of the source topic.
+                        """)
             }
             partitions[topic.name] = count
         }
@@ -152,8 +158,11 @@ struct ConfiguredTopology: Sendable {
             throw StreamsStatus(
                 .incorrectlyPartitionedTopics,
                 detail:
-                    "The tasks would read \(read) partitions. At most \(ConfiguredTopology.maxInputPartitions) are possible: use topics "
-                    + "with fewer partitions, or divide the application.")
+                    """
+                    The tasks would read \(read) partitions, but the limit is \
+                    \(ConfiguredTopology.maxInputPartitions). Use topics with fewer partitions, or split the \
+                    application.
+                    """)
         }
         var tasks: [String: Int] = [:]
         var changelogs: [String: Int] = [:]
@@ -182,7 +191,10 @@ struct ConfiguredTopology: Sendable {
                 throw StreamsStatus(
                     .incorrectlyPartitionedTopics,
                     detail:
-                        "Existing topic \(topic.name) has different number of partitions: expected \(needed), found \(found)"
+                        """
+                        Existing topic \(topic.name) has different number of partitions: expected \(needed), \
+                        found \(found)
+                        """
                 )
             }
         }

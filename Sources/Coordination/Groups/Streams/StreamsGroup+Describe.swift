@@ -61,7 +61,7 @@ extension StreamsGroup {
         if let status = shutdownStatus {
             return .init(
                 reason: status.detail,
-                remedy: "See the log of that member. Start the application when all members have gone.")
+                remedy: "Check that member's log. Restart the application after all members have left the group.")
         }
         guard let status = topology.flatMap({ try? ConfiguredTopology($0, image: image) })?.problem else { return nil }
         switch status.code {
@@ -71,12 +71,18 @@ extension StreamsGroup {
             return .init(
                 reason: status.detail + creation.failure,
                 remedy:
-                    "The application creates them if it has the right CREATE, and its settings for them are possible.")
+                    """
+                    The application creates them automatically. Check that it has the CREATE permission and that \
+                    its topic settings are valid.
+                    """)
         default:
             return .init(
                 reason: status.detail,
                 remedy:
-                    "Topics that are joined need equally many partitions, and internal topics as many as their sources."
+                    """
+                    Joined topics must have the same number of partitions, and internal topics must have as many \
+                    as their source topics.
+                    """
             )
         }
     }

@@ -72,7 +72,7 @@ extension StreamsGroup {
                 moment: context.moment)
         }
         history.record(
-            .memberJoined, member: member.id, reason: "it replaces the static member \(replaced.id)",
+            .memberJoined, member: member.id, reason: "it replaced static member \(replaced.id)",
             moment: context.moment)
         let target = targets[replaced.id] ?? [:]
         removeMember(replaced.id, result: &result)
@@ -85,7 +85,7 @@ extension StreamsGroup {
         guard shutdownRequester == nil else { return }
         shutdownRequester = memberId
         history.record(
-            .shutdownRequested, member: memberId, reason: "after a fatal error it asks all members to stop",
+            .shutdownRequested, member: memberId, reason: "it requested an application shutdown after a fatal error",
             moment: context.moment)
     }
 

@@ -46,7 +46,7 @@ extension StreamsGroup {
             do throws(GroupError) {
                 let member = try knownMember(memberId ?? "", instance: identity.groupInstanceId)
                 history.record(
-                    .memberLeft, member: member.id, reason: identity.reason ?? "a tool has removed it",
+                    .memberLeft, member: member.id, reason: identity.reason ?? "it was removed by an admin client",
                     moment: context.moment)
                 remove(member.id, context: context, result: &result)
                 return LeaveGroupResponse.MemberResponse(identity, code: .none)
@@ -111,7 +111,10 @@ extension StreamsGroup {
             guard let member = members[due.memberId] else { continue }
             let reason =
                 due.kind == .session
-                ? "it sent no heartbeat for its session timeout of \(context.settings.streams.sessionTimeout.wholeMilliseconds) ms"
+                ? """
+                it sent no heartbeat within its session timeout of \
+                \(context.settings.streams.sessionTimeout.wholeMilliseconds) ms
+                """
                 : "it did not revoke tasks within its rebalance timeout of \(member.metadata.rebalanceTimeoutMs) ms"
             history.record(.memberFenced, member: member.id, reason: reason, moment: context.moment)
             remove(member.id, context: context, result: &result)

@@ -24,7 +24,10 @@ extension StreamsGroup {
             stale = StreamsStatus(
                 .staleTopology,
                 detail:
-                    "The member's topology epoch \(member.metadata.topologyEpoch) is behind the group's topology epoch \(epoch)."
+                    """
+                    The member's topology epoch \(member.metadata.topologyEpoch) is behind the group's topology \
+                    epoch \(epoch).
+                    """
             )
         }
         var statuses = [stale, delay, problem, shutdownStatus].compactMap(\.self)
@@ -34,8 +37,11 @@ extension StreamsGroup {
                 StreamsStatus(
                     .missingClientTags,
                     detail:
-                        "Missing required client tags for rack-aware standby assignment: [\(missing.joined(separator: ", "))]. "
-                        + "Configure them via 'client.tag.<tagKey>' in your Streams config."))
+                        """
+                        Missing required client tags for rack-aware standby assignment: \
+                        [\(missing.joined(separator: ", "))]. Configure them via 'client.tag.<tagKey>' in your \
+                        Streams config.
+                        """))
         }
         return statuses
     }
@@ -45,7 +51,10 @@ extension StreamsGroup {
             StreamsStatus(
                 .shutdownApplication,
                 detail:
-                    "Streams group member \($0) encountered a fatal error and requested a shutdown for the entire application."
+                    """
+                    Streams group member \($0) encountered a fatal error and requested a shutdown for the entire \
+                    application.
+                    """
             )
         }
     }

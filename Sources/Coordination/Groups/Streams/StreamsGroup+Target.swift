@@ -26,7 +26,7 @@ extension StreamsGroup {
         }
         guard forceBump || next != metadata else { return }
         if !forceBump, next.metadataHash != metadata.metadataHash {
-            history.record(.topicsChanged, reason: "topics of the topology have changed", moment: context.moment)
+            history.record(.topicsChanged, reason: "the topology's topics have changed", moment: context.moment)
         }
         bumpEpoch(with: next, context: context, result: &result)
     }
@@ -37,7 +37,7 @@ extension StreamsGroup {
     {
         var next = metadata
         next.epoch = epoch == .max ? .max : max(epoch, targetEpoch == .max ? 0 : targetEpoch, 0) + 1
-        precondition(next.epoch > epoch || epoch == .max, "the epoch of a group only rises")
+        precondition(next.epoch > epoch || epoch == .max, "the group epoch must increase")
         emit(.group(next), result: &result)
         history.recordRebalanceStart("epoch \(epoch)", moment: context.moment)
     }

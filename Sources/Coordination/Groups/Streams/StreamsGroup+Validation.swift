@@ -39,7 +39,7 @@ extension StreamsGroup {
         guard ids.allSatisfy({ $0.utf8.count <= maxIdBytes }) else {
             throw GroupError(
                 .invalidRequest,
-                message: "The id of a subtopology is too long: at most \(maxIdBytes) bytes are possible.")
+                message: "A subtopology ID is too long: the limit is \(maxIdBytes) bytes.")
         }
         guard tasks.reduce(0, { $0 + $1.partitions.count }) <= ConfiguredTopology.maxInputPartitions else {
             throw GroupError(
@@ -111,7 +111,10 @@ extension StreamsGroup {
         guard existing.id == memberId || members[memberId] == nil else {
             throw GroupError(
                 .invalidRequest,
-                message: "Member \(memberId) cannot take the instance id \(instance): it is a member already.")
+                message: """
+                    Member \(memberId) cannot take over instance ID \(instance) because it is already a member of \
+                    the group.
+                    """)
         }
         var successor = existing
         successor.id = memberId
@@ -165,8 +168,10 @@ extension StreamsGroup {
                 throw GroupError(
                     .invalidRequest,
                     message:
-                        "Topology updates are not supported yet. To use the new topology, save the group's offsets if it has any, and delete"
-                        + " the group: martlet group delete \(id)")
+                        """
+                        Topology updates are not supported yet. To use the new topology, save the group's offsets \
+                        if it has any, and delete the group: martlet group delete \(id)
+                        """)
             }
         }
         if let configured, !hasTopicChanges { return (effective, configured) }
@@ -189,7 +194,10 @@ extension StreamsGroup {
         throw GroupError(
             .invalidRequest,
             message:
-                "Task \(task.partition) for subtopology \(task.subtopology) is invalid. Number of tasks for this subtopology: \(count)"
+                """
+                Task \(task.partition) for subtopology \(task.subtopology) is invalid. Number of tasks for this \
+                subtopology: \(count)
+                """
         )
     }
 }

@@ -66,13 +66,17 @@ extension Topology {
         }
         guard subtopologies.count <= Topology.maxSubtopologies, count <= Topology.maxTopics else {
             throw .invalidTopology(
-                "The topology has \(subtopologies.count) subtopologies that name \(count) topics. At most "
-                    + "\(Topology.maxSubtopologies) and \(Topology.maxTopics) are possible: divide the application.")
+                """
+                The topology has \(subtopologies.count) subtopologies that reference \(count) topics, but the \
+                limits are \(Topology.maxSubtopologies) subtopologies and \(Topology.maxTopics) topics. Split the \
+                application.
+                """)
         }
         var ids: Set<String> = []
         for subtopology in subtopologies {
             guard ids.insert(subtopology.subtopologyId).inserted else {
-                throw .invalidTopology("Subtopology \(subtopology.subtopologyId) comes twice in the topology.")
+                throw .invalidTopology(
+                    "Subtopology \(subtopology.subtopologyId) appears more than once in the topology.")
             }
             try subtopology.check()
         }
@@ -89,12 +93,18 @@ extension Topology.Subtopology {
         }
         if let topic = stateChangelogTopics.first(where: { $0.partitions != 0 }) {
             throw .invalidTopology(
-                "Changelog topic \(topic.name) must have an undefined partition count, but it is set to \(topic.partitions)."
+                """
+                Changelog topic \(topic.name) must have an undefined partition count, but it is set to \
+                \(topic.partitions).
+                """
             )
         }
         if let topic = repartitionSourceTopics.first(where: { $0.partitions < 0 }) {
             throw .invalidTopology(
-                "Repartition topic \(topic.name) must have 0 partitions or more, not \(topic.partitions).")
+                """
+                Repartition topic \(topic.name) must not have a negative partition count, but it is set to \
+                \(topic.partitions).
+                """)
         }
         guard !inputTopics.isEmpty else {
             throw .invalidTopology("No source topics found for subtopology \(subtopologyId)")
@@ -105,7 +115,10 @@ extension Topology.Subtopology {
                 group.repartitionSourceTopics.allSatisfy({ repartitionSourceTopics.indices.contains(Int($0)) })
             else {
                 throw .invalidTopology(
-                    "A copartition group of subtopology \(subtopologyId) names a topic that it does not read.")
+                    """
+                    A copartition group of subtopology \(subtopologyId) references a topic that the subtopology \
+                    does not read.
+                    """)
             }
         }
     }

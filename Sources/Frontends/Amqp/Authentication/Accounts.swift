@@ -31,7 +31,7 @@ struct Accounts: Sendable {
         case needsVerification(ShortString, @Sendable () -> Bool)
     }
 
-    static let wrongPassword = "the user is unknown, or the password is wrong"
+    static let wrongPassword = "unknown user or wrong password"
 
     private let replicas: ReplicaService
 
@@ -70,7 +70,8 @@ struct Accounts: Sendable {
     func authenticate(_ credentials: ClientCredentials, principal: Principal, isLocal: Bool) -> AuthenticationOutcome {
         guard case .password(let user, let password) = credentials else {
             return principal == .anonymous
-                ? .refused("EXTERNAL needs a certificate") : .accepted(ShortString(truncating: principal.name))
+                ? .refused("EXTERNAL authentication requires a client certificate")
+                : .accepted(ShortString(truncating: principal.name))
         }
         guard let name = String(validating: user.bytes, as: UTF8.self), !name.isEmpty else {
             return .refused(Accounts.wrongPassword)
@@ -78,7 +79,7 @@ struct Accounts: Sendable {
         guard !isDisabled(user) else { return .refused(GuestAccess.disabledReason) }
         guard name != "guest" || isLocal || configuration[BrokerKeys.amqpGuestRemote] else {
             return .refused(
-                "guest logs in only from the machine of the node: add a user, or set martlet.amqp.guest.remote=true")
+                "guest can only connect via localhost: add a user, or set martlet.amqp.guest.remote=true")
         }
         let image = replicas.image
         for mechanism in ScramMechanism.allCases {
@@ -101,7 +102,10 @@ struct Accounts: Sendable {
                 || ["/", defaultHost].contains(where: { hasPermissions(user, in: $0) })
         else {
             return .refused(
-                "\(name) cannot log in at a node with an authorizer before it has rights: martlet amqp rights set")
+                """
+                \(name) cannot log in without permissions because this node has an authorizer: grant them with \
+                martlet amqp rights set
+                """)
         }
         return .accepted(user)
     }

@@ -16,5 +16,8 @@ package enum GuestAccess: Sendable {
     package static let legacyProblem =
         "the AMQP user guest can log in to this secured node, because the cluster used AMQP before its upgrade"
     package static let legacyRemedy =
-        "on each broker, set martlet.amqp.default.user= (empty) to disable guest, or martlet.amqp.default.user=guest to keep it"
+        """
+        on each broker, set martlet.amqp.default.user= (empty) to disable guest, or \
+        martlet.amqp.default.user=guest to keep it
+        """
 }

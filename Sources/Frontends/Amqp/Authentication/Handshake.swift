@@ -82,8 +82,11 @@ struct Handshake {
                 throw AmqpError(
                     .notAllowed,
                     explanation:
-                        "the client asks for channel_max \(channels) and frame_max \(frame); expected 1 to \(Handshake.proposedLimits.channels), and"
-                        + " \(Handshake.minFrameSize) to \(Handshake.proposedLimits.frame)")
+                        """
+                        the client requested channel_max \(channels) and frame_max \(frame); channel_max must be \
+                        1 to \(Handshake.proposedLimits.channels) and frame_max must be \(Handshake.minFrameSize) \
+                        to \(Handshake.proposedLimits.frame)
+                        """)
             }
             parameters.maxChannels = Int(channels)
             parameters.maxFrameSize = Int(frame)

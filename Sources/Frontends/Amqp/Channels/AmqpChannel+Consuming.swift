@@ -43,7 +43,7 @@ extension AmqpChannel {
             case .tooManyConsumers:
                 throw AmqpError(
                     .preconditionFailed,
-                    explanation: "\(queue.title) has \(QueueLeaders.maxConsumers) consumers, and can have no more")
+                    explanation: "\(queue.title) has reached the limit of \(QueueLeaders.maxConsumers) consumers")
             case nil: break
             }
             guard isOpen else { return consumer.handle.remove(consumer: consumer.options.id) }
@@ -189,7 +189,10 @@ extension AmqpChannel {
             throw AmqpError(
                 .resourceLocked,
                 explanation:
-                    "cannot obtain access to locked \(queue.title). basic.get operations are not supported by quorum queues with single active consumer"
+                    """
+                    cannot obtain access to locked \(queue.title). basic.get operations are not supported by \
+                    quorum queues with single active consumer
+                    """
             )
         }
         sendRequest(.get, of: queue, method: method) { [self] response throws(AmqpError) in
@@ -261,8 +264,11 @@ extension AmqpChannel {
             error: AmqpError(
                 .preconditionFailed,
                 explanation:
-                    "delivery acknowledgement on channel \(number) timed out. Timeout value used: \(limit) ms. Acknowledge sooner, or raise"
-                    + " martlet.amqp.consumer.timeout.ms or the consumer-timeout of the queue"))
+                    """
+                    delivery acknowledgement on channel \(number) timed out. Timeout value used: \(limit) ms. \
+                    Acknowledge sooner, or raise martlet.amqp.consumer.timeout.ms or the consumer-timeout of the \
+                    queue
+                    """))
     }
 
     // MARK: Acknowledgements

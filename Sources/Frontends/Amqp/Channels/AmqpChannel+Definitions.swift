@@ -18,7 +18,9 @@ extension AmqpChannel {
     {
         commitCount += 1
         guard commitCount <= 5 else {
-            throw AmqpError(.resourceError, explanation: "others delete again and again what this client declares")
+            throw AmqpError(
+                .resourceError,
+                explanation: "the declaration failed because the resource keeps being deleted concurrently")
         }
         let finish = suspend(method) { [self] (error: AmqpError?) throws(AmqpError) in
             if let error { throw error }
@@ -42,7 +44,7 @@ extension AmqpChannel {
         if created.isDelayed, let blocker = engine.node.blockedFeatures[.delaysAndIds], blocker.isConfirmed {
             throw AmqpError(
                 .preconditionFailed,
-                explanation: "no delayed exchange can be declared until \(blocker.enablingCondition)")
+                explanation: "cannot declare a delayed exchange until \(blocker.enablingCondition)")
         }
         var change = DefinitionChange()
         if let existing = virtualHost.exchanges[created.name], engine.table.garbage[created.key] == nil {
@@ -180,8 +182,11 @@ extension AmqpChannel {
                 throw AmqpError(
                     .preconditionFailed,
                     explanation:
-                        "\(ResourceTitle.queue(declaration.name, in: declaration.host)) needs the topic \(declaration.topic), which is something else:"
-                        + " delete that, or choose another name")
+                        """
+                        \(ResourceTitle.queue(declaration.name, in: declaration.host)) needs the topic \
+                        \(declaration.topic), which already exists for another purpose: delete the topic or \
+                        choose another queue name
+                        """)
             }
             if settings.kind != .stream {
                 try requireShareGroups()
@@ -207,12 +212,12 @@ extension AmqpChannel {
     private func requireShareGroups() throws(AmqpError) {
         if let blocker = engine.node.blockedFeatures[.shareGroups], blocker.isConfirmed {
             throw AmqpError(
-                .preconditionFailed, explanation: "no durable queue can be declared until \(blocker.enablingCondition)")
+                .preconditionFailed, explanation: "cannot declare a durable queue until \(blocker.enablingCondition)")
         }
         guard engine.groups.isEnabled else {
             throw AmqpError(
                 .preconditionFailed,
-                explanation: "durable queues need share groups: raise the feature share.version of the cluster to 1")
+                explanation: "durable queues require share groups: upgrade the cluster's share.version feature to 1")
         }
     }
 

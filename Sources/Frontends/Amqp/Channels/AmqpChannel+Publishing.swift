@@ -64,7 +64,7 @@ extension AmqpChannel {
     /// The prefix of a direct reply-to address. The broker ID follows it.
     static let replyPrefix = "amq.rabbitmq.reply-to."
     static let transactionTooLarge = AmqpError(
-        .preconditionFailed, explanation: "the queues have no room for this transaction (martlet.amqp.queues.max.bytes)"
+        .preconditionFailed, explanation: "not enough queue memory for this transaction (martlet.amqp.queues.max.bytes)"
     )
 
     /// Returns whether the command's memory can be released now. Otherwise it is held until the publish completes, so
@@ -113,7 +113,7 @@ extension AmqpChannel {
             }
         }
         switch content {
-        case nil: preconditionFailure("a publish is a command only with its content")
+        case nil: preconditionFailure("a publish command must have content")
         case .tooLarge(let size):
             throw AmqpError(
                 .preconditionFailed,
@@ -167,7 +167,10 @@ extension AmqpChannel {
             throw AmqpError(
                 .preconditionFailed,
                 explanation:
-                    "invalid message: {unacceptable_type_in_header,\"\(header)\",\(value.typeName)}; expected an array of fewer than \(VirtualHost.maxKeys / 2) keys"
+                    """
+                    invalid message: {unacceptable_type_in_header,\"\(header)\",\(value.typeName)}; expected an \
+                    array of fewer than \(VirtualHost.maxKeys / 2) keys
+                    """
             )
         }
         return keys.compactMap(\.name)

@@ -171,7 +171,10 @@ final class AmqpChannel {
             case .timedOut:
                 throw AmqpError(
                     .resourceError,
-                    explanation: "\(queue.title) has no leader that answers: start its brokers, and try again")
+                    explanation: """
+                        timed out waiting for the leader of \(queue.title): check that its brokers are running \
+                        and try again
+                        """)
             }
         }
         engine.handle(of: queue).sendRequest(request, completion: finish)

@@ -158,7 +158,10 @@ final class AmqpConnectionState {
             throw AmqpError(
                 .accessRefused,
                 explanation:
-                    "\(kind) access to \(title(subject.permissionName, virtualHost.name)) refused for user '\(parameters.user)'"
+                    """
+                    \(kind) access to \(title(subject.permissionName, virtualHost.name)) refused for user \
+                    '\(parameters.user)'
+                    """
             )
         }
         if method.isPerMessage || !isAudited { permissionCache.permissions.insert(permission) }
@@ -355,7 +358,10 @@ final class AmqpConnectionState {
             throw AmqpError(
                 .notAllowed,
                 explanation:
-                    "number of channels opened (\(channels.count)) has reached the negotiated channel_max (\(parameters.maxChannels))"
+                    """
+                    number of channels opened (\(channels.count)) has reached the negotiated channel_max \
+                    (\(parameters.maxChannels))
+                    """
             )
         }
         try engine.requireMemory(AmqpChannel.memoryBytes)

@@ -54,7 +54,8 @@ final class Consumer {
         }
         guard let start = Consumer.start(arguments["x-stream-offset"], now: channel.engine.node.wallClock) else {
             throw validator.invalid(
-                "x-stream-offset", reason: "expected first, last, next, an offset, a timestamp, or a time such as 1h")
+                "x-stream-offset",
+                reason: "expected first, last, next, an offset, a timestamp, or a duration such as 1h")
         }
         options.start = start
         if case .array(let values) = arguments["x-stream-filter"] {

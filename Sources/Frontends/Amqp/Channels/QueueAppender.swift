@@ -118,7 +118,9 @@ final class QueueAppender {
         let time = engine.node.wallClock
         let headers = Message.headers(for: handle.queue)
         for item in next.items { item.message.append(to: &builder, at: time, adding: headers) }
-        guard let batch = try? builder.finish() else { preconditionFailure("a batch of messages is never too large") }
+        guard let batch = try? builder.finish() else {
+            preconditionFailure("a message batch must not exceed the maximum batch size")
+        }
         handle.send(.append(number: next.number, batch, isRepeated: next.mayBeStored))
         earlierAttemptMayBeStored = next.mayBeStored
         next.receiver = leader
@@ -179,7 +181,8 @@ final class QueueAppender {
             let fits = Set(fitting)
             for index in items.indices.reversed() where fits.contains(index) { waiting.prepend(items[index]) }
             completeBatch(items.indices.filter { !fits.contains($0) }.map { items[$0] }, outcome: .rejected)
-        case .full, .failed: failBatch(items, reason: "its leader refuses them; see the limits of its topic")
+        case .full, .failed:
+            failBatch(items, reason: "the queue leader rejected the messages; check the limits of the queue's topic")
         }
     }
 
@@ -196,7 +199,8 @@ final class QueueAppender {
         producerId = nil
         engine.diskAlarms.remove(handle.queue.id)
         engine.logger.warning(
-            "connection", message: "gave up AMQP messages for a queue; publishers that ask for confirms get basic.nack",
+            "connection",
+            message: "failed to publish AMQP messages to a queue; publishers in confirm mode receive basic.nack",
             fields: [("queue", "\(handle.queue.name)"), ("count", "\(items.count)"), ("reason", reason)],
             atMostEvery: .seconds(10))
         completeBatch(items, outcome: .failed)
@@ -207,7 +211,7 @@ final class QueueAppender {
     /// Fails all messages if none has completed within the timeout.
     func expire() {
         guard hasMessages, engine.loop.now - lastProgress >= QueueHandle.timeout else { return }
-        failBatch(takeAll(), reason: "it has no leader, or fewer replicas in sync than min.insync.replicas")
+        failBatch(takeAll(), reason: "the queue has no leader, or fewer in-sync replicas than min.insync.replicas")
     }
 
     /// Completes all pending publishes successfully, because the queue was deleted.

@@ -50,7 +50,8 @@ final class DefinitionWriter {
         // The request encoding would truncate a longer string.
         guard change.entries.allSatisfy({ max($0.name.utf8.count, $0.value?.utf8.count ?? 0) <= Int16.max }) else {
             let error = AmqpError(
-                .preconditionFailed, explanation: "a definition may have \(Int16.max) bytes: give it fewer arguments")
+                .preconditionFailed,
+                explanation: "the definition exceeds the limit of \(Int16.max) bytes: use fewer arguments")
             _ = engine.after(.zero) { completion(error) }
             return
         }
@@ -87,7 +88,10 @@ final class DefinitionWriter {
             return AmqpError(
                 .resourceError,
                 explanation:
-                    "no controller has stored the change: start more than half of the controllers, and try again")
+                    """
+                    the controller did not confirm the change: check that a majority of the controllers are \
+                    running and try again
+                    """)
         }
         let text = result.errorMessage ?? result.errorCode.message
         let isUnsupported =
@@ -109,7 +113,10 @@ final class DefinitionWriter {
                 engine.logger.warning(
                     "metadata",
                     message:
-                        "a broker has not confirmed an AMQP definition in time; check the network between the brokers",
+                        """
+                        timed out waiting for a broker to apply an AMQP definition change; check the network \
+                        between the brokers
+                        """,
                     atMostEvery: .seconds(60))
             }
             completion()

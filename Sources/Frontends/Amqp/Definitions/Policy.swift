@@ -65,7 +65,7 @@ struct Policy {
             return "apply-to must be one of \(targets.joined(separator: ", "))"
         }
         guard let fields = table["definition"]?.table?.fields, !fields.isEmpty else {
-            return "the definition must be an object with keys, such as {\"max-length\": 1000}"
+            return "the definition must be a non-empty object, such as {\"max-length\": 1000}"
         }
         for field in fields {
             let name = field.name
@@ -73,9 +73,9 @@ struct Policy {
             switch name {
             case "message-ttl", "max-length", "max-length-bytes", "delivery-limit", "expires", "consumer-timeout":
                 let minimum = name == "delivery-limit" ? -1 : name == "expires" || name == "consumer-timeout" ? 1 : 0
-                if value.number ?? -2 < minimum { return "\(name) must be a whole number of at least \(minimum)" }
+                if value.number ?? -2 < minimum { return "\(name) must be an integer of at least \(minimum)" }
             case "dead-letter-exchange", "dead-letter-routing-key", "alternate-exchange":
-                if value.name == nil { return "\(name) must be a text of at most 255 bytes" }
+                if value.name == nil { return "\(name) must be a string of at most 255 bytes" }
             case "overflow":
                 if value.string.flatMap(QueueSettings.Overflow.init) == nil {
                     return "overflow must be drop-head, reject-publish or reject-publish-dlx"
@@ -86,12 +86,15 @@ struct Policy {
                 }
             case "max-age":
                 if value.name.flatMap(QueueSettings.parseMaxAge) == nil {
-                    return "max-age must be a time such as 7D or 12h"
+                    return "max-age must be a duration such as 7D or 12h"
                 }
             default:
                 if !isKnownKey(name) {
                     return
-                        "Martlet has no '\(name)' in policies; expected \(keys.map(\.description).joined(separator: ", "))"
+                        """
+                        unsupported policy key '\(name)'; expected one of \
+                        \(keys.map(\.description).joined(separator: ", "))
+                        """
                 }
             }
         }

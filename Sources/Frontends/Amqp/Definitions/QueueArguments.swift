@@ -38,7 +38,7 @@ struct QueueArguments {
     func name(_ name: ShortString) throws(AmqpError) -> ShortString? {
         guard let value = values[name] else { return nil }
         guard let text = value.name else {
-            throw invalid(name, reason: "{unacceptable_type,\(value.typeName)}; expected a text of at most 255 bytes")
+            throw invalid(name, reason: "{unacceptable_type,\(value.typeName)}; expected a string of at most 255 bytes")
         }
         return text
     }

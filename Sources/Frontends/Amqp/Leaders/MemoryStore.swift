@@ -40,7 +40,7 @@ final class MemoryStore: QueueStore {
         guard engine.messageMemory.used / 2 <= engine.messageMemory.max + CommandAssembler.maxBodyBytes else {
             engine.logger.warning(
                 "connection",
-                message: "rejected AMQP messages: temporary queues have more than twice martlet.amqp.queues.max.bytes",
+                message: "rejected AMQP messages: temporary queues use more than twice martlet.amqp.queues.max.bytes",
                 fields: [("queue", "\(queue.name)")], atMostEvery: .seconds(10))
             return completion(.full(fitting: []))
         }

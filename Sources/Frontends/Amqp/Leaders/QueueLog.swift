@@ -151,7 +151,10 @@ final class QueueLog {
             unreadableSince = unreadableSince ?? engine.loop.now
             engine.logger.warning(
                 "share",
-                message: "cannot read the next messages of an AMQP queue; trying again. A purge passes over them",
+                message: """
+                    cannot read the next messages of an AMQP queue; retrying. Purging the queue skips them, but \
+                    discards all ready messages
+                    """,
                 fields: [("partition", "\(replica.id)"), ("reason", "\(error)")], atMostEvery: .seconds(60))
         }
         engine.after(delay) { [self] in

@@ -93,7 +93,10 @@ extension WorkQueue {
             engine.logger.warning(
                 "share",
                 message:
-                    "dead letters of an at-least-once queue wait: bind a queue to its dead letter exchange, or make room there",
+                    """
+                    at-least-once dead-lettering is blocked: bind a queue to the dead-letter exchange, or free up \
+                    space in the dead-letter queue
+                    """,
                 fields: [("queue", "\(queue.name)")], atMostEvery: .seconds(60))
         }
         deadLettersFailingSince = deadLettersFailingSince ?? engine.loop.now

@@ -65,7 +65,7 @@ extension WorkQueue {
         guard store.acquire(ref) else { return false }
         let previous = unacked.updateValue(
             UnackedMessage(ref: ref, node: node, consumer: consumer?.options.id ?? 0), forKey: entry.id)
-        precondition(previous == nil, "a message is held by one broker at a time")
+        precondition(previous == nil, "a message must be acquired by only one broker at a time")
         store.reservation?.recordDelivery(ref.id, level: settings.level(of: ref.priority))
         traffic.delivered.add(1, at: engine.loop.now)
         if entry.isRedelivered { traffic.redelivered.add(1, at: engine.loop.now) }

@@ -25,7 +25,7 @@ extension WorkQueue {
                 broker?.send(.response(number: number, response))
             }
             return handleRequest(request, of: broker, respond: respond)
-        default: preconditionFailure("changes have their own list")
+        default: preconditionFailure("only appends and requests belong in the request queue")
         }
     }
 

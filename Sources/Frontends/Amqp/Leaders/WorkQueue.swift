@@ -200,7 +200,7 @@ final class WorkQueue: QueueLeader {
             markUsed()
         case .setPrefetch(let id, let prefetch):
             consumers.first { $0.broker === broker && $0.options.id == id }?.options.prefetch = prefetch
-        case .append, .request: preconditionFailure("requests have their own list")
+        case .append, .request: preconditionFailure("appends and requests belong in the request queue")
         }
     }
 

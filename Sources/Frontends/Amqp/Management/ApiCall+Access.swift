@@ -34,7 +34,9 @@ extension ApiCall {
 
     /// Creates or updates a virtual host. Its creator gets full permissions.
     func putHost() throws {
-        guard !pathParameters[0].isEmpty else { throw ManagementError.badRequest("a virtual host needs a name") }
+        guard !pathParameters[0].isEmpty else {
+            throw ManagementError.badRequest("the virtual host name must not be empty")
+        }
         var change = DefinitionChange()
         let isNew = !accounts.exists(host: pathParameters[0])
         change.set(
@@ -51,7 +53,10 @@ extension ApiCall {
         let vhost = try virtualHost()
         guard !["/", accounts.defaultHost].contains(vhost.name) else {
             throw ManagementError.badRequest(
-                "the virtual host '\(vhost.name)' is always there; delete its queues and exchanges")
+                """
+                the virtual host '\(vhost.name)' is built in and cannot be deleted; delete its queues and \
+                exchanges instead
+                """)
         }
         var change = DefinitionChange()
         let stored = DefinitionKey.Kind.allCases.flatMap(engine.table.keys).filter {
@@ -88,7 +93,7 @@ extension ApiCall {
         let rows = (defined + others).map(redacted)
         guard !pathParameters.isEmpty else { return respond(rows: rows) }
         guard let row = rows.first(where: { $0["name"]?.name == pathParameters[0] }) else {
-            throw ManagementError.notFound("there is no user '\(pathParameters[0])'")
+            throw ManagementError.notFound("user '\(pathParameters[0])' does not exist")
         }
         respond(row)
     }
@@ -104,14 +109,17 @@ extension ApiCall {
         guard hash?.isEmpty ?? true else {
             guard accounts.hasFixedPassword(name) else { return value }
             throw ManagementError.badRequest(
-                "'\(name)' has its password from martlet user or from the configuration; send only its tags")
+                """
+                the password of '\(name)' is managed by martlet user or the broker configuration; only the user's \
+                tags can be set here
+                """)
         }
         guard isExternal || hash == nil && keepsPassword else { return value }
         return value.without("password_hash") + (previous?.without("name", "tags") ?? [:])
     }
 
     func putUser() throws {
-        guard !pathParameters[0].isEmpty else { throw ManagementError.badRequest("a user needs a name") }
+        guard !pathParameters[0].isEmpty else { throw ManagementError.badRequest("the user name must not be empty") }
         guard !accounts.isDisabled(pathParameters[0]) else {
             throw ManagementError.badRequest(GuestAccess.disabledReason)
         }
@@ -120,7 +128,10 @@ extension ApiCall {
             accounts.externalUsers.contains(pathParameters[0])
         {
             throw ManagementError.badRequest(
-                "'\(pathParameters[0])' keeps its password: martlet user delete, or martlet.amqp.default.user, takes it away"
+                """
+                cannot clear the password of '\(pathParameters[0])' here: use martlet user delete, or change \
+                martlet.amqp.default.user for the default user
+                """
             )
         }
         var change = DefinitionChange()
@@ -136,15 +147,18 @@ extension ApiCall {
     func deleteUser() throws {
         guard !accounts.isDefault(pathParameters[0]) else {
             throw ManagementError.badRequest(
-                "'\(pathParameters[0])' is the default user: set martlet.amqp.default.user without a value on each broker, and then delete it again"
+                """
+                '\(pathParameters[0])' is the default user: set martlet.amqp.default.user to an empty value on \
+                each broker and restart, then delete the user
+                """
             )
         }
         let keys = [.user, .rights, .topicRights].flatMap(engine.table.keys).filter { $0.name == pathParameters[0] }
         guard !keys.isEmpty else {
             throw accounts.hasClusterPassword(pathParameters[0])
                 ? ManagementError.badRequest(
-                    "'\(pathParameters[0])' is a user of the cluster: martlet user delete removes it")
-                : ManagementError.notFound("there is no user '\(pathParameters[0])'")
+                    "'\(pathParameters[0])' is a cluster user: remove it with martlet user delete")
+                : ManagementError.notFound("user '\(pathParameters[0])' does not exist")
         }
         var change = DefinitionChange()
         for key in keys { change.remove(key.text) }
@@ -169,7 +183,7 @@ extension ApiCall {
         let found = try keys(kind)
         guard !found.isEmpty else {
             throw ManagementError.notFound(
-                "found no \(kind.rawValue) for '\(pathParameters[1])' in the virtual host '\(pathParameters[0])'")
+                "no \(kind.rawValue) found for '\(pathParameters[1])' in virtual host '\(pathParameters[0])'")
         }
         return found
     }

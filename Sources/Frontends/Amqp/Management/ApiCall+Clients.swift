@@ -26,7 +26,7 @@ extension ApiCall {
 
     private func findByName(_ rows: [FieldTable], list: ShortString) throws -> FieldTable {
         guard let found = rows.first(where: { $0["name"]?.name == pathParameters[0] }) else {
-            throw ManagementError.notFound("'\(pathParameters[0])' is not among the open \(list)")
+            throw ManagementError.notFound("'\(pathParameters[0])' was not found among the open \(list)")
         }
         return found
     }
@@ -92,7 +92,7 @@ extension ApiCall {
         }
         queryBrokers(["close": .table(closeRequest)]) { [self] reports in
             guard field == "user" || reports.contains(where: { $0.count("closed") > 0 }) else {
-                throw ManagementError.notFound("'\(pathParameters[0])' is not among the open connections")
+                throw ManagementError.notFound("connection '\(pathParameters[0])' was not found")
             }
             respond(isNew: false)
         }

@@ -77,7 +77,7 @@ extension ApiCall {
             }
             guard !pathParameters.isEmpty else { return respond(rows: rows) }
             guard let row = rows.first(where: { $0["name"]?.name == pathParameters[0] }) else {
-                throw ManagementError.notFound("there is no node '\(pathParameters[0])'")
+                throw ManagementError.notFound("node '\(pathParameters[0])' does not exist")
             }
             respond(row)
         }
@@ -101,7 +101,7 @@ extension ApiCall {
                 }
             }
             respond(
-                failure: alarms.isEmpty ? nil : "publishers wait for memory or for room on a disk",
+                failure: alarms.isEmpty ? nil : "publishers are blocked by a memory or disk alarm",
                 details: alarms.isEmpty ? [:] : ["alarms": .list(alarms)])
         }
     }

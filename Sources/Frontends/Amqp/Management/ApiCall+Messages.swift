@@ -44,12 +44,14 @@ extension ApiCall {
     )
         throws
     {
-        if let alarm = engine.alarm { throw ManagementError.unavailable("publishers wait: the broker is \(alarm)") }
+        if let alarm = engine.alarm {
+            throw ManagementError.unavailable("publishers are blocked: the broker is \(alarm)")
+        }
         channel.mapError = {
             $0.method == .txCommit
                 ? AmqpError(
                     .preconditionFailed,
-                    explanation: "\(receiver) is full, or cannot store messages now: \($0.explanation)") : $0
+                    explanation: "\(receiver) is full or currently cannot store messages: \($0.explanation)") : $0
         }
         channel.run([InternalChannel.command(.selectTransactions)] + publications + [InternalChannel.command(.commit)])
         { replies in
@@ -63,7 +65,7 @@ extension ApiCall {
         case "string": break
         case "base64":
             guard let decoded = Base64.decode(payload) else {
-                throw ManagementError.badRequest("the payload is no Base64")
+                throw ManagementError.badRequest("the payload is not valid Base64")
             }
             payload = decoded
         default: throw ManagementError.badRequest("payload_encoding must be string or base64")
@@ -71,7 +73,7 @@ extension ApiCall {
         let publication = ApiCall.publication(
             try exchangeName(), key: try body.name("routing_key"),
             properties: try Properties(object: body.object("properties")), body: payload)
-        try store([publication], in: "a queue of the message", by: openChannel()) {
+        try store([publication], in: "a destination queue", by: openChannel()) {
             self.respond(["routed": .bool($0)])
         }
     }
@@ -134,7 +136,7 @@ extension ApiCall {
             throw ManagementError.notFound("no \(ResourceTitle.queue(destination, in: pathParameters[0]))")
         }
         guard destination != source.name else {
-            throw ManagementError.badRequest("the destination is the queue itself; name another")
+            throw ManagementError.badRequest("the destination must differ from the source queue")
         }
         let count = try body.number("count", else: .max, in: 1...Int.max)
         try move(
@@ -150,7 +152,10 @@ extension ApiCall {
             attempt {
                 guard movedCount > 0 || remaining == 0 else {
                     throw ManagementError.unavailable(
-                        "the queue hands out no message now: try again when its consumers have acknowledged some")
+                        """
+                        the queue cannot deliver messages right now: try again after its consumers have \
+                        acknowledged some
+                        """)
                 }
                 respond(["moved": .long(movedCount), "remaining": .long(remaining)])
             }
@@ -173,7 +178,10 @@ extension ApiCall {
                 [self] isRouted in
                 guard isRouted, engine.table.host(pathParameters[0]).queues[destination] != nil else {
                     throw ManagementError.notFound(
-                        "\(ResourceTitle.queue(destination, in: pathParameters[0])) was deleted after \(movedCount) messages"
+                        """
+                        \(ResourceTitle.queue(destination, in: pathParameters[0])) was deleted after \
+                        \(movedCount) messages were moved
+                        """
                     )
                 }
                 channel.run([ApiCall.acknowledgement(.acknowledged), InternalChannel.command(.commit)]) { [self] _ in
@@ -212,7 +220,7 @@ extension Properties {
             }
         }
         guard encoded.count <= Properties.maxHeaderBytes else {
-            throw ManagementError.badRequest("headers may have \(Properties.maxHeaderBytes) bytes")
+            throw ManagementError.badRequest("headers must not exceed \(Properties.maxHeaderBytes) bytes")
         }
     }
 

@@ -79,7 +79,7 @@ extension ApiCall {
     static func queueDeclaration(_ name: ShortString, in host: ShortString, object: FieldTable) throws
         -> QueueDeclaration
     {
-        guard !name.isEmpty else { throw ManagementError.badRequest("a queue needs a name") }
+        guard !name.isEmpty else { throw ManagementError.badRequest("the queue name must not be empty") }
         var arguments = try object.object("arguments")
         if arguments["x-queue-type"] == .text("undefined") { arguments["x-queue-type"] = nil }
         if arguments["x-queue-type"] == nil, let type = object["type"],

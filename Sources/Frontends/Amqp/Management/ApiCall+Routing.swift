@@ -57,7 +57,7 @@ extension ApiCall {
     /// Parses the path parameters: virtual host, source, destination type (`q` or `e`) and destination.
     private func endpoints() throws -> (source: ShortString, destination: Destination) {
         guard ["q", "e"].contains(pathParameters[2]) else {
-            throw ManagementError.notFound("expected q or e before the destination")
+            throw ManagementError.notFound("the destination type in the path must be q (queue) or e (exchange)")
         }
         guard try pathParameters[2] == "e" || virtualHost().queues[pathParameters[3]] != nil else {
             throw ManagementError.notFound("no \(ResourceTitle.queue(pathParameters[3], in: pathParameters[0]))")
@@ -81,7 +81,7 @@ extension ApiCall {
                 ?? all.first(where: { $0.key == pathParameters[4] && $0.arguments.fields.isEmpty })
         else {
             throw ManagementError.notFound(
-                "there is no binding '\(pathParameters[4])' from '\(pathParameters[1])' to '\(pathParameters[3])'")
+                "binding '\(pathParameters[4])' from '\(pathParameters[1])' to '\(pathParameters[3])' does not exist")
         }
         return found
     }

@@ -55,8 +55,10 @@ final class ApiCall {
         }
         guard engine.activeApiCallCount < maxConcurrentCalls, engine.node.brokerEpoch >= 0 else {
             return completion(
-                ManagementError.unavailable("the node starts, or has \(maxConcurrentCalls) requests at work: try again")
-                    .response)
+                ManagementError.unavailable(
+                    "the node is starting or already has \(maxConcurrentCalls) requests in progress: try again"
+                )
+                .response)
         }
         engine.activeApiCallCount += 1
         let respond = { (result: Result<Outcome, ManagementError>) in
@@ -82,10 +84,10 @@ final class ApiCall {
         do {
             value = try JsonReader.read(ByteSlice(Array(decodeText(bytes.array).utf8)))
         } catch {
-            throw ManagementError.badRequest("the body is no JSON: \(error)")
+            throw ManagementError.badRequest("the request body is not valid JSON: \(error)")
         }
         guard let table = try FieldValue(value).table else {
-            throw ManagementError.badRequest("the body must be an object of JSON")
+            throw ManagementError.badRequest("the request body must be a JSON object")
         }
         return table
     }
@@ -111,14 +113,14 @@ final class ApiCall {
         completion = onResult
         attempt {
             guard path.allSatisfy({ $0.count <= 255 }) else {
-                throw ManagementError.badRequest("a name may have 255 bytes")
+                throw ManagementError.badRequest("names must not exceed 255 bytes")
             }
             let matching = ApiRoute.all.filter { $0.matches(path) }
             guard let route = matching.first(where: { $0.method == method }) else {
                 guard matching.isEmpty else {
                     throw ManagementError.methodNotAllowed("expected \(matching.map(\.method).joined(separator: ", "))")
                 }
-                throw ManagementError.notFound("Martlet has no such part of the management API")
+                throw ManagementError.notFound("Martlet does not support this management API endpoint")
             }
             guard caller.has(route.role) || caller.name.isEmpty && method == "GET" else {
                 throw ManagementError.unauthorized(
@@ -171,7 +173,7 @@ final class ApiCall {
     func virtualHost() throws -> VirtualHost {
         guard accounts.exists(host: pathParameters[0]) else {
             throw ManagementError.notFound(
-                "there is no virtual host '\(pathParameters[0])'; martlet amqp vhost add makes it")
+                "virtual host '\(pathParameters[0])' does not exist; create it with martlet amqp vhost add")
         }
         guard
             caller.has(.administrator)
@@ -199,7 +201,9 @@ final class ApiCall {
         if let error = accounts.admissionError(parameters) { throw error }
         let created = InternalChannel(parameters, engine: engine) { self.finish(.failure(.of($0))) }
         let timer = engine.after(ApiCall.channelTimeout) {
-            self.finish(.failure(.unavailable("a leader has not answered in time: start its brokers")))
+            self.finish(
+                .failure(
+                    .unavailable("timed out waiting for a queue leader: check that the queue's brokers are running")))
         }
         internalChannel = (created, timer)
         return created

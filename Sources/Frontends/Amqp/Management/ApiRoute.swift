@@ -34,7 +34,10 @@ struct ApiRoute: Sendable {
         routes(
             "GET",
             paths:
-                "health/checks/virtual-hosts health/checks/is-in-service health/checks/ready-to-serve-clients healthchecks/node"
+                """
+                health/checks/virtual-hosts health/checks/is-in-service health/checks/ready-to-serve-clients \
+                healthchecks/node
+                """
         ) {
             $0.checkService()
         },
@@ -139,8 +142,11 @@ struct ApiRoute: Sendable {
         routes(
             "GET",
             paths:
-                "parameters parameters/* parameters/*/* global-parameters vhost-limits vhost-limits/* user-limits user-limits/* shovels shovels/*"
-                + " federation-links federation-links/* feature-flags deprecated-features deprecated-features/used"
+                """
+                parameters parameters/* parameters/*/* global-parameters vhost-limits vhost-limits/* user-limits \
+                user-limits/* shovels shovels/* federation-links federation-links/* feature-flags \
+                deprecated-features deprecated-features/used
+                """
         ) { $0.respond(rows: []) },
         routes("PUT", paths: "parameters/*/*/* global-parameters/*") { _ in
             throw ManagementError.badRequest(DefinitionsImport.parametersUnsupportedMessage)

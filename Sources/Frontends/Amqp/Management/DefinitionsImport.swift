@@ -8,9 +8,9 @@ import Basics
 import Environment
 
 final class DefinitionsImport {
-    static let parametersUnsupportedMessage = "Martlet has no shovels, federation or other parameters"
+    static let parametersUnsupportedMessage = "Martlet does not support shovels, federation or other parameters"
     static let limitsUnsupportedMessage =
-        "Martlet has no limits for virtual hosts and users; see max.connections and max.connections.per.ip"
+        "Martlet does not support virtual host or user limits; see max.connections and max.connections.per.ip"
 
     private enum Action: String {
         case create, change
@@ -60,7 +60,7 @@ final class DefinitionsImport {
     func start() throws {
         guard DefinitionsImport.lists.contains(where: { call.body[$0] != nil }) else {
             throw ManagementError.badRequest(
-                "these are no definitions: expected lists such as queues, exchanges, users and vhosts")
+                "not a definitions file: expected lists such as queues, exchanges, users and vhosts")
         }
         var objects: [(list: ShortString, index: Int, value: FieldValue)] = []
         for list in DefinitionsImport.lists {
@@ -96,7 +96,7 @@ final class DefinitionsImport {
 
     private func step(_ list: ShortString, index: Int, value: FieldValue) -> Step {
         var step = Step(list: list, index: index, body: value.table ?? [:])
-        step.title = (step.body["name"] ?? step.body["user"])?.string ?? "number \(index + 1)"
+        step.title = (step.body["name"] ?? step.body["user"])?.string ?? "entry \(index + 1)"
         do {
             guard value.table != nil else { throw ManagementError.badRequest("expected an object") }
             if !["vhosts", "users", "global_parameters"].contains(list) {
@@ -131,7 +131,7 @@ final class DefinitionsImport {
             try planStored(
                 &step, key: DefinitionKey(.rights, host: step.host, name: object.name("user")), at: "permissions")
         case "topic_permissions":
-            step.title += " at \(try object.name("exchange"))"
+            step.title += " on \(try object.name("exchange"))"
             try planStored(
                 &step,
                 key: DefinitionKey(
@@ -145,7 +145,7 @@ final class DefinitionsImport {
                 throw ManagementError.badRequest(DefinitionsImport.parametersUnsupportedMessage)
             }
             step.action = .ignore
-            step.note = "it describes the cluster of RabbitMQ"
+            step.note = "applies only to the RabbitMQ cluster"
         case "parameters":
             let component = try object.text("component")
             step.title = "\(component) \(step.title)"
@@ -188,10 +188,13 @@ final class DefinitionsImport {
         }
         if call.accounts.hasFixedPassword(name) {
             step.body = step.body.without("password", "password_hash")
-            step.note = "it keeps the password that it has here"
+            step.note = "the existing password is kept"
         }
         if call.accounts.isDefault(name), step.body["password_hash"]?.string == "" {
-            step.note = "it is the default user, and keeps its password: martlet.amqp.default.user turns it off"
+            step.note = """
+                the default user keeps its password; set martlet.amqp.default.user to an empty value to disable \
+                the user
+                """
         }
         try planStored(&step, key: DefinitionKey(.user, host: "", name: name), at: "users")
     }
@@ -201,9 +204,9 @@ final class DefinitionsImport {
         let fields = try step.body.object("definition").fields
         let unknown = fields.filter { !Policy.isKnownKey($0.name) }.map { "'\($0.name)'" }.joined(separator: ", ")
         guard fields.isEmpty || fields.contains(where: { Policy.isKnownKey($0.name) }) else {
-            throw ManagementError.badRequest("Martlet has no \(unknown)")
+            throw ManagementError.badRequest("Martlet does not support \(unknown)")
         }
-        if !unknown.isEmpty { step.note = "without \(unknown), which Martlet does not have" }
+        if !unknown.isEmpty { step.note = "unsupported keys omitted: \(unknown)" }
         step.body["definition"] = .table(FieldTable(fields.filter { Policy.isKnownKey($0.name) }))
         try planStored(&step, key: key, at: path)
     }
@@ -220,7 +223,7 @@ final class DefinitionsImport {
         let virtualHost = virtualHost(step.host)
         guard !declaration.name.isEmpty, !declaration.name.hasPrefix("amq.") else {
             step.action = .ignore
-            step.note = "the broker makes those whose names begin with amq."
+            step.note = "the default exchange and amq.* exchanges are reserved for the broker"
             return
         }
         _ = try Exchange(declaration)
@@ -238,7 +241,7 @@ final class DefinitionsImport {
         let declaration = virtualHost.withDefaultType(requested)
         guard !declaration.isTemporary, !declaration.name.hasPrefix("amq.") else {
             step.action = .ignore
-            step.note = "it is temporary: its client declares it"
+            step.note = "temporary queues are declared by their clients"
             return
         }
         let settings = try QueueSettings(declared: declaration, isNamed: true)
@@ -257,13 +260,13 @@ final class DefinitionsImport {
         let name = try object.name("destination")
         let type = try object.text("destination_type", else: "queue")
         let key = try object.name("routing_key", else: "")
-        step.title = "\(source) to \(name)" + (key.isEmpty ? "" : " by \(key)")
+        step.title = "\(source) to \(name)" + (key.isEmpty ? "" : " with key \(key)")
         guard ["queue", "exchange"].contains(type) else {
             throw ManagementError.badRequest("destination_type must be queue or exchange")
         }
         guard !source.isEmpty else {
             step.action = .ignore
-            step.note = "each queue has it"
+            step.note = "every queue is implicitly bound to the default exchange"
             return
         }
         let destination: Destination = type == "queue" ? .queue(name) : .exchange(name)
@@ -271,7 +274,7 @@ final class DefinitionsImport {
             (Destination.exchange(source), "exchange '\(source)'"), (destination, "\(type) '\(name)'"),
         ]
         where virtualHost.id(of: endpoint) == nil && planned[step.host]?.contains(endpoint) != true {
-            throw ManagementError.badRequest("there will be no \(title)")
+            throw ManagementError.badRequest("\(title) does not exist and will not be imported")
         }
         let binding = Binding(
             BindingDeclaration(
@@ -328,7 +331,8 @@ final class DefinitionsImport {
         let unimported = steps.filter { $0.action == .skip || $0.action == .fail }
         guard !unimported.isEmpty else { return call.respond(isNew: false) }
         let texts = unimported.prefix(20).map { "\($0.list) '\($0.title)': \($0.note)" }
-        throw ManagementError.badRequest("all is imported but \(unimported.count): \(texts.joined(separator: "; "))")
+        throw ManagementError.badRequest(
+            "imported all but \(unimported.count) of the definitions: \(texts.joined(separator: "; "))")
     }
 }
 

@@ -47,7 +47,7 @@ extension FieldValue {
     /// Throws if the value is nested too deeply to store or has a key longer than 255 bytes.
     init(_ value: Json, depth: Int = 0) throws {
         guard depth < 24 else {
-            throw ManagementError.badRequest("objects and arrays may lie 24 deep within each other")
+            throw ManagementError.badRequest("objects and arrays must not be nested more than 24 levels deep")
         }
         switch value {
         case .null: self = .void
@@ -60,7 +60,7 @@ extension FieldValue {
         case .array(let values): self = .array(try values.map { try FieldValue($0, depth: depth + 1) })
         case .members(let fields):
             guard fields.allSatisfy({ $0.name.utf8.count <= 255 }) else {
-                throw ManagementError.badRequest("a key may have 255 bytes")
+                throw ManagementError.badRequest("keys must not exceed 255 bytes")
             }
             self = .table(
                 FieldTable(
@@ -85,16 +85,16 @@ extension FieldTable {
         let value = self[key] ?? .void
         guard let found = value == .void ? defaultValue : read(value) else {
             throw ManagementError.badRequest(
-                "'\(key)' \(value == .void ? "is missing" : "is wrong"); expected \(expected)")
+                "'\(key)' \(value == .void ? "is missing" : "is invalid"); expected \(expected)")
         }
         return found
     }
 
     func name(_ key: ShortString, else defaultValue: ShortString? = nil) throws -> ShortString {
-        try field(key, expected: "a text of at most 255 bytes", defaultValue: defaultValue, read: \.name)
+        try field(key, expected: "a string of at most 255 bytes", defaultValue: defaultValue, read: \.name)
     }
     func text(_ key: ShortString, else defaultValue: String? = nil) throws -> String {
-        try field(key, expected: "a text", defaultValue: defaultValue, read: \.string)
+        try field(key, expected: "a string", defaultValue: defaultValue, read: \.string)
     }
 
     func flag(_ key: ShortString, else defaultValue: Bool) throws -> Bool {
@@ -103,7 +103,7 @@ extension FieldTable {
 
     func number(_ key: ShortString, else defaultValue: Int?, in range: ClosedRange<Int>) throws -> Int {
         try field(
-            key, expected: "a whole number from \(range.lowerBound) to \(range.upperBound)", defaultValue: defaultValue
+            key, expected: "an integer from \(range.lowerBound) to \(range.upperBound)", defaultValue: defaultValue
         ) { value in
             Int(value.displayText).flatMap { range.contains($0) ? $0 : nil }
         }
@@ -116,7 +116,7 @@ extension FieldTable {
 
     /// Accepts a string array or a comma-separated string.
     func stringList(_ key: ShortString) throws -> [String] {
-        try field(key, expected: "an array of texts", defaultValue: []) { value in
+        try field(key, expected: "an array of strings", defaultValue: []) { value in
             guard case .array = value else { return value.string?.split { $0 == "," || $0 == " " }.map(String.init) }
             return value.items.compactMap(\.string)
         }

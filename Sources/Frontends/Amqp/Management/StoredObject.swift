@@ -17,7 +17,8 @@ enum StoredObject {
                 _ = try Permissions(table)
                 return table
             case .policy, .operatorPolicy: return try policy(object)
-            case .exchange, .queue, .binding: preconditionFailure("channels make these")
+            case .exchange, .queue, .binding:
+                preconditionFailure("exchanges, queues and bindings must be declared through a channel")
             }
         } catch let problem as PatternError {
             throw ManagementError.badRequest(problem.reason)
@@ -43,7 +44,9 @@ enum StoredObject {
         let salted: SaltedPassword?
         if let password = object["password"]?.string, !password.isEmpty {
             salted = SaltedPassword(.sha256, password: Array(password.utf8))
-            guard salted != nil else { throw ManagementError.unavailable("passwords need OpenSSL: install libssl3") }
+            guard salted != nil else {
+                throw ManagementError.unavailable("password hashing requires OpenSSL: install libssl3")
+            }
         } else {
             guard object["password_hash"] ?? object["password"] ?? .void != .void else { return [:] }
             let hash = try object.text("password_hash", else: "")
@@ -54,7 +57,10 @@ enum StoredObject {
         }
         guard let salted else {
             throw ManagementError.badRequest(
-                "password_hash must be Base64 of 4 bytes of salt and a digest by SHA-256, SHA-512 or MD5")
+                """
+                password_hash must be the Base64 encoding of a 4-byte salt followed by a SHA-256, SHA-512 or MD5 \
+                digest
+                """)
         }
         return [
             "password_hash": .text(Base64.encode(salted.bytes)),

@@ -102,7 +102,10 @@ final class DelayedMessages {
             engine.logger.warning(
                 "connection",
                 message:
-                    "gave up delayed AMQP messages, since their log does not take them; publishers that ask for confirms get basic.nack",
+                    """
+                    failed to write delayed AMQP messages to the delay log; publishers in confirm mode receive \
+                    basic.nack
+                    """,
                 atMostEvery: .seconds(10))
         }
         for item in items + failed { item.completion(isStored ? .stored : .failed) }

@@ -93,7 +93,7 @@ final class PeerTransport {
     }
 
     private func begin(_ generation: Int64, with peer: Peer) {
-        assert(generation > peer.generation, "generations only rise")
+        assert(generation > peer.generation, "the generation must increase")
         peer.generation = generation
         peer.outbox = []
         peer.sentCount = 0
@@ -160,7 +160,7 @@ final class PeerTransport {
             engine.logger.warning(
                 "connection",
                 message:
-                    "a broker takes no mail about AMQP queues: the messages that its channels hold are delivered again",
+                    "a broker is not responding to AMQP peer messages: its unacked messages will be redelivered",
                 fields: [("broker", "\(peer.id)")], atMostEvery: .seconds(60))
             begin(peer.generation + 1, with: peer)
         }

@@ -83,7 +83,11 @@ final class Exchange {
             throw AmqpError(
                 .preconditionFailed,
                 explanation:
-                    "invalid arg 'alternate-exchange' for \(ResourceTitle.exchange(declaration.name, in: declaration.host)): expected a name, got \(value.typeName)"
+                    """
+                    invalid arg 'alternate-exchange' for \
+                    \(ResourceTitle.exchange(declaration.name, in: declaration.host)): expected a name, got \
+                    \(value.typeName)
+                    """
             )
         }
     }
@@ -123,7 +127,10 @@ final class Exchange {
         guard try filter(binding) != nil, totalMatchCost + binding.matchCost > Exchange.maxMatchCost else { return }
         throw AmqpError(
             .preconditionFailed,
-            explanation: "the patterns and headers in the bindings of \(title) may have \(Exchange.maxMatchCost) words")
+            explanation: """
+                the bindings of \(title) must not exceed a total of \(Exchange.maxMatchCost) pattern words and \
+                headers
+                """)
     }
 
     func add(_ binding: Binding) throws(AmqpError) {

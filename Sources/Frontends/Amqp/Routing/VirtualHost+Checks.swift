@@ -25,8 +25,11 @@ extension VirtualHost {
         AmqpError(
             .resourceLocked,
             explanation:
-                "cannot obtain exclusive access to locked \(queue.title). It could be originally declared on another connection or the"
-                + " exclusive property value does not match that of the original declaration.")
+                """
+                cannot obtain exclusive access to locked \(queue.title). It could be originally declared on \
+                another connection or the exclusive property value does not match that of the original \
+                declaration.
+                """)
     }
 
     func requireEqual(_ declaration: ExchangeDeclaration, exchange: Exchange) throws(AmqpError) {

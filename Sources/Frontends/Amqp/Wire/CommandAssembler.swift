@@ -42,7 +42,7 @@ package struct CommandAssembler {
         switch (frame.kind, channels[frame.channel]) {
         case (.heartbeat, _):
             guard frame.channel == 0 else {
-                throw AmqpError(.unexpectedFrame, explanation: "a heartbeat on channel \(frame.channel)")
+                throw AmqpError(.unexpectedFrame, explanation: "unexpected heartbeat frame on channel \(frame.channel)")
             }
             return nil
         case (.method, nil):
@@ -84,7 +84,7 @@ package struct CommandAssembler {
     }
 
     private static let bodyTooLongError = AmqpError(
-        .frameError, explanation: "a body is longer than its content header says"
+        .frameError, explanation: "the message body exceeds the size declared in its content header"
     )
     .at(.basicPublish)
 
@@ -120,7 +120,10 @@ package struct CommandAssembler {
             throw AmqpError(
                 .resourceError,
                 explanation:
-                    "the messages that the channels send at one time have more than \(CommandAssembler.maxIncompleteBytes) bytes"
+                    """
+                    partially received messages on this connection exceed the limit of \
+                    \(CommandAssembler.maxIncompleteBytes) bytes
+                    """
             )
         }
         expectedBytes += count

@@ -192,7 +192,7 @@ package struct FieldReader {
         guard depth < FieldReader.maxDepth else {
             throw AmqpError(
                 .frameError,
-                explanation: "tables and arrays lie more than \(FieldReader.maxDepth) deep within each other")
+                explanation: "tables and arrays are nested more than \(FieldReader.maxDepth) levels deep")
         }
         return FieldReader(try longString(), depth: depth + 1)
     }
@@ -220,7 +220,7 @@ package struct FieldReader {
             var values: [FieldValue] = []
             while !inner.isAtEnd { values.append(try inner.value()) }
             return .array(values)
-        default: throw AmqpError(.frameError, explanation: "a table has a value of the unknown type \(typeCode)")
+        default: throw AmqpError(.frameError, explanation: "a field table contains a value of unknown type \(typeCode)")
         }
     }
 }

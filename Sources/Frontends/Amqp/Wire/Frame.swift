@@ -126,7 +126,7 @@ package struct FrameReader {
         let count = Int(header.load(UInt32.self, at: 3)) + Frame.overhead
         guard count <= maxFrameSize else {
             throw AmqpError(
-                .frameError, explanation: "a frame has \(count) bytes, and may have \(maxFrameSize) (frame_max)")
+                .frameError, explanation: "frame size \(count) exceeds the limit of \(maxFrameSize) bytes (frame_max)")
         }
         return count
     }

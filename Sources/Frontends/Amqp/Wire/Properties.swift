@@ -46,7 +46,7 @@ package struct Properties: Equatable, Sendable {
             }
         }
         guard reader.isAtEnd else {
-            throw AmqpError(.frameError, explanation: "a content header has bytes behind its properties")
+            throw AmqpError(.frameError, explanation: "a content header has trailing bytes after its properties")
         }
         originalBytes = bytes
     }

@@ -18,7 +18,7 @@ enum BalanceDiagnostics {
         // request.
         if let gap = node.blockedFeatures[.balance] {
             var report = BalanceReport(call.shard.view.image.balanceSettings(node.configuration))
-            report.reason = "not all nodes know the balance until \(gap.enablingCondition)"
+            report.reason = "the balancer is unavailable until \(gap.enablingCondition)"
             return completion([DiagnosticQueries.Result(report, name: "")])
         }
         let request = DiagnosticRpc.balance.request()

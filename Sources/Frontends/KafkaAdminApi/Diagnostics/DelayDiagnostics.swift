@@ -96,7 +96,7 @@ enum DelayDiagnostics {
         } else {
             respond(
                 .invalidRequest,
-                "Delayed records are cancelled by one entry: all, a key, or an id such as 2026-11-21/3/1042.")
+                "To cancel delayed records, specify exactly one of: all, a key, or an ID such as 2026-11-21/3/1042.")
         }
         return true
     }

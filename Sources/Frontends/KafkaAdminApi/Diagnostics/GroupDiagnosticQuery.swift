@@ -24,7 +24,7 @@ enum GroupDiagnosticQuery {
     static func query(_ groups: [String], call: Call, completion: @escaping ([Result]) -> Void) {
         GroupResponseCollector<Result>.collect(groups.sorted(), call: call) {
             Result(
-                type, name: $0, code: $1, message: "The response would be too large: name fewer groups in one request.")
+                type, name: $0, code: $1, message: "The response would be too large. Request fewer groups at a time.")
         } request: { name, add in
             guard !name.isEmpty else { return add(Result(type, name: name, code: .invalidGroupId, message: nil)) }
             call.submitToCoordinator(of: name, decide: { $0.explain(name, token: $1, moment: $2) }) { outcome in

@@ -45,7 +45,7 @@ package struct PortReport: Sendable {
             access = "metrics and health: anyone; console: \(console)"
             if isConsoleAnonymous, !port.listener.isLoopback {
                 problem = Problem(
-                    kind: "open-console", text: "other machines can use the console without a login",
+                    kind: "open-console", text: "other machines can use the console without authentication",
                     remedy: "on each broker, set martlet.console=local, or add a SASL listener for the console's users")
             }
         case .amqp, .management:
@@ -56,7 +56,8 @@ package struct PortReport: Sendable {
                 isEncrypted && node.requiresAuthentication(name) ? "AMQP users with a client certificate" : "AMQP users"
             let guestNote = !guest.canLogIn ? "" : isRemote ? ", including guest" : ", including guest on this machine"
             let consoleNote =
-                port.service == .management && isConsoleAnonymous ? "; administrators also get the Kafka console" : ""
+                port.service == .management && isConsoleAnonymous
+                ? "; administrators can also use the Kafka console" : ""
             access = users + guestNote + consoleNote
             if guest.access == .legacy {
                 problem = Problem(

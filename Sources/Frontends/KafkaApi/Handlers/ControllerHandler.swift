@@ -43,8 +43,10 @@ package enum ControllerHandler {
                 let controller = call.shard.node.quorumLeader
                 completion(
                     request.unsupportedResponse(
-                        "The active controller, node \(controller), has an older release without this request. Upgrade the node: another one"
-                            + " takes over when it stops."))
+                        """
+                        The active controller, node \(controller), runs an older release that does not support \
+                        this request. Upgrade that node; another controller takes over when it stops.
+                        """))
             case .failure(let failure): completion(request.errorResponse(failure.code))
             }
         }

@@ -23,7 +23,7 @@ enum ReauthenticationHandler {
             return call.respond(
                 SaslAuthenticateResponse {
                     $0.errorCode = .illegalSaslState
-                    $0.errorMessage = "The listener has no logins."
+                    $0.errorMessage = "SASL is not enabled on this listener."
                 })
         }
         sasl.handleReauthentication(request) { response in

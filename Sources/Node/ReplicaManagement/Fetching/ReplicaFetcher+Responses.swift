@@ -28,7 +28,7 @@ extension ReplicaFetcher {
         case .offsetMovedToTieredStorage: handleOffsetMovedToTieredStorage(id, entry: entry)
         case .topicAuthorizationFailed:
             service.node.logger.warning(
-                "replica", message: "the leader refuses this node: \(missingPermissionAdvice)",
+                "replica", message: "this node is not authorized to fetch from the leader: \(missingPermissionAdvice)",
                 fields: [("partition", "\(entry.replica.id)"), ("leader", "\(leader)")], atMostEvery: .seconds(30))
             backOff(id, epoch: requested.leaderEpoch)
         // The new leader has not yet applied the metadata that makes it leader.
@@ -85,11 +85,11 @@ extension ReplicaFetcher {
             let sent =
                 received.batches.first.map { "\($0.header.baseOffset) of epoch \($0.header.leaderEpoch)" } ?? "nothing"
             logError(
-                entry, message: "the leader sent a batch that does not continue the log",
+                entry, message: "the leader sent a batch that does not line up with the end of the local log",
                 fields: [("end", "\(entry.replica.log.endOffset)"), ("epoch", "\(entry.epoch)"), ("batch", sent)])
             backOff(id, epoch: entry.epoch)
         case .failed(let error), .retrying(let error):
-            logError(entry, message: "cannot append", fields: [("reason", "\(error)")])
+            logError(entry, message: "cannot append replicated records", fields: [("reason", "\(error)")])
             backOff(id, epoch: entry.epoch)
         }
     }
@@ -165,7 +165,7 @@ extension ReplicaFetcher {
                     fetcher.service.node.logger.warning(
                         "replica",
                         message:
-                            "truncated committed records: an unclean election made a replica without them the leader",
+                            "truncated committed records: the leader chosen by an unclean election does not have them",
                         fields: fields
                     )
                 } else {
@@ -258,7 +258,7 @@ extension ReplicaFetcher {
                 checkpoint: self.checkpointWriter(entry),
                 completion: self.logChangeCompletion(for: id, entry: entry) { fetcher, end in
                     fetcher.service.node.logger.info(
-                        "replica", message: "restarted the log behind the records in the bucket",
+                        "replica", message: "restarted the log after the records in tiered storage",
                         fields: [
                             ("partition", "\(entry.replica.id)"), ("leader", "\(fetcher.leader)"), ("at", "\(end)"),
                         ])

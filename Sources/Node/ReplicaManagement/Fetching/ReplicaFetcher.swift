@@ -213,7 +213,7 @@ final class ReplicaFetcher {
     }
 
     private func finishRound() {
-        assert(isRoundInProgress, "a round of fetches ends once")
+        assert(isRoundInProgress, "a fetch round finished, but none was in progress")
         isRoundInProgress = false
         startRound()
     }
@@ -226,9 +226,10 @@ final class ReplicaFetcher {
     ) {
         assert(
             !isAwaitingResponse && pendingAppendCount == 0,
-            "a fetch leaves only when the records of the last one are appended")
+            "the previous fetch and its appends must complete before the next fetch")
         assert(
-            (sessionId == 0) == (sessionEpoch == FetchSessionEpoch.initial), "only a fetch without a session opens one")
+            (sessionId == 0) == (sessionEpoch == FetchSessionEpoch.initial),
+            "the fetch session epoch must be initial exactly when there is no session")
         let positions = Dictionary(uniqueKeysWithValues: fetchable.map { ($0.id, $0.position) })
         var request = makeRequest(fetchable, positions: positions)
         if balancerProgress != nil {
@@ -332,7 +333,7 @@ final class ReplicaFetcher {
 
     /// Marks an append as complete. The last one starts the next round.
     func finishAppend() {
-        assert(pendingAppendCount > 0, "an append ends once")
+        assert(pendingAppendCount > 0, "an append finished, but none was pending")
         pendingAppendCount -= 1
         guard pendingAppendCount == 0, !isClosed else { return }
         // Fetch again immediately, since the fetch acknowledges the appended records to the leader.

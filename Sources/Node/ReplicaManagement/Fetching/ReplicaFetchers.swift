@@ -92,7 +92,8 @@ package final class ReplicaFetchers {
 
     private func fetcher(_ key: Key) -> ReplicaFetcher {
         if let existing = fetchers[key] { return existing }
-        precondition(key.leader != .none && key.leader != service.node.nodeId, "a replica fetches from another broker")
+        precondition(
+            key.leader != .none && key.leader != service.node.nodeId, "a fetcher's leader must be another broker")
         let fetcher = ReplicaFetcher(from: key.leader, loop: loop, service: service, isForBalancer: key.isForBalancer)
         fetchers[key] = fetcher
         return fetcher

@@ -90,7 +90,7 @@ extension SharePartitionLeader {
     private func handle(_ error: TraitReader.Failure) {
         traitsError = if case .log(let error) = error { PartitionError(error).code } else { .corruptMessage }
         context.logger.warning(
-            "share", message: "cannot read the keys, priorities and expiries of records; trying again",
+            "share", message: "cannot read record keys, priorities and expiry times; retrying",
             fields: [("partition", "\(replica.id)"), ("reason", "\(error)")], atMostEvery: .seconds(10))
         _ = loop.schedule(at: loop.now + .seconds(10)) { [weak self] in
             self?.traitsError = nil

@@ -196,7 +196,7 @@ private final class ShareStateSender<Request: ShareStateRequest> {
     }
 
     private func begin(_ pending: PendingCall) {
-        assert(queues[pending.key]?.first === pending, "only the first call for a partition is in flight")
+        assert(queues[pending.key]?.first === pending, "only the first queued call for a partition may be in flight")
         outgoing.append(pending)
         guard outgoing.count == 1 else { return }
         context.loop.runNext { [weak self] in self?.sendOutgoing() }
@@ -267,7 +267,7 @@ private final class ShareStateSender<Request: ShareStateRequest> {
         let key = pending.key
         waitingCount -= 1
         var queue = queues[key] ?? []
-        precondition(queue.first === pending, "the calls for a partition end in their order")
+        precondition(queue.first === pending, "the calls for a partition must complete in order")
         queue.removeFirst()
         queues[key] = queue.isEmpty ? nil : queue
         if let next = queue.first { begin(next) }

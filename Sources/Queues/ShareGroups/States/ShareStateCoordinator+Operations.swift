@@ -18,14 +18,15 @@ extension ShareStateCoordinator {
         var result = ShareStateResult()
         let existing = states[key]
         if stateEpoch < 0 {
-            result.reject(token, code: .invalidRequest, reason: "A state epoch is never negative.")
+            result.reject(token, code: .invalidRequest, reason: "The state epoch must not be negative.")
         } else if let existing, existing.stateEpoch > stateEpoch {
             result.reject(token, code: .fencedStateEpoch)
         } else if !topicExists {
             result.reject(token, code: .unknownTopicOrPartition)
         } else if existing == nil, states.count >= ShareStateCoordinator.maxStates {
             result.reject(
-                token, code: .coordinatorNotAvailable, reason: "The coordinator has as many states as it can hold.")
+                token, code: .coordinatorNotAvailable,
+                reason: "The share coordinator has reached its maximum number of share partitions.")
         } else {
             result.respond(token, reply: .done)
             if let existing, existing.stateEpoch == stateEpoch, startOffset ?? -1 <= existing.startOffset ?? -1 {
@@ -92,7 +93,10 @@ extension ShareStateCoordinator {
         guard hasCapacity(for: change, in: existing) else {
             result.reject(
                 token, code: .recordListTooLarge,
-                reason: "The log has no room for a state with so many ranges of records.")
+                reason: """
+                    The share partition state has too many offset ranges to fit within max.message.bytes of \
+                    __share_group_state.
+                    """)
             return nil
         }
         result.respond(token, reply: .done)
@@ -155,7 +159,8 @@ extension ShareStateCoordinator {
         result: inout ShareStateResult
     ) -> StoredShareState? {
         guard leaderEpoch >= 0, stateEpoch ?? 0 >= 0 else {
-            result.reject(token, code: .invalidRequest, reason: "An epoch is never negative.")
+            result.reject(
+                token, code: .invalidRequest, reason: "The leader epoch and state epoch must not be negative.")
             return nil
         }
         guard let existing = states[key] else {

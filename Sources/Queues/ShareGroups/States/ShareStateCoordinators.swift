@@ -45,7 +45,7 @@ package final class ShareStateCoordinators {
                 log.advanceStart(to: offset)
             } catch {
                 logger.warning(
-                    "coordinator", message: "cannot sync the log of share states to prune it",
+                    "coordinator", message: "cannot prune the share state log because syncing it failed",
                     fields: [("reason", "\(error)")])
             }
         }
@@ -86,7 +86,7 @@ package final class ShareStateCoordinators {
         completion: @escaping (ShareStateReply) -> Void
     ) {
         guard key.partition >= 0 else {
-            return completion(.refused(.invalidRequest, reason: "The number of a partition is never negative."))
+            return completion(.refused(.invalidRequest, reason: "The partition index must not be negative."))
         }
         let exists = context.view.topic(key.topicId)?.image.partitions[key.partition] != nil
         let submitted = CoordinatorOperation<ShareStateCoordinator>({
@@ -206,13 +206,14 @@ extension WriteShareGroupStateRequest.PartitionData: ShareStateOperation {
     ) -> ShareStateResult {
         let batches = stateBatches.compactMap { ShareStateBatch($0) }
         guard batches.count == stateBatches.count else {
-            let reason = "A range of records has wrong offsets or a state that is not stored."
+            let reason = "A state batch has an invalid offset range, delivery state or delivery count."
             return .responding(token, reply: .refused(.invalidRequest, reason: reason))
         }
         guard checkpoint.count <= ShareCheckpoint.maxBytes else {
             return .responding(
                 token,
-                reply: .refused(.invalidRequest, reason: "A checkpoint may have \(ShareCheckpoint.maxBytes) bytes."))
+                reply: .refused(
+                    .invalidRequest, reason: "The checkpoint exceeds the limit of \(ShareCheckpoint.maxBytes) bytes."))
         }
         var change = ShareStateChange(
             stateEpoch: stateEpoch, leaderEpoch: leaderEpoch, startOffset: startOffset.ifNotNegative,

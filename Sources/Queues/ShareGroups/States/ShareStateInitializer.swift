@@ -88,7 +88,7 @@ package struct ShareStateInitializer {
         let failed = codes.filter(\.value.isError)
         if let first = failed.min(by: { $0.key < $1.key }) {
             logger.warning(
-                "coordinator", message: "cannot begin the states of partitions in a share group; trying again",
+                "coordinator", message: "cannot initialize the share partition state; retrying",
                 fields: [("group", initialization.groupId), ("count", "\(failed.count)"), ("code", "\(first.value)")],
                 atMostEvery: .seconds(10))
         }

@@ -94,7 +94,7 @@ private struct RemainingBatches {
 
     /// Removes and returns the first range's offsets through `last`, which must be within that range.
     mutating func take(upTo last: Int64) -> ShareStateBatch {
-        guard var taken = first else { preconditionFailure("there is a first batch") }
+        guard var taken = first else { preconditionFailure("no batches remain") }
         if last < taken.last {
             first?.first = last + 1
             taken.last = last

@@ -104,7 +104,7 @@ package struct StoredShareState: Equatable, Sendable {
     /// Builds the update record for a change. It contains only the changed ranges.
     func update(with change: ShareStateChange) -> ShareUpdateValue {
         let start = max(change.startOffset ?? -1, startOffset ?? -1)
-        precondition(change.leaderEpoch >= leaderEpoch, "a state takes nothing from a former leader")
+        precondition(change.leaderEpoch >= leaderEpoch, "a write must not come from a fenced leader")
         let isStale = !change.checkpoint.isEmpty && change.revision < ShareCheckpoint.revision(of: checkpoint)
         return ShareUpdateValue {
             $0.checkpoint = isStale ? checkpoint : change.checkpoint

@@ -110,7 +110,7 @@ extension SharePartition {
         runs.change(ranges, range: { $0.first...$0.last }) { status, range in
             assert(
                 status.state == .available || (status.state == .acquired && status.holder == holder),
-                "a member gets no record that is done, or that another one has")
+                "a member must not acquire a record that is complete or acquired by another member")
             let excusedCount = status.exemptDeliveryCount
             let expiry = status.expiry
             status = InFlightState()

@@ -38,7 +38,9 @@ extension SharePartition {
             if run.first >= write.startOffset { write.add(run, outcome: outcome, moment: moment) }
             run.status.storage = .inWrite
         }
-        precondition((startOffset...endOffset).contains(write.startOffset), "a write moves the start within the window")
+        precondition(
+            (startOffset...endOffset).contains(write.startOffset),
+            "a write's start offset must be within the in-flight window")
         write.completeCount = Int32(clamping: completeCount)
         return write
     }

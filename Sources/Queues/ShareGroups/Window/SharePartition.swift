@@ -24,7 +24,8 @@ package struct SharePartition: Sendable {
     package private(set) var startOffset: Int64 {
         didSet {
             precondition(
-                oldValue <= startOffset && startOffset <= endOffset, "the start of a window only rises, up to its end")
+                oldValue <= startOffset && startOffset <= endOffset,
+                "the start offset must not decrease or exceed the end offset")
         }
     }
     /// No record from this offset on has been delivered.
@@ -86,7 +87,7 @@ package struct SharePartition: Sendable {
     /// Adds the records up to `last` to the window.
     mutating func extend(through last: Int64, status: InFlightState = InFlightState()) {
         guard last >= endOffset else { return }
-        precondition(runs.last ?? startOffset - 1 == endOffset - 1, "the runs of a window reach its end")
+        precondition(runs.last ?? startOffset - 1 == endOffset - 1, "the last run must end at the window's end offset")
         runs.append(ShareRun(first: endOffset, last: last, status: status))
         endOffset = last + 1
     }

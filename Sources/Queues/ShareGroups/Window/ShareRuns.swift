@@ -111,8 +111,8 @@ struct ShareRuns: Sendable {
     }
 
     private static func append(_ run: ShareRun, to runs: inout [ShareRun]) {
-        precondition(run.first <= run.last, "a run has records")
-        precondition(runs.isEmpty || runs[runs.count - 1].last + 1 == run.first, "the runs of a window have no holes")
+        precondition(run.first <= run.last, "a run must not be empty")
+        precondition(runs.isEmpty || runs[runs.count - 1].last + 1 == run.first, "runs must be contiguous")
         if !runs.isEmpty, runs[runs.count - 1].status == run.status {
             runs[runs.count - 1].last = run.last
         } else {

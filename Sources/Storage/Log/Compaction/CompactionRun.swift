@@ -199,7 +199,10 @@ extension CompactionRun.State {
                 guard lastMapped >= firstDirty else {
                     throw .malformed(
                         path: log.directory,
-                        reason: "a batch has more keys than log.cleaner.dedupe.buffer.size allows; raise it")
+                        reason: """
+                            a batch has more keys than fit in the compaction offset map; increase \
+                            log.cleaner.dedupe.buffer.size
+                            """)
                 }
                 return beginCleaning()
             }

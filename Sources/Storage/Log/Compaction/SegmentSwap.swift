@@ -163,7 +163,10 @@ enum SegmentSwap {
         .corrupt(
             path: last.path, position: last.position,
             reason:
-                "the last batch has offset \(last.batch.header.baseOffset), but the segments to be replaced have no such batch"
+                """
+                the last batch has offset \(last.batch.header.baseOffset), but the segments to be replaced have \
+                no such batch
+                """
         )
     }
 

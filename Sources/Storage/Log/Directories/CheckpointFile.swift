@@ -53,10 +53,11 @@ package enum CheckpointFile {
         // Splitting UTF-8 bytes is many times faster than splitting characters.
         let lines = content.string.utf8.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
         guard lines.count >= 2, Substring(lines[0]) == "0" else {
-            throw .malformed(path: path, reason: "the file is not a checkpoint of version 0")
+            throw .malformed(path: path, reason: "the file is not a version 0 checkpoint")
         }
         guard let count = Int(Substring(lines[1])), count >= 0, count <= lines.count - 2 else {
-            throw .malformed(path: path, reason: "the file has fewer entries than its second line says")
+            throw .malformed(
+                path: path, reason: "the entry count on line 2 is invalid or exceeds the number of entries")
         }
         let entries = lines[2..<count + 2].map { line in line.split(separator: UInt8(ascii: " ")).map { Substring($0) }
         }

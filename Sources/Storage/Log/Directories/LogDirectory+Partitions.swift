@@ -58,7 +58,7 @@ extension LogDirectory {
         for line in text.utf8.split(separator: UInt8(ascii: "\n")) where line.starts(with: key) {
             return Uuid(String(Substring(line.dropFirst(key.count))))
         }
-        throw .malformed(path: path, reason: "the line topic_id is missing")
+        throw .malformed(path: path, reason: "the topic_id line is missing")
     }
 
     // MARK: Removal

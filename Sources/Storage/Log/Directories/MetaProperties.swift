@@ -42,7 +42,7 @@ package struct MetaProperties: Hashable, Sendable {
             throw .malformed(path: path, reason: "cluster.id or node.id is missing")
         }
         guard let directoryId = values["directory.id"].flatMap({ Uuid($0) }) else {
-            throw .malformed(path: path, reason: "directory.id is missing, or is not an id with 22 characters")
+            throw .malformed(path: path, reason: "directory.id is missing or is not a valid 22-character ID")
         }
         self.init(clusterId: clusterId, nodeId: NodeId(nodeId), directoryId: directoryId)
     }

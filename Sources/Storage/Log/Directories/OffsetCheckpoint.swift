@@ -57,7 +57,7 @@ package struct OffsetCheckpoint: Hashable, Sendable {
             guard let partition = Int32(entry[1]), let offset = Int64(entry[2]),
                 SegmentFiles.validBaseOffsets.contains(Offset(offset))
             else {
-                throw .malformed(path: path, reason: "an entry is not a partition and a possible offset")
+                throw .malformed(path: path, reason: "an entry has an invalid partition or offset")
             }
             if let topic, !entry[0].utf8.elementsEqual(topic.utf8) { continue }
             if let (topic, id) = OffsetCheckpoint.topicId(in: entry[0]) {

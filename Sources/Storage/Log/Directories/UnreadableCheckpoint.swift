@@ -13,12 +13,15 @@ package struct UnreadableCheckpoint: Hashable, Sendable {
     package var effect: String {
         switch name {
         case LogDirectory.recoveryPoints:
-            "after a crash all segments are scanned, and logs that end before their high watermark lack records"
+            """
+            crash recovery scans all segments, and logs that end below their high watermark are treated as \
+            missing records
+            """
         case LogDirectory.highWatermarks:
             "partitions serve records again as soon as their in-sync replicas have confirmed them"
-        case LogDirectory.startOffsets: "deleted records can be read again where their segment is still there"
-        case LogDirectory.cleanedOffsets: "compaction begins at the start of each log"
-        default: "lost records are found by the recovery points only"
+        case LogDirectory.startOffsets: "deleted records become readable again if their segment still exists"
+        case LogDirectory.cleanedOffsets: "compaction restarts from the beginning of each log"
+        default: "lost records can be detected only from the recovery points"
         }
     }
 }

@@ -72,7 +72,7 @@ extension LogDirectory {
             guard let partition = Int32(line[1]), let shutdownEpoch = Int64(line[2]), let start = Int64(line[3]),
                 start >= 0, let end = Int64(line[4]), end >= start, SegmentFiles.validBaseOffsets.contains(Offset(end)),
                 let digest = UInt64(line[5])
-            else { throw .malformed(path: file, reason: "has an entry that is no shape of a log") }
+            else { throw .malformed(path: file, reason: "an entry is not a valid log fingerprint") }
             guard shutdownEpoch == epoch else { return nil }
             let fingerprint = LogFingerprint(start: Offset(start), end: Offset(end), digest: digest)
             fingerprints[TopicPartition(String(line[0]), partition)] = fingerprint

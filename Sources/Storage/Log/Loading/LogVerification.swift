@@ -73,7 +73,7 @@ package struct LogVerification {
         guard end >= recoveryPoint else {
             throw .corrupt(
                 path: directory, position: 0,
-                reason: "the log ends at offset \(end) and was durable below \(recoveryPoint)")
+                reason: "the log ends at offset \(end), but it had been synced up to offset \(recoveryPoint)")
         }
         return nil
     }
@@ -119,7 +119,7 @@ package struct LogVerification {
             let end =
                 isClean
                 ? "the last shutdown was clean, so all records were durable"
-                : "the log was durable below \(recoveryPoint)"
+                : "the log had been synced up to offset \(recoveryPoint)"
             throw .corrupt(path: tornWrite.path, position: tornWrite.position, reason: "\(context); \(end)")
         }
         let offsets = tornWrite.offset..<Offset(.max)
@@ -127,7 +127,7 @@ package struct LogVerification {
         {
             throw .corrupt(
                 path: tornWrite.path, position: tornWrite.position,
-                reason: "\(context); a good batch follows at byte \(next)")
+                reason: "\(context); a valid batch follows at byte \(next)")
         }
         for base in later {
             let path = directory + "/" + SegmentFiles.name(base, kind: .log)
@@ -135,7 +135,7 @@ package struct LogVerification {
             guard try BatchSearch.firstValidBatch(in: file, range: 0..<size, offsets: offsets) == nil else {
                 throw .corrupt(
                     path: tornWrite.path, position: tornWrite.position,
-                    reason: "\(context); good batches follow in \(path)")
+                    reason: "\(context); valid batches follow in \(path)")
             }
         }
         try file.storage.truncate(to: tornWrite.position)

@@ -62,7 +62,8 @@ package struct MissingRecords: Hashable, Sendable, CustomStringConvertible {
                 from <= to,
                 SegmentFiles.validBaseOffsets.contains(Offset(to)), let parsedState = Int(line[2]).flatMap(State.init)
             else {
-                throw .malformed(path: path, reason: "an entry is no range of offsets, or not behind the one before")
+                throw .malformed(
+                    path: path, reason: "an entry has an invalid or out-of-order offset range, or an unknown state")
             }
             ranges.append(Offset(from)..<Offset(to))
             state = parsedState

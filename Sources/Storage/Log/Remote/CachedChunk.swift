@@ -41,7 +41,7 @@ package final class CachedChunk: Sendable {
             if let entry = placement.timeEntry { times.append(entry) }
         }
         guard scanner.cause == nil, actualEnd == expectedEnd, base < end, tail.segmentSize > 0 else {
-            let reason = scanner.cause?.description ?? "the object has other offsets than its name says"
+            let reason = scanner.cause?.description ?? "the object's offsets do not match its name or metadata"
             throw .corrupt(path: path, position: metadata.chunks[index].position + scanner.position, reason: reason)
         }
         offsets = base..<end

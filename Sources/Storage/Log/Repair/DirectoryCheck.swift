@@ -42,7 +42,8 @@ package struct DirectoryCheck {
                 checkpoints.append(nil)
                 findings.append(
                     LogFinding(
-                        .checkpoint, path: file, text: "\(reason); a node starts without it, and repair makes it anew"))
+                        .checkpoint, path: file,
+                        text: "\(reason); the node ignores this file at startup, and repair recreates it"))
             }
         }
         if !isOnline, let epoch = clean.flatMap({ LogDirectory.brokerEpoch(in: $0.string) }) {
@@ -52,7 +53,8 @@ package struct DirectoryCheck {
             } catch .malformed(let file, let reason) {
                 findings.append(
                     LogFinding(
-                        .checkpoint, path: file, text: "\(reason); a node starts without it, and repair removes it"))
+                        .checkpoint, path: file,
+                        text: "\(reason); the node ignores this file at startup, and repair removes it"))
             }
         }
         topicIds.merge(current) { _, present in present }
@@ -81,7 +83,10 @@ package struct DirectoryCheck {
                 LogFinding(
                     .missingRecords, path: directory(of: id), offset: fingerprint.start,
                     text:
-                        "the partition directory is missing, with offsets \(fingerprint.start)-\(fingerprint.end + -1)")
+                        """
+                        the partition directory is missing; it contained offsets \
+                        \(fingerprint.start)-\(fingerprint.end + -1)
+                        """)
             )
         }
     }
@@ -100,8 +105,10 @@ package struct DirectoryCheck {
         return LogFinding(
             .missingRecords, path: directory(of: partition), offset: missing.start,
             text:
-                "offsets \(missing) are missing, or not what they were when the log was closed; another replica gives them back, and a"
-                + " lone node serves the rest")
+                """
+                offsets \(missing) are missing or have changed since the log was closed; the node restores them \
+                from another replica, or serves the remaining records if there is none
+                """)
     }
 
     /// The partitions of the log directory, sorted.
@@ -142,13 +149,16 @@ package struct DirectoryCheck {
             guard let checkpointed = checkpoints[index]?[partition], checkpointed > report.end else { continue }
             let consequence =
                 index == DirectoryCheck.recoveryPoints
-                ? "records that were durable are gone"
+                ? "records that were synced to disk have been lost"
                 : index == DirectoryCheck.startOffsets && hasInvalidStartOffset(partition)
-                    ? "repair removes the entry" : "repair sets it to the end"
+                    ? "repair removes the entry" : "repair resets the entry to the log end offset"
             report.findings.append(
                 LogFinding(
                     .checkpoint, path: path + "/" + name, offset: checkpointed,
-                    text: "says \(checkpointed) of \(partition), whose log ends at \(report.end); \(consequence)"))
+                    text: """
+                        lists offset \(checkpointed) for \(partition), but the log ends at \(report.end); \
+                        \(consequence)
+                        """))
         }
         return report
     }

@@ -16,7 +16,7 @@ extension LogCheck {
                 LogFinding(
                     kind == .offsetIndex ? .offsetIndex : .timeIndex,
                     path: directory + "/" + SegmentFiles.name(base, kind: kind),
-                    offset: base, text: "is missing; the next start makes it anew"))
+                    offset: base, text: "is missing; it will be rebuilt at the next startup"))
         }
         if kinds.contains(.offsetIndex) { try checkOffsets(base, batches: batches) }
         if kinds.contains(.timeIndex) { try checkTimes(base, batches: batches) }
@@ -78,12 +78,12 @@ extension LogCheck {
             let at = number * TimeIndex.entrySize
             guard next > 0, batches.starts[next - 1].header.lastOffset >= offset else {
                 return addFinding(
-                    .timeIndex, base: base, file: .timeIndex, at: at, text: "no batch holds offset \(offset)")
+                    .timeIndex, base: base, file: .timeIndex, at: at, text: "no batch contains offset \(offset)")
             }
             guard maxTimestamp == entry.timestamp else {
                 return addFinding(
                     .timeIndex, base: base, file: .timeIndex, at: at,
-                    text: "up to offset \(offset) the greatest timestamp is \(maxTimestamp), not \(entry.timestamp)")
+                    text: "the maximum timestamp up to offset \(offset) is \(maxTimestamp), not \(entry.timestamp)")
             }
         }
         checkTrailingBytes(
@@ -96,7 +96,7 @@ extension LogCheck {
         _ kind: LogFinding.Kind, base: Offset, file: SegmentFileKind, bytes: ByteSlice, used: Int
     ) {
         guard !bytes.dropFirst(used).array.allSatisfy({ $0 == 0 }) else { return }
-        addFinding(kind, base: base, file: file, at: used, text: "entries are out of order or cut short")
+        addFinding(kind, base: base, file: file, at: used, text: "entries are out of order or truncated")
     }
 
     private mutating func checkAborted(_ base: Offset, batches: ScannedBatches, exists: Bool) throws(StorageError) {
@@ -115,7 +115,10 @@ extension LogCheck {
             return addFinding(
                 kind, base: base, file: .transactionIndex, at: 0,
                 text:
-                    "lacks the transaction that was aborted at offset \(missing.lastOffset): its records would be shown"
+                    """
+                    is missing the transaction aborted at offset \(missing.lastOffset), so read_committed \
+                    consumers would see its records
+                    """
             )
         }
         let markers = Set(batches.starts.filter(\.header.isControl).map(\.header.lastOffset))
@@ -125,7 +128,7 @@ extension LogCheck {
         guard !isDamaged, let stray = entries.firstIndex(where: { !markers.contains($0.lastOffset) }) else { return }
         addFinding(
             kind, base: base, file: .transactionIndex, at: stray * TransactionIndex.entrySize,
-            text: "no marker stands at offset \(entries[stray].lastOffset)")
+            text: "there is no transaction marker at offset \(entries[stray].lastOffset)")
     }
 
     mutating func checkSnapshot(_ offset: Offset) throws(StorageError) {
@@ -138,7 +141,10 @@ extension LogCheck {
                 LogFinding(
                     .producerSnapshot, path: path, offset: offset,
                     text:
-                        "\(error); a start ignores this snapshot, and rebuilds the producers from an older one and the batches after it"
+                        """
+                        \(error); startup ignores this snapshot and rebuilds the producer state from an older \
+                        snapshot and the batches after it
+                        """
                 ))
         }
     }

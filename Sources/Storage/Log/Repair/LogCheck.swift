@@ -82,7 +82,10 @@ package struct LogCheck {
                 LogFinding(
                     .compaction, path: path, position: position,
                     text:
-                        "\(reason); a node does not open the log; repair restores the segments that this one was to replace"
+                        """
+                        \(reason); the node cannot open this log; repair restores the original segments from \
+                        before the compaction
+                        """
                 ))
         }
     }
@@ -93,7 +96,7 @@ package struct LogCheck {
         } catch {
             let path = directory + "/" + LeaderEpochs.fileName
             report.findings.append(
-                LogFinding(.leaderEpochs, path: path, text: "\(error); it can be made anew from the batches"))
+                LogFinding(.leaderEpochs, path: path, text: "\(error); it can be rebuilt from the batches"))
         }
     }
 
@@ -140,8 +143,10 @@ package struct LogCheck {
                 LogFinding(
                     .leaderEpochs, path: directory + "/" + LeaderEpochs.fileName, offset: header.baseOffset,
                     text:
-                        "says epoch \(known) wrote offset \(header.baseOffset), and its batch says \(header.leaderEpoch);"
-                        + " one of the two is wrong, and no record is lost"))
+                        """
+                        lists epoch \(known) for offset \(header.baseOffset), but the batch has epoch \
+                        \(header.leaderEpoch); one of the two is wrong, but no records are lost
+                        """))
         }
     }
 
@@ -152,10 +157,11 @@ package struct LogCheck {
         let upper = isLast && damage.offsets.upperBound >= bound ? nil : damage.offsets.upperBound
         let offsets =
             upper.map { "offsets \(damage.offsets.lowerBound) to \($0 + -1)" }
-            ?? "offset \(damage.offsets.lowerBound) and what followed"
+            ?? "offset \(damage.offsets.lowerBound) and later"
         let consequence =
             isEnd && !isCleanlyClosed
-            ? "a start after a crash cuts it off" : "consumers do not get them, and this file cannot restore them"
+            ? "crash recovery truncates these bytes at the next startup"
+            : "consumers cannot read these records, and they cannot be recovered from this file"
         var finding = LogFinding(
             isEnd ? .damagedEnd : .damagedBatch, path: path, position: damage.bytes.lowerBound,
             offset: damage.offsets.lowerBound,
@@ -184,7 +190,7 @@ package struct LogCheck {
             LogFinding(
                 .metadataSnapshot, path: path, position: scanner.position,
                 text:
-                    "\(cause); a start that needs this snapshot fails, one that finds a newer or an older good one does not"
+                    "\(cause); startup fails unless it can use a valid newer or older snapshot instead"
             ))
     }
 }

@@ -73,7 +73,7 @@ package struct LogRepair {
             }
         case .truncate:
             if let first = damaged.first, let damage = first.damage { try truncate(first.path, damage: damage) }
-        case nil: precondition(damaged.isEmpty, "a damaged batch asks for a decision")
+        case nil: precondition(damaged.isEmpty, "a repair mode is required when batches are damaged")
         }
         let wasTruncated = mode == .truncate && !damaged.isEmpty
         try rebuild(isTruncated: wasTruncated)
@@ -109,7 +109,7 @@ package struct LogRepair {
     /// Copies `range` of a file to a synced backup in the same directory.
     private mutating func backUp(_ path: String, range: Range<Int>) throws(StorageError) {
         let target = try DamageBackups(directory, fileSystem: fileSystem).copy(range, of: path)
-        actions.append("kept \(range.count) bytes in \(target)")
+        actions.append("backed up \(range.count) bytes to \(target)")
     }
 
     // MARK: Dropping damaged batches
@@ -142,7 +142,8 @@ package struct LogRepair {
         while let batch = try scanner.next() { try cleaned.append(batch) }
         if let cause = scanner.cause {
             throw .corrupt(
-                path: path(base, kind: .log), position: scanner.position, reason: "\(cause), since it was checked")
+                path: path(base, kind: .log), position: scanner.position,
+                reason: "\(cause); the damage appeared after the file was checked")
         }
     }
 
@@ -163,7 +164,7 @@ package struct LogRepair {
             let old = path(later, kind: .log)
             let backupPath = try DamageBackups(directory, fileSystem: fileSystem).rename(old)
             try remove(later, kinds: SegmentFileKind.allCases.filter { $0 != .log })
-            actions.append("removed \(old) from the log, and kept it as \(backupPath)")
+            actions.append("removed \(old) from the log and backed it up as \(backupPath)")
         }
         let (file, size) = try fileSystem.storage.openWithSize(log, mode: .update)
         try backUp(log, range: damage.bytes.lowerBound..<size)
@@ -185,7 +186,7 @@ package struct LogRepair {
         for finding in report.findings where finding.kind == .producerSnapshot {
             guard let base = base(of: finding.path) else { continue }
             try remove(base, kinds: [.producerSnapshot])
-            actions.append("removed \(finding.path); the next start makes the producers anew")
+            actions.append("removed \(finding.path); the producer state will be rebuilt at the next startup")
         }
         var rebuild = IndexRebuilder(configuration)
         // Rebuild the epoch checkpoint only if it is unreadable. If it disagrees with a batch, either one may be wrong.
@@ -206,7 +207,7 @@ package struct LogRepair {
         }
         guard needsEpochs else { return }
         try rebuild.epochs.write(to: directory, fileSystem: fileSystem)
-        actions.append("made \(directory)/\(LeaderEpochs.fileName) anew")
+        actions.append("rebuilt \(directory)/\(LeaderEpochs.fileName)")
     }
 
     /// Syncs all segments. Returns the log end offset, and the leader epochs of the batches.

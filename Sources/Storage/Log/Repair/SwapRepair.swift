@@ -41,16 +41,19 @@ struct SwapRepair {
         let sources = try sources()
         guard sources.first?.base == base else {
             try SegmentSwap.rename(base, in: directory, from: SegmentFiles.swapSuffix, to: "", fileSystem: fileSystem)
-            return "\(path) is damaged, but the segments that it was to replace are gone: it took their place"
+            return "\(path) is damaged, but was swapped in because the original segments no longer exist"
         }
         guard try coversAllBatches(sources) else {
             let old = directory + "/" + SegmentFiles.name(base, kind: .log)
             throw .malformed(
                 path: path,
                 reason:
-                    "\(reason), and the segments that it was to replace lack records that it has. Move one of the two out of"
-                    + " the folder, and repair again: without \(old) the good records of the compacted segment stay, without \(path)"
-                    + " those of the old segments")
+                    """
+                    \(reason), and the original segments are missing records that this compacted segment \
+                    contains. Move one of two files out of the directory and run the repair again: move \(old) to \
+                    keep the compacted segment's valid records, or move \(path) to keep the original segments' \
+                    records
+                    """)
         }
         try restore(sources)
         let backupPath = try DamageBackups(directory, fileSystem: fileSystem).rename(path)
@@ -60,7 +63,10 @@ struct SwapRepair {
         }
         try fileSystem.storage.syncDirectory(directory)
         return
-            "undid an interrupted compaction, since its new segment is damaged; no record is lost; kept the segment as \(backupPath)"
+            """
+            rolled back an interrupted compaction because its new segment is damaged; no records were lost; \
+            backed up the segment as \(backupPath)
+            """
     }
 
     /// The segments from `base` on, as they were before the replacement began.

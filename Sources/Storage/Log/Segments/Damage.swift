@@ -22,11 +22,11 @@ package enum DamageCause: Error, Hashable, Sendable, CustomStringConvertible {
     package var description: String {
         switch self {
         case .truncated: "the file ends inside a batch"
-        case .badLength(let length): "a batch cannot have \(length) bytes"
-        case .badMagic(let magic): "the batch has the unknown format \(magic)"
+        case .badLength(let length): "invalid batch size of \(length) bytes"
+        case .badMagic(let magic): "the batch has an unsupported magic byte (\(magic))"
         case .badChecksum: "the checksum does not match"
         case .badOffset(let offset): "offset \(offset) is out of order"
-        case .badEpoch(let epoch): "leader epoch \(epoch) does not belong to this offset"
+        case .badEpoch(let epoch): "unexpected leader epoch \(epoch) at this offset"
         }
     }
 }

@@ -100,7 +100,7 @@ package final class Segment: Sendable {
 
     /// The file system for writes. Only local segments are writable.
     private var fileSystem: any FileSystem {
-        guard let localFileSystem else { preconditionFailure("only local segments are written") }
+        guard let localFileSystem else { preconditionFailure("only local segments are writable") }
         return localFileSystem
     }
 

@@ -63,7 +63,7 @@ package struct SparseIndex<IndexEntry: SparseIndexEntry>: Sendable {
 
     /// Appends `entry`, unless the index ends with it or with a later one.
     package mutating func append(_ entry: Entry) {
-        precondition(window == nil, "a sealed index does not grow")
+        precondition(window == nil, "cannot append to a sealed index")
         guard entry.isValid, entries.last.map(entry.follows) ?? true else { return }
         entries.append(entry)
     }

@@ -110,7 +110,7 @@ package final class Decompressor {
     /// Decompresses as many bytes as fit into `memory` at `offset`. Returns the number written, which is 0 only at the
     /// end of the stream.
     package func read(into memory: Memory, at offset: Int) throws(CompressionError) -> Int {
-        precondition(offset >= 0 && offset < memory.capacity, "room for at least one byte")
+        precondition(offset >= 0 && offset < memory.capacity, "the output buffer must have space for at least one byte")
         let added = try stream.read(into: memory, at: offset)
         count += added
         guard count <= limit else { throw .tooLarge(limit: limit) }

@@ -79,7 +79,7 @@ final class Gzip: DecompressionStream {
         case Z_STREAM_END:
             if consumed == input.count { isFinished = true } else { unsafe inflateReset(stream) }
         case Z_BUF_ERROR: throw .truncated(.gzip)
-        case Z_MEM_ERROR: throw .failed(.gzip, "inflate has no memory")
+        case Z_MEM_ERROR: throw .failed(.gzip, "inflate ran out of memory")
         default: throw .malformed(.gzip, "inflate \(result)")
         }
     }

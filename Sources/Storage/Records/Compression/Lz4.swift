@@ -26,7 +26,7 @@ final class Lz4: DecompressionStream {
         if unsafe created == nil {
             _ = unsafe LZ4F_createDecompressionContext(&created, UInt32(truncatingIfNeeded: LZ4F_VERSION))
         }
-        guard let context = unsafe created else { throw .failed(.lz4, "no memory for a context") }
+        guard let context = unsafe created else { throw .failed(.lz4, "cannot allocate a decompression context") }
         unsafe self.context = context
     }
 

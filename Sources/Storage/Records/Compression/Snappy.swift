@@ -66,7 +66,7 @@ final class Snappy: DecompressionStream {
         }
         guard lengthStatus == SNAPPY_OK else { throw .malformed(.snappy, "block length") }
         guard length <= source.count * 22 else {
-            throw .malformed(.snappy, "a block claims more decompressed bytes than it can have")
+            throw .malformed(.snappy, "a block declares an impossibly large decompressed size")
         }
         guard length <= limit else { throw .tooLarge(limit: limit) }
         let memory = Memory(capacity: length)

@@ -24,7 +24,9 @@ final class Zstd: DecompressionStream {
     init(_ bytes: ByteSlice) throws(CompressionError) {
         input = bytes
         let pooled = unsafe OpaquePointer(bitPattern: Zstd.idleDecompressors.acquire())
-        guard let context = unsafe pooled ?? ZSTD_createDCtx() else { throw .failed(.zstd, "no memory for a context") }
+        guard let context = unsafe pooled ?? ZSTD_createDCtx() else {
+            throw .failed(.zstd, "cannot allocate a decompression context")
+        }
         unsafe self.context = context
     }
 
@@ -66,7 +68,9 @@ final class Zstd: DecompressionStream {
 
     static func compress(_ bytes: ByteSlice, level: Int?) throws(CompressionError) -> ByteSlice {
         let pooled = unsafe OpaquePointer(bitPattern: idleCompressors.acquire())
-        guard let context = unsafe pooled ?? ZSTD_createCCtx() else { throw .failed(.zstd, "no memory for a context") }
+        guard let context = unsafe pooled ?? ZSTD_createCCtx() else {
+            throw .failed(.zstd, "cannot allocate a compression context")
+        }
         defer {
             // Safety: this function owns the context until it is pooled or freed here.
             let isPooled =

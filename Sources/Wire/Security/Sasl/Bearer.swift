@@ -12,7 +12,7 @@ package struct BearerMessage {
     package let token: String
 
     package init(_ message: [UInt8]) throws(SecurityError) {
-        let malformed = SecurityError("a malformed message of OAUTHBEARER")
+        let malformed = SecurityError("malformed OAUTHBEARER message")
         // The GS2 header, then key-value pairs, then two empty parts from the trailing separators.
         let parts = message.split(separator: BearerMessage.separator, omittingEmptySubsequences: false)
         guard parts.count >= 4, parts.suffix(2).allSatisfy(\.isEmpty) else { throw malformed }

@@ -106,7 +106,7 @@ package struct SaslServer {
             let reply = try server.respond(to: message)
             exchange = .bearer(server)
             return reply
-        case .unavailable: throw SecurityError("the listener has no rules for tokens")
+        case .unavailable: throw SecurityError("OAUTHBEARER token validation is not configured for this listener")
         }
     }
 
@@ -115,7 +115,7 @@ package struct SaslServer {
         let parts = message.split(separator: 0, omittingEmptySubsequences: false).map { Array($0) }
         guard parts.count == 3, let user = String(validating: parts[1], as: UTF8.self), !user.isEmpty, !parts[2].isEmpty
         else {
-            throw SecurityError("a malformed message of PLAIN")
+            throw SecurityError("malformed PLAIN message")
         }
         guard parts[0].isEmpty || parts[0] == parts[1] else { throw SecurityError.identityMismatch }
         _ = try Principal(checked: user)
@@ -123,7 +123,7 @@ package struct SaslServer {
         guard let index = passwords.index(forKey: user), passwords[index].key.utf8.elementsEqual(user.utf8),
             constantTimeEquals(Array(passwords[index].value.utf8), parts[2])
         else {
-            throw SecurityError("an unknown user or a wrong password: \(user)")
+            throw SecurityError("unknown user or wrong password: \(user)")
         }
         return user
     }
@@ -156,7 +156,7 @@ package struct SaslAccount: Sendable {
             return
         }
         guard let entry else {
-            throw SecurityError("the login needs sasl.username and sasl.password, or sasl.jaas.config")
+            throw SecurityError("SASL authentication requires sasl.username and sasl.password, or sasl.jaas.config")
         }
         guard let account = entry.account else {
             throw SecurityError("sasl.jaas.config: username and password are missing")
@@ -200,5 +200,5 @@ package struct SaslClient {
 extension SecurityError {
     /// SASL lets a client authenticate as one user and act as another. Martlet does not allow that.
     static let identityMismatch = SecurityError(
-        "the login asks for another user than that of its credentials; leave the authorization identity empty")
+        "the authorization identity does not match the authenticated user; leave the authorization identity empty")
 }

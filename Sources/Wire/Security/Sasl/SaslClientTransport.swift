@@ -144,7 +144,7 @@ final class SaslClientTransport: Transport, TransportHandler {
             guard let self, self.handler != nil else { return }
             switch result {
             case .success(let token): self.sendHandshake(token: token)
-            case .failure(let error): self.fail("there is no token: \(error)")
+            case .failure(let error): self.fail("cannot obtain an OAuth token: \(error)")
             }
         }
     }
@@ -164,8 +164,8 @@ final class SaslClientTransport: Transport, TransportHandler {
                 let offered = response.mechanisms.joined(separator: ", ")
                 throw SecurityError(
                     offered.isEmpty
-                        ? "the listener takes no logins; expected security.protocol PLAINTEXT or SSL"
-                        : "the server does not offer \(account.mechanism.name), but \(offered)")
+                        ? "SASL is not enabled on this listener; set security.protocol to PLAINTEXT or SSL"
+                        : "the server does not offer \(account.mechanism.name); enabled mechanisms: \(offered)")
             }
             state = .exchange
             if let client { sendMessage(client.initialResponse()) }
@@ -178,7 +178,7 @@ final class SaslClientTransport: Transport, TransportHandler {
                 return finish(lifetime: .milliseconds(response.sessionLifetimeMs))
             }
             sendMessage(next)
-        case .start, .open: throw SecurityError("the server answered more than it was asked")
+        case .start, .open: throw SecurityError("the server sent an unexpected response")
         }
     }
 

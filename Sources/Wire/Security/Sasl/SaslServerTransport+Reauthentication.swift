@@ -33,12 +33,13 @@ extension SaslServerTransport {
             return completion(
                 SaslAuthenticateResponse {
                     $0.errorCode = .illegalSaslState
-                    $0.errorMessage = "SaslHandshake comes before SaslAuthenticate."
+                    $0.errorMessage = "SaslHandshake must be sent before SaslAuthenticate."
                 })
         }
         guard !exchange.hasMechanismMismatch else {
-            return reject(SecurityError("the client has logged in by another mechanism"), mechanism: exchange.mechanism)
-            {
+            return reject(
+                SecurityError("the SASL mechanism cannot change during reauthentication"), mechanism: exchange.mechanism
+            ) {
                 completion($0.response)
             }
         }

@@ -176,11 +176,11 @@ package final class SaslServerTransport: Transport, TransportHandler {
         timer = nil
     }
 
-    private func handleTimeout() { if hasReceived { close("the login took too long") } else { inner.close() } }
+    private func handleTimeout() { if hasReceived { close("authentication timed out") } else { inner.close() } }
 
     private func close(_ reason: String) {
         logger.warning(
-            "connection", message: "a client did not log in",
+            "connection", message: "a client did not complete authentication",
             fields: [("listener", listener), ("peer", remoteAddress.host), ("reason", reason)], atMostEvery: .seconds(1)
         )
         inner.close()
@@ -191,11 +191,11 @@ package final class SaslServerTransport: Transport, TransportHandler {
     private func handle(_ frame: ByteSlice) throws(SecurityError) {
         messageCount += 1
         guard messageCount <= SaslServerTransport.maxMessages else {
-            throw SecurityError("too many messages before the login")
+            throw SecurityError("too many messages before authentication")
         }
         switch state {
         case .refused: break
-        case .open: throw SecurityError("a request came before the answer to the login")
+        case .open: throw SecurityError("received a request before the authentication response was sent")
         case .exchange(isBare: true):
             advance(frame.array) { [inner] step in
                 guard step.error == nil else { return inner.closeAfterSending() }
@@ -230,11 +230,11 @@ package final class SaslServerTransport: Transport, TransportHandler {
                     if step.error != nil { inner.closeAfterSending() }
                 }
             default:
-                let name = header.apiKey.map { "\($0)" } ?? "a request with the unknown key \(header.requestApiKey)"
-                return close("\(name) came before the login; the client may lack security.protocol")
+                let name = header.apiKey.map { "\($0)" } ?? "a request with unknown API key \(header.requestApiKey)"
+                return close("received \(name) before authentication; check the client's security.protocol")
             }
         } catch {
-            throw SecurityError("a malformed request: \(error)")
+            throw SecurityError("malformed request: \(error)")
         }
     }
 
@@ -255,7 +255,9 @@ package final class SaslServerTransport: Transport, TransportHandler {
     /// contains an error.
     func advance(_ message: [UInt8], completion: @escaping (SaslStep) -> Void) {
         guard let exchange else { return }
-        guard !exchange.isBusy else { return close("a message came before the answer to the last one") }
+        guard !exchange.isBusy else {
+            return close("received a SASL message while the previous one was still being processed")
+        }
         self.exchange?.isBusy = true
         do throws(SecurityError) {
             var server = exchange.server
@@ -284,7 +286,8 @@ package final class SaslServerTransport: Transport, TransportHandler {
     /// Marks the client as authenticated as `user`. Returns the session lifetime, or zero for unlimited.
     private func accept(_ user: SaslUser, mechanism: SaslMechanism) throws(SecurityError) -> Duration {
         if let authenticated, !authenticated.user.name.utf8.elementsEqual(user.name.utf8) {
-            throw SecurityError("\(authenticated.user.name) has logged in, and is now \(user.name)")
+            throw SecurityError(
+                "the user cannot change from \(authenticated.user.name) to \(user.name) during reauthentication")
         }
         let isFirst = authenticated == nil
         principal = try Principal(checked: user.name)
@@ -310,7 +313,7 @@ package final class SaslServerTransport: Transport, TransportHandler {
         exchange?.isLogged = true
         onAuthentication?(mechanism, false)
         logger.warning(
-            "connection", message: "refused a login",
+            "connection", message: "authentication failed",
             fields: [
                 ("listener", listener), ("peer", remoteAddress.host), ("mechanism", mechanism.name),
                 ("reason", "\(reason)"),

@@ -132,7 +132,7 @@ struct ScramServer {
     }
 
     private mutating func handleClientFirst(_ message: [UInt8]) throws(SecurityError) -> [UInt8] {
-        let malformed = SecurityError("a malformed first message of \(mechanism.name)")
+        let malformed = SecurityError("malformed \(mechanism.name) client-first message")
         // The GS2 header: "n" for no channel binding, then an optional authorization identity.
         let parts = message.split(separator: UInt8(ascii: ","), maxSplits: 2, omittingEmptySubsequences: false)
         guard parts.count == 3, parts[0].elementsEqual("n".utf8), let first = ScramMessage(parts[2]),
@@ -178,17 +178,17 @@ struct ScramServer {
     private func handleClientFinal(_ message: [UInt8]) throws(SecurityError) -> SaslReply {
         guard let firstRound, let final = ScramMessage(message), let nonce = final["r"], let proof = final.decoded("p"),
             let finalWithoutProof = final.withoutProof
-        else { throw SecurityError("a malformed last message of \(mechanism.name)") }
+        else { throw SecurityError("malformed \(mechanism.name) client-final message") }
         // Compare only the suffix, because old librdkafka releases repeat the client's part of the nonce.
-        guard nonce.hasSuffix(serverNonce) else { throw SecurityError("a wrong nonce") }
+        guard nonce.hasSuffix(serverNonce) else { throw SecurityError("SCRAM nonce mismatch") }
         let authMessage = firstRound.messages + [UInt8(ascii: ",")] + finalWithoutProof
         let signature = try mechanism.hmac(firstRound.credential.storedKey, bytes: authMessage)
-        guard proof.count == signature.count else { throw SecurityError("a malformed proof") }
+        guard proof.count == signature.count else { throw SecurityError("malformed SCRAM client proof") }
         let clientKey = zip(proof, signature).map { $0 ^ $1 }
         guard constantTimeEquals(try mechanism.hash(clientKey), firstRound.credential.storedKey),
             let user = firstRound.user
         else {
-            throw SecurityError("an unknown user or a wrong password: \(firstRound.name)")
+            throw SecurityError("unknown user or wrong password: \(firstRound.name)")
         }
         let serverSignature = try mechanism.hmac(firstRound.credential.serverKey, bytes: authMessage)
         return .done(Array("v=\(Base64.encode(serverSignature))".utf8), user)
@@ -228,7 +228,7 @@ struct ScramClient {
         if let serverSignature {
             guard let receivedSignature = reply.decoded("v"), constantTimeEquals(receivedSignature, serverSignature)
             else {
-                throw SecurityError("the server does not know the password, so it may be another one")
+                throw SecurityError("invalid SCRAM server signature; the server may be an impostor")
             }
             return nil
         }
@@ -238,8 +238,10 @@ struct ScramClient {
         let allowed = ScramMechanism.iterationRange.lowerBound...ScramClient.maxIterations
         guard allowed.contains(iterations) else {
             throw SecurityError(
-                "the server wants the password to be hashed \(iterations) times; expected \(allowed.lowerBound) to"
-                    + " \(allowed.upperBound). With fewer, a false server could find the password")
+                """
+                the server requested \(iterations) SCRAM iterations; expected \(allowed.lowerBound) to \
+                \(allowed.upperBound). A lower count would help a malicious server crack the password
+                """)
         }
         let salted = try mechanism.saltedPassword(password, salt: salt, iterations: iterations)
         let clientKey = try mechanism.hmac(salted, bytes: Array("Client Key".utf8))

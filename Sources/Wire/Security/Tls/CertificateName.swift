@@ -38,7 +38,7 @@ package enum CertificateName {
             return "\(names[type] ?? type)=#" + value.whole.map(hexadecimal).joined()
         }
         guard let text = String(validating: value.content, as: UTF8.self) else {
-            throw SecurityError("the name in the certificate has bytes in \(name) that are no UTF-8")
+            throw SecurityError("the \(name) attribute of the certificate subject is not valid UTF-8")
         }
         return "\(name)=" + escaped(text)
     }
@@ -84,7 +84,7 @@ package enum CertificateName {
 
 /// A sequential reader for DER-encoded ASN.1 elements.
 struct DerReader {
-    static let malformedError = SecurityError("the name in the certificate cannot be read")
+    static let malformedError = SecurityError("the certificate subject is malformed")
 
     private var rest: ArraySlice<UInt8>
 

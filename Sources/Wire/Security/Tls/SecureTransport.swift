@@ -160,7 +160,9 @@ final class SecureTransport: Transport, TransportHandler {
         input = input.isEmpty ? bytes : input.joined(bytes)
         if case .server(_, let scheduler) = side, state == .handshake, !hasStartedHandshake {
             guard waitingSince == nil else {
-                if input.count > SecureTransport.maxClientHelloBytes { fail("the client does not wait for an answer") }
+                if input.count > SecureTransport.maxClientHelloBytes {
+                    fail("the client sent too much data before the server's handshake response")
+                }
                 return
             }
             waitingSince = loop.now
@@ -210,7 +212,7 @@ final class SecureTransport: Transport, TransportHandler {
         self.deadline = deadline
         timer = loop.schedule(at: deadline) { [weak self] in
             self?.timer = nil
-            if self?.waitingSince == nil { self?.fail("the handshake took too long") }
+            if self?.waitingSince == nil { self?.fail("the handshake timed out") }
         }
     }
 
@@ -245,7 +247,9 @@ final class SecureTransport: Transport, TransportHandler {
             let refused = unsafe TlsCertificate({ unsafe martlet_tls_refused_certificate(session, $0) })
         else { return text }
         let names = refused.readableHostNames
-        return text + (names.isEmpty ? "; it has no host names" : "; it is for \(names.joined(separator: ", "))")
+        return text
+            + (names.isEmpty
+                ? "; the certificate has no host names" : "; the certificate is for \(names.joined(separator: ", "))")
     }
 
     private func identifyPeer() throws(SecurityError) {
@@ -314,7 +318,7 @@ final class SecureTransport: Transport, TransportHandler {
         // With kernel TLS, the unsent bytes are whole application responses rather than OpenSSL output, so the limit
         // does not apply.
         guard sender != .kernel, inner.unsentBytes > SecureTransport.maxUnreadBytes else { return }
-        reason = .failed(NetworkError(.insecure, operation: "the peer does not read what it asks for"))
+        reason = .failed(NetworkError(.insecure, operation: "the peer is not reading TLS responses"))
         inner.close()
     }
 

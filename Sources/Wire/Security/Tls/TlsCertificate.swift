@@ -31,7 +31,7 @@ package struct TlsCertificate: Hashable, Sendable {
     }
 
     /// The subject name for use in messages.
-    package var name: String { (try? CertificateName.text(subject)) ?? "a name that cannot be read" }
+    package var name: String { (try? CertificateName.text(subject)) ?? "(unreadable subject)" }
 
     /// The first few subject alternative names, formatted for error messages.
     var readableHostNames: [String] {
@@ -59,11 +59,16 @@ package struct TlsCertificate: Hashable, Sendable {
     package func rejection(of next: TlsCertificate, allowsDnChanges: Bool, allowsSanChanges: Bool) -> String? {
         if !allowsDnChanges, next.subject != subject, next.name.lowercased() != name.lowercased() {
             return
-                "the certificate has the name \(next.name), and the present one \(name); ssl.allow.dn.changes=true allows that"
+                """
+                the new certificate's subject \(next.name) differs from the current subject \(name); set \
+                ssl.allow.dn.changes=true to allow this
+                """
         }
         if !allowsSanChanges, !next.hostNames.isSuperset(of: hostNames) {
-            return "the certificate lacks host names (subject alternative names) that the present one has;"
-                + " ssl.allow.san.changes=true allows that"
+            return """
+                the new certificate is missing some of the current certificate's subject alternative names; set \
+                ssl.allow.san.changes=true to allow this
+                """
         }
         return nil
     }

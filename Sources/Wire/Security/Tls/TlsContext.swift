@@ -22,7 +22,7 @@ package final class TlsContext: Sendable {
         unsafe self.handle = unsafe handle
         verifiesHostName = settings.verifiesHostName && settings.verifiesServer
         if isServer, settings.identity == nil {
-            throw SecurityError("a listener with TLS needs a certificate: set ssl.keystore.location")
+            throw SecurityError("a TLS listener needs a certificate: set ssl.keystore.location")
         }
         if let identity = settings.identity { try loadKeystore(identity) }
         if let trusted = settings.truststore {
@@ -71,7 +71,7 @@ package final class TlsContext: Sendable {
             let isServerDone = try unsafe advance(serverSession, bytes: &bytes)
             if isClientDone, isServerDone { return }
         }
-        throw SecurityError("the handshake does not end")
+        throw SecurityError("the handshake did not complete")
     }
 
     /// Feeds `bytes` to a session and replaces them with its output. Returns whether its handshake is complete.
@@ -108,7 +108,10 @@ package final class TlsContext: Sendable {
         }
         guard let lowest = found.min(), let highest = found.max() else {
             throw SecurityError(
-                "ssl.enabled.protocols: \(names.joined(separator: ",")) are too old; expected TLSv1.2 or TLSv1.3")
+                """
+                ssl.enabled.protocols: \(names.joined(separator: ",")) contains only obsolete versions; expected \
+                TLSv1.2 or TLSv1.3
+                """)
         }
         return (lowest, highest)
     }
@@ -128,14 +131,18 @@ package final class TlsContext: Sendable {
         case let head where head.first == 0x30:
             guard !isCertificate(bytes) else {
                 throw SecurityError(
-                    "\(store.source) is a certificate in DER; expected PEM or PKCS#12. Convert it: openssl x509 -inform der -in OLD"
-                        + " -out NEW.pem")
+                    """
+                    \(store.source) is a DER-encoded certificate; expected PEM or PKCS#12. Convert it: openssl \
+                    x509 -inform der -in OLD -out NEW.pem
+                    """)
             }
             return .pkcs12
         case [0xfe, 0xed, 0xfe, 0xed], [0xce, 0xce, 0xce, 0xce]:
             throw SecurityError(
-                "\(store.source) is a Java key store (JKS), which only Java reads. Convert it: keytool -importkeystore"
-                    + " -srckeystore OLD -destkeystore NEW.p12 -deststoretype PKCS12")
+                """
+                \(store.source) is a Java keystore (JKS), which is unsupported. Convert it: keytool \
+                -importkeystore -srckeystore OLD -destkeystore NEW.p12 -deststoretype PKCS12
+                """)
         default: throw SecurityError("\(store.source) is neither PEM nor PKCS#12")
         }
     }
@@ -200,8 +207,10 @@ package final class TlsContext: Sendable {
         case "mac verify failure": SecurityError("\(store.source): the password is wrong")
         case "unsupported":
             SecurityError(
-                "\(store.source) is encrypted in a way that is no longer supported. Convert it: openssl pkcs12 -legacy -in OLD"
-                    + " -nodes -out NEW.pem")
+                """
+                \(store.source) uses legacy encryption that is no longer supported. Convert it: openssl pkcs12 \
+                -legacy -in OLD -nodes -out NEW.pem
+                """)
         default: SecurityError("\(store.source): \(reason)")
         }
     }

@@ -26,11 +26,11 @@ package struct JsonWebKey: Hashable, Sendable {
     package static func parseKeySet(_ text: ByteSlice) throws(SecurityError) -> [JsonWebKey] {
         do throws(JsonError) {
             guard case .array(let keys) = try JsonReader.read(text)["keys"] else {
-                throw JsonError(position: 0, reason: "the list 'keys' is missing")
+                throw JsonError(position: 0, reason: "the 'keys' array is missing")
             }
             return keys.compactMap(JsonWebKey.init)
         } catch {
-            throw SecurityError("expected a set of JSON Web Keys: \(error)")
+            throw SecurityError("expected a JSON Web Key Set (JWKS): \(error)")
         }
     }
 
@@ -112,7 +112,7 @@ private enum Der {
 
     static func value(_ tag: Tag, content: [UInt8]) -> [UInt8] {
         let count = content.count
-        precondition(count < 1 << 16, "keys are short")
+        precondition(count < 1 << 16, "DER content must be shorter than 64 KiB")
         let low = UInt8(truncatingIfNeeded: count)
         let length =
             count < 128 ? [low] : count < 256 ? [0x81, low] : [0x82, UInt8(truncatingIfNeeded: count >> 8), low]

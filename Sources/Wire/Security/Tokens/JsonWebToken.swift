@@ -47,29 +47,29 @@ package struct JsonWebToken {
         guard text.utf8.count <= JsonWebToken.maxLength, parts.count == 3,
             let headerBytes = Base64.decodeUnpadded(Array(parts[0])),
             let body = Base64.decodeUnpadded(Array(parts[1])), let signature = Base64.decodeUnpadded(Array(parts[2]))
-        else { throw SecurityError("the token is no JSON Web Token") }
+        else { throw SecurityError("the token is not a valid JSON Web Token") }
         let header: Json
         do throws(JsonError) {
             header = try JsonReader.read(ByteSlice(headerBytes))
             claims = try JsonReader.read(ByteSlice(body))
         } catch {
-            throw SecurityError("the token is no JSON Web Token: \(error)")
+            throw SecurityError("the token is not a valid JSON Web Token: \(error)")
         }
         try JsonWebToken.requireDistinctNames(header)
         try JsonWebToken.requireDistinctNames(claims)
         // Critical extensions must be understood, and none are supported (RFC 7515, 4.1.11).
-        guard header["crit"] == nil else { throw SecurityError("the token needs extensions that are not served") }
+        guard header["crit"] == nil else { throw SecurityError("the token requires unsupported extensions (crit)") }
         guard case .string(let name) = header["alg"] else {
-            throw SecurityError("the token does not say how it is signed")
+            throw SecurityError("the token has no signature algorithm (alg)")
         }
         algorithm = SignatureAlgorithm(name)
         if algorithm == nil, name != "none" {
             throw SecurityError(
-                "the token is signed by \(String(decoding: name.utf8.prefix(20), as: UTF8.self)); expected one of "
+                "the token uses the unsupported signature algorithm \(String(decoding: name.utf8.prefix(20), as: UTF8.self)); expected one of "
                     + SignatureAlgorithm.names.joined(separator: ", "))
         }
         guard (algorithm == nil) == signature.isEmpty else {
-            throw SecurityError("the signature of the token is malformed")
+            throw SecurityError("the token's signature is malformed")
         }
         keyId = header["kid"]?.text
         signedBytes = Array(text.utf8.prefix(parts[0].count + 1 + parts[1].count))
@@ -78,10 +78,10 @@ package struct JsonWebToken {
 
     /// Rejects duplicate field names, which different parsers may resolve differently (RFC 7515, 4 and RFC 7519, 4).
     private static func requireDistinctNames(_ value: Json) throws(SecurityError) {
-        guard case .members(let fields) = value else { throw SecurityError("the token is no JSON Web Token") }
+        guard case .members(let fields) = value else { throw SecurityError("the token is not a valid JSON Web Token") }
         var names: Set<String> = []
         for field in fields where !names.insert(field.name).inserted {
-            throw SecurityError("the token has '\(field.name.prefix(100))' twice")
+            throw SecurityError("the token has a duplicate '\(field.name.prefix(100))' field")
         }
     }
 
@@ -89,7 +89,7 @@ package struct JsonWebToken {
     func time(_ claim: String) throws(SecurityError) -> Timestamp? {
         guard let value = claims[claim] else { return nil }
         guard case .number(let text) = value, let seconds = Double(text), seconds >= 0, seconds < 1e12 else {
-            throw SecurityError("the claim \(claim) of the token is no time")
+            throw SecurityError("the token's \(claim) claim is not a valid timestamp")
         }
         return Timestamp(milliseconds: Int64(seconds * 1000))
     }
@@ -101,7 +101,7 @@ package struct JsonWebToken {
         var strings: [String] = []
         for item in items {
             guard case .string(let text) = item else {
-                throw SecurityError("the claim \(claim) of the token is no text")
+                throw SecurityError("the token's \(claim) claim is not a string or an array of strings")
             }
             strings.append(text)
         }

@@ -115,7 +115,7 @@ package final class JwksCache: Sendable {
                 Result { () throws(SecurityError) in
                     let keys = try JsonWebKey.parseKeySet(text)
                     guard !keys.isEmpty else {
-                        throw SecurityError("\(request.address) has no key for signatures that is served")
+                        throw SecurityError("\(request.address) has no supported signing key")
                     }
                     return keys
                 }
@@ -138,10 +138,10 @@ package final class JwksCache: Sendable {
         }
         if case .failure(let error) = result {
             logger?.warning(
-                "connection", message: "cannot fetch the keys of the issuer of tokens",
+                "connection", message: "cannot fetch the token issuer's signing keys (JWKS)",
                 fields: [
                     ("reason", error.description),
-                    ("consequence", hasKeys ? "the former keys count" : "no token is accepted"),
+                    ("consequence", hasKeys ? "the cached keys remain in use" : "all signed tokens are rejected"),
                 ],
                 atMostEvery: .seconds(10))
         }

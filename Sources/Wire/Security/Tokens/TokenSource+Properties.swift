@@ -35,7 +35,7 @@ extension TokenSource {
         }
         guard let address = first("sasl.oauthbearer.token.endpoint.url") else {
             throw SecurityError(
-                "OAUTHBEARER needs sasl.oauthbearer.token.endpoint.url, where tokens come from, or a token in sasl.oauthbearer.token"
+                "OAUTHBEARER requires sasl.oauthbearer.token.endpoint.url, or a static token in sasl.oauthbearer.token"
             )
         }
         if address.lowercased().hasPrefix("file:") {
@@ -50,8 +50,10 @@ extension TokenSource {
                 ?? options["clientSecret"]
         else {
             throw SecurityError(
-                "the issuer of tokens needs sasl.oauthbearer.client.credentials.client.id and"
-                    + " sasl.oauthbearer.client.credentials.client.secret")
+                """
+                the token endpoint requires sasl.oauthbearer.client.credentials.client.id and \
+                sasl.oauthbearer.client.credentials.client.secret
+                """)
         }
         var request = try WebRequest(address)
         let keys = (own: "https.ca.location", ofJava: "ssl.truststore.location")

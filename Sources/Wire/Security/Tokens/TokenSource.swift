@@ -69,9 +69,9 @@ package final class TokenSource: Sendable {
             guard size <= maxFileSize else { throw FileError(.other, operation: "read", path: path) }
             tokens = try file.read(at: 0, count: size).string.split(whereSeparator: \.isWhitespace)
         } catch {
-            throw SecurityError("the token: \(error)")
+            throw SecurityError("cannot read the token file: \(error)")
         }
-        guard tokens.count == 1 else { throw SecurityError("\(path) has no token; expected one and nothing else") }
+        guard tokens.count == 1 else { throw SecurityError("\(path) must contain exactly one token") }
         return String(tokens[0])
     }
 

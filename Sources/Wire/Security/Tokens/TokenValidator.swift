@@ -30,37 +30,40 @@ package struct TokenValidator: Sendable {
         if !isUnsigned {
             guard keys.hasKey(of: token) else {
                 throw SecurityError(
-                    "the issuer has no key '\(token.keyId?.prefix(100) ?? "")', by which the token is signed")
+                    "the token's signing key '\(token.keyId?.prefix(100) ?? "")' is not in the issuer's JWKS")
             }
-            guard keys.verifiesSignature(token) else { throw SecurityError("the signature of the token is wrong") }
+            guard keys.verifiesSignature(token) else { throw SecurityError("the token's signature is invalid") }
         }
         let skew = clockSkew.wholeMilliseconds
-        guard let expiresAt = try token.time("exp") else { throw SecurityError("the token has no end (exp)") }
+        guard let expiresAt = try token.time("exp") else {
+            throw SecurityError("the token has no expiration time (exp)")
+        }
         guard now.milliseconds - skew < expiresAt.milliseconds else { throw SecurityError("the token has expired") }
         guard try token.time("iat") != nil || isUnsigned else {
-            throw SecurityError("the token has no time of issue (iat)")
+            throw SecurityError("the token has no issued-at time (iat)")
         }
         if let notBefore = try token.time("nbf"), notBefore.milliseconds > now.milliseconds + skew {
             throw SecurityError("the token is not valid yet")
         }
         let tokenAudiences = try token.strings("aud")
         guard isUnsigned || audiences.isEmpty || !Set(tokenAudiences).isDisjoint(with: audiences) else {
-            throw SecurityError("the token is for others: \(tokenAudiences.joined(separator: ", ").prefix(200))")
+            throw SecurityError(
+                "the token has an unexpected audience (aud): \(tokenAudiences.joined(separator: ", ").prefix(200))")
         }
         if let issuer, !isUnsigned, try token.strings("iss") != [issuer] {
-            throw SecurityError("the token is of another issuer")
+            throw SecurityError("the token has an unexpected issuer (iss)")
         }
         let scopes = try token.strings(scopeClaim)
         guard Set(scopes).count == scopes.count, !scopes.contains(where: \.isEmpty) else {
-            throw SecurityError("the scopes of the token are malformed")
+            throw SecurityError("the token has empty or duplicate scopes")
         }
         guard case .string(let name) = token.claims[userClaim] else {
-            throw SecurityError("the token names no user: the claim \(userClaim) is missing")
+            throw SecurityError("the token has no user name: the \(userClaim) claim is missing")
         }
         guard let first = name.firstIndex(where: { !$0.isWhitespace }),
             let last = name.lastIndex(where: { !$0.isWhitespace })
         else {
-            throw SecurityError("the token names no user: the claim \(userClaim) is empty")
+            throw SecurityError("the token has no user name: the \(userClaim) claim is empty")
         }
         // Include the skew, so that the session lasts as long as the token would be accepted.
         return SaslUser(String(name[first...last]), expiresAt: Timestamp(milliseconds: expiresAt.milliseconds + skew))

@@ -7,7 +7,7 @@ package import HttpClientIO
 extension WebRequest {
     package init(_ address: String) throws(SecurityError) {
         guard let request = WebRequest(to: address) else {
-            throw SecurityError("'\(address)' is no address of an issuer; expected http://… or https://…")
+            throw SecurityError("'\(address)' is not a valid issuer URL; expected http://… or https://…")
         }
         self = request
     }
@@ -19,8 +19,10 @@ extension WebRequest {
         let store = try TlsStore(key: key, path: path, files: files)
         guard String(decoding: store.content, as: UTF8.self).contains("-----BEGIN CERTIFICATE") else {
             throw SecurityError(
-                "\(store.source) has no certificates in PEM, which the issuer of tokens needs; `openssl pkcs12 -in \(path) -nokeys`"
-                    + " prints those of a PKCS#12 file")
+                """
+                \(store.source) has no PEM certificates, which are required to verify the token issuer; extract \
+                them from a PKCS#12 file with `openssl pkcs12 -in \(path) -nokeys`
+                """)
         }
         caFile = path
     }

@@ -8,7 +8,7 @@ import KafkaProtocol
 
 enum AccessPages {
     private enum Tab: String, CaseIterable {
-        case rules = "Rules"
+        case rules = "ACLs"
         case users = "Users"
         case quotas = "Quotas"
 
@@ -28,7 +28,10 @@ enum AccessPages {
     private static let noAuthorizerWarning = Layout.note(
         .warning,
         content:
-            "<strong>Everybody may do everything.</strong> This cluster has no authorizer: set <code>authorizer.class.name</code>."
+            """
+            <strong>All users have full access.</strong> This cluster has no authorizer: set \
+            <code>authorizer.class.name</code>.
+            """
     )
 
     // MARK: ACLs
@@ -43,27 +46,30 @@ enum AccessPages {
         let searchTerm = request.query["q"].lowercased()
         let shown = found.filter { searchTerm.isEmpty || "\($0)".lowercased().contains(searchTerm) }
         var table = Table(
-            "Rules", columns: [.text("Who"), .text("May"), .text("Do"), .text("With"), .text("From"), .text("")])
-        table.emptyMessage = searchTerm.isEmpty ? "There are no rules." : "No rule has “\(searchTerm)”."
+            "ACLs",
+            columns: [
+                .text("Principal"), .text("Permission"), .text("Do"), .text("Resource"), .text("Host"), .text(""),
+            ])
+        table.emptyMessage = searchTerm.isEmpty ? "No ACLs are defined." : "No ACLs match “\(searchTerm)”."
         table.fill(shown, query: request.query) { acl in
             [
-                "\(acl.principal == AclBinding.wildcardPrincipal ? "everybody" : acl.principal.description)",
-                acl.permission == .allow ? Layout.badge(.good, text: "may") : Layout.badge(.bad, text: "must not"),
+                "\(acl.principal == AclBinding.wildcardPrincipal ? "all users" : acl.principal.description)",
+                acl.permission == .allow ? Layout.badge(.good, text: "allow") : Layout.badge(.bad, text: "deny"),
                 "\(AclForms.displayName(acl.operation))",
                 "\(AclForms.displayName(acl.type)) \(acl.name)\(acl.pattern == .prefixed ? "…" : "")",
-                "\(acl.host == "*" ? "anywhere" : acl.host)",
+                "\(acl.host == "*" ? "any" : acl.host)",
                 AclForms.deleteButton(acl, userSession: request.userSession),
             ]
         }
         let body: Html = """
-            <h2>Check a right</h2>
+            <h2>Check a permission</h2>
             \(AclForms.permissionCheckForm(request.query))
             \(try AclForms.permissionCheckResult(request, acls: found))
             \(rejections(request.userSession))
-            <h2>Rules</h2>
+            <h2>ACLs</h2>
             \(FormField.search("Find a user, topic or group", query: request.query))
             \(table.html)
-            <h2>New rule</h2>
+            <h2>New ACL</h2>
             \(AclForms.creationForm(request.userSession))
             """
         return page(.rules, body: body)
@@ -74,8 +80,10 @@ enum AccessPages {
         let listed: [RejectionInfo]? = try? userSession.perform { $0.listRejections(completion: $1) }
         guard let listed, !listed.isEmpty else { return .none }
         var table = Table(
-            "Refused lately",
-            columns: [.text("Time"), .text("Who"), .text("Wanted to"), .text("From"), .number("Times"), .text("")])
+            "Recently denied requests",
+            columns: [
+                .text("Time"), .text("Principal"), .text("Operation"), .text("Host"), .number("Count"), .text(""),
+            ])
         table.rows = listed.prefix(maxRejections).map { rejection in
             let checkQuery = Query().with(
                 ("user", rejection.principal), ("operation", rejection.operation), ("type", rejection.type),
@@ -83,14 +91,17 @@ enum AccessPages {
             let operation = AclOperation(rejection.operation)
             let type = ResourceType(rejection.type)
             let action =
-                "\(operation.map { AclForms.displayName($0) } ?? "") \(type.map { AclForms.displayName($0) } ?? "") \(rejection.name)"
+                """
+                \(operation.map { AclForms.displayName($0) } ?? "") \
+                \(type.map { AclForms.displayName($0) } ?? "") \(rejection.name)
+                """
             return [
                 DisplayFormat.time(rejection.time), "\(rejection.principal)", "\(action)", "\(rejection.host)",
                 "\(DisplayFormat.count(rejection.count))",
                 "<a href=\"access?\(checkQuery.text)\">Why?</a>",
             ]
         }
-        return "<h2>Refused lately</h2>\(table.html)"
+        return "<h2>Recently denied requests</h2>\(table.html)"
     }
 
     // MARK: Users
@@ -103,11 +114,11 @@ enum AccessPages {
         let users = Dictionary(grouping: found, by: \.name).filter {
             searchTerm.isEmpty || $0.key.lowercased().contains(searchTerm)
         }
-        var table = Table("Users", columns: [.text("User"), .text("Logs in by"), .text("")])
+        var table = Table("Users", columns: [.text("User"), .text("Mechanisms"), .text("")])
         table.emptyMessage =
             searchTerm.isEmpty
-            ? "No user has a password in the cluster. Others may be in the configuration of the brokers."
-            : "No user has “\(searchTerm)”."
+            ? "No SCRAM users exist. Other users may be defined in the broker configuration."
+            : "No users match “\(searchTerm)”."
         table.fill(users.sorted { $0.key < $1.key }, query: request.query) { name, entries in
             [
                 "\(name)", "\(entries.map(UserForms.mechanism).joined(separator: ", "))",
@@ -117,7 +128,7 @@ enum AccessPages {
         let body: Html = """
             \(note)\(FormField.search("Find a user", query: request.query))
             \(table.html)
-            <h2>New user, or new password</h2>\(UserForms.creationForm(request.userSession))
+            <h2>Add a user or change a password</h2>\(UserForms.creationForm(request.userSession))
             """
         return page(.users, body: body)
     }
@@ -127,9 +138,9 @@ enum AccessPages {
     static func quotas(_ request: PageRequest) throws -> PageResponse {
         if let form = request.form { return try QuotaForms.change(form, userSession: request.userSession) }
         let found: [QuotaInfo] = try request.userSession.perform { $0.listQuotas(completion: $1) }
-        var table = Table("Quotas", columns: [.text("Whose"), .text("Limit"), .number("Value"), .text("")])
+        var table = Table("Quotas", columns: [.text("Entity"), .text("Quota"), .number("Value"), .text("")])
         let searchTerm = request.query["q"].lowercased()
-        table.emptyMessage = searchTerm.isEmpty ? "No client has a limit." : "No limit has “\(searchTerm)”."
+        table.emptyMessage = searchTerm.isEmpty ? "No quotas are defined." : "No quotas match “\(searchTerm)”."
         let named = found.map { (quota: $0, text: QuotaInfo.text($0.names)) }
         let limits = named.filter { searchTerm.isEmpty || $0.text.lowercased().contains(searchTerm) }.sorted {
             $0.text < $1.text
@@ -148,7 +159,7 @@ enum AccessPages {
         let body: Html = """
             \(FormField.search("Find a user, client or address", query: request.query))
             \(table.html)
-            <h2>New limit</h2>\(QuotaForms.creationForm(request.userSession))
+            <h2>New quota</h2>\(QuotaForms.creationForm(request.userSession))
             """
         return page(.quotas, body: body)
     }

@@ -20,23 +20,26 @@ enum AclForms {
         return """
             \(FormField(title: userLabel, name: "user", value: query["user"], attributes: " required").html)
             \(FormField.menu("Operation", name: "operation", options: operations.map { ($0.name, displayName($0)) }, selected: query["operation"]))
-            \(FormField.menu("With", name: "type", options: types.map { ($0.name, displayName($0)) }, selected: query["type"]))
+            \(FormField.menu("Resource type", name: "type", options: types.map { ($0.name, displayName($0)) }, selected: query["type"]))
             \(FormField(title: "Name", name: "name", value: query["name"], placeholder: "orders").html)
             """
     }
 
     static func permissionCheckForm(_ query: Query) -> Html {
-        "<form class=\"search\">\(fields(query, userLabel: "User"))<div class=\"actions\"><button>Ask</button></div></form>"
+        """
+        <form class=\"search\">\(fields(query, userLabel: "User"))<div \
+        class=\"actions\"><button>Check</button></div></form>
+        """
     }
 
     static func creationForm(_ userSession: UserSession) -> Html {
         """
         <form class="search" method="post">\(Layout.csrfField(userSession))
-        \(FormField.menu("Rule", name: "permission", options: [(Permission.allow.name, "may"), (Permission.deny.name, "must not")]))
-        \(fields(Query(), userLabel: "User, or * for everybody"))
-        <div class="actions"><button name="action" value="create">Add the rule</button></div>
+        \(FormField.menu("Permission", name: "permission", options: [(Permission.allow.name, "allow"), (Permission.deny.name, "deny")]))
+        \(fields(Query(), userLabel: "User, or * for all users"))
+        <div class="actions"><button name="action" value="create">Add ACL</button></div>
         </form>
-        <p class="hint">A name with * at its end stands for all that begin so.</p>
+        <p class="hint">End a name with * to match all resources with that prefix.</p>
         """
     }
 
@@ -55,7 +58,10 @@ enum AclForms {
         return Layout.note(
             decision.isAllowed ? .good : .bad,
             content:
-                "<strong>\(decision.isAllowed ? "Yes" : "No"):</strong> \(summary). The reason: \(decision.reason)."
+                """
+                <strong>\(decision.isAllowed ? "Allowed" : "Denied"):</strong> \(summary). Reason: \
+                \(decision.reason).
+                """
         )
     }
 
@@ -63,21 +69,24 @@ enum AclForms {
     private static func parseAcl(_ query: Query, permission: Permission) throws -> AclBinding {
         let user = query["user"]
         let principal = user.contains(":") ? Principal(user) : Principal(user: user)
-        guard let principal, !principal.name.isEmpty else { throw PageError("Name a user.") }
+        guard let principal, !principal.name.isEmpty else { throw PageError("Enter a username.") }
         guard let type = ResourceType(query["type"]), let operation = AclOperation(query["operation"]) else {
             throw PageError.incompleteForm
         }
         guard operation == .all || type.operations.contains(operation) else {
             let supported = type.operations.map(displayName).joined(separator: ", ")
             throw PageError(
-                "“\(displayName(operation))” is no operation with a \(displayName(type)): there are \(supported).")
+                """
+                “\(displayName(operation))” is not a valid operation on a \(displayName(type)). Valid operations: \
+                \(supported).
+                """)
         }
         let name = query["name"]
         guard type != .cluster else {
             return AclBinding(
                 permission, principal: principal, operation: operation, type: .cluster, name: Resource.cluster.name)
         }
-        guard !name.isEmpty else { throw PageError("Name the \(displayName(type)).") }
+        guard !name.isEmpty else { throw PageError("Enter the \(displayName(type)) name.") }
         let isPrefix = name.count > 1 && name.hasSuffix("*")
         return AclBinding(
             permission, principal: principal, operation: operation, type: type,

@@ -8,18 +8,18 @@ import ClientCore
 enum BalancePage {
     static func show(_ request: PageRequest) throws -> PageResponse {
         let found: BalanceReport? = try request.userSession.perform { $0.describeBalance(completion: $1) }
-        guard let report = found else { throw PageError("No broker knows the balance.", status: 404) }
+        guard let report = found else { throw PageError("No broker reported the balancer status.", status: 404) }
         let needsAttention = report.state == .paused || report.obstacleCount > 0
         let summary = report.summary.prefix(1).uppercased() + report.summary.dropFirst() + "."
         let next = report.mode == .off ? "suggest" : report.mode == .suggest ? "on" : "off"
         let body: Html = """
             \(Layout.breadcrumbs(("Brokers", "brokers")))
-            <div class="title"><h1>Balance</h1></div>
+            <div class="title"><h1>Balancer</h1></div>
             \(Layout.note(needsAttention ? .warning : .note, content: "\(summary)"))
             \(report.state == .off ? .none : plan(report, request: request))
             \(Layout.commands(["martlet", "cluster", "balance"], ["martlet", "cluster", "set", "martlet.balance=\(next)"]))
             """
-        return .page(Page(title: "Balance", section: .brokers, body: body, isLive: true))
+        return .page(Page(title: "Balancer", section: .brokers, body: body, isLive: true))
     }
 
     private static func plan(_ report: BalanceReport, request: PageRequest) -> Html {
@@ -28,7 +28,7 @@ enum BalancePage {
             columns: [
                 .text("Partition"), .text("Move"), .number("From"), .number("To"), .number("Size"), .text("Reason"),
             ])
-        moves.emptyMessage = "No move is planned."
+        moves.emptyMessage = "No moves are planned."
         moves.fill(report.copies + report.moves, query: request.query) { move in
             [
                 link(move.partition), "\(move.kind.rawValue)", "\(move.from.rawValue)", "\(move.to.rawValue)",
@@ -39,11 +39,11 @@ enum BalancePage {
         var stuck = Table("Partitions that cannot move", columns: [.text("Partition"), .text("Reason")])
         stuck.rows = report.obstacles.map { [link($0.partition), "\($0.reason)"] }
         let cost = Layout.definitionList([
-            ("Mode", "\(report.mode.rawValue)"), ("To copy", "\(DisplayFormat.bytes(report.bytesToCopy))"),
-            ("Least time", "\(TimeExpression.text(report.minimumDuration))"),
-            ("Throttle of each broker", "\(DisplayFormat.bytes(report.bytesPerSecond))/s"),
+            ("Mode", "\(report.mode.rawValue)"), ("Data to copy", "\(DisplayFormat.bytes(report.bytesToCopy))"),
+            ("Minimum duration", "\(TimeExpression.text(report.minimumDuration))"),
+            ("Throttle per broker", "\(DisplayFormat.bytes(report.bytesPerSecond))/s"),
         ])
-        let obstacles: Html = report.obstacles.isEmpty ? .none : "<h2>Cannot move</h2>\(stuck.html)"
+        let obstacles: Html = report.obstacles.isEmpty ? .none : "<h2>Blocked moves</h2>\(stuck.html)"
         return "\(cost)<h2>Load</h2>\(brokers(report).html)<h2>Plan</h2>\(moves.html)\(obstacles)"
     }
 
@@ -53,10 +53,10 @@ enum BalancePage {
 
     private static func brokers(_ report: BalanceReport) -> Table {
         var table = Table(
-            "Load of the brokers",
+            "Broker load",
             columns: [
                 .text("Broker"), .text("State"), .number("Capacity"), .number("Used"), .number("Replicas"),
-                .number("Leads"), .number("Traffic"),
+                .number("Leaders"), .number("Traffic"),
             ])
         table.emptyMessage = "The brokers have not reported their load yet."
         table.rows = report.brokers.map { broker in

@@ -11,7 +11,7 @@ enum BrokerPages {
         var table = Table(
             "Brokers",
             columns: [
-                .text("Broker"), .text("Address"), .text("State"), .number("Leads"), .number("Replicas"),
+                .text("Broker"), .text("Address"), .text("State"), .number("Leaders"), .number("Replicas"),
                 .number("Size"), .number("Free"), .number("Connections"),
             ])
         table.fill(reports.nodes, query: request.query) { node in
@@ -22,7 +22,10 @@ enum BrokerPages {
             let free = reports.reports.first { $0.node == id }?.directories.compactMap(\.usableBytes).min()
             return [
                 "<a href=\"broker?id=\(id.rawValue)\">Broker \(id.rawValue)</a>",
-                "\(node.broker.address.description) \(node.broker.rack.map { "<span class=\"off\">\($0)</span>" as Html } ?? .none)",
+                """
+                \(node.broker.address.description) \
+                \(node.broker.rack.map { "<span class=\"off\">\($0)</span>" as Html } ?? .none)
+                """,
                 node.isFenced ? Layout.badge(.bad, text: "down") : Layout.badge(.good, text: "active"),
                 count("martlet_partitions_led"), count("martlet_partitions"),
                 reports.value("martlet_log_bytes", of: id).map { "\(DisplayFormat.bytes(Int($0)))" } ?? "–",
@@ -30,13 +33,13 @@ enum BrokerPages {
             ]
         }
         let body: Html =
-            "<div class=\"title\"><h1>Brokers</h1><a class=\"button\" href=\"balance\">Balance</a></div>\(table.html)"
+            "<div class=\"title\"><h1>Brokers</h1><a class=\"button\" href=\"balance\">Balancer</a></div>\(table.html)"
         return .page(Page(title: "Brokers", section: .brokers, body: body, isLive: true))
     }
 
     static func show(_ request: PageRequest) throws -> PageResponse {
         guard let number = Int32(request.query["id"]) else {
-            throw PageError("The address of this page lacks a broker.", status: 404)
+            throw PageError("The URL is missing a broker ID.", status: 404)
         }
         let id = NodeId(number)
         if request.form != nil { return try SettingsEditor.change(.broker(id), request: request) }
@@ -50,8 +53,10 @@ enum BrokerPages {
         }
         var directories = Table(
             "Log directories",
-            columns: [.text("Log directory"), .number("Logs"), .number("Free"), .number("Disk"), .text("State")])
-        directories.emptyMessage = "The broker does not say where its logs are."
+            columns: [
+                .text("Log directory"), .number("Log size"), .number("Free"), .number("Capacity"), .text("State"),
+            ])
+        directories.emptyMessage = "The broker did not report its log directories."
         directories.rows = (reports.first?.directories ?? []).map { directory in
             let size = sizeMetrics.first { $0.labels["folder"] == directory.path }?.value
             return [

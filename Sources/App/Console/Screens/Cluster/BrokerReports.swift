@@ -21,8 +21,8 @@ struct BrokerReports {
         /// The lag as a table cell, noting records that count only because no offset was committed.
         var html: Html {
             guard recordsWithoutCommit > 0 else { return "\(DisplayFormat.count(records))" }
-            let part = recordsWithoutCommit < records ? "\(DisplayFormat.count(recordsWithoutCommit)) where " : ""
-            return "\(DisplayFormat.count(records)) <span class=\"off\">\(part)nothing was committed</span>"
+            let part = recordsWithoutCommit < records ? "\(DisplayFormat.count(recordsWithoutCommit)) with " : ""
+            return "\(DisplayFormat.count(records)) <span class=\"off\">\(part)no committed offset</span>"
         }
     }
 

@@ -17,11 +17,11 @@ enum ClientMetricsPages {
         }
         let clients: [TelemetryClientInfo] = try request.userSession.perform { $0.listTelemetryClients(completion: $1) }
         let body: Html = """
-            <p>Clients measure how long their requests take, and how long records wait in them. They send these metrics to a broker that asks.</p>
+            <p>Clients push metrics, such as request latency and record queue time, to the broker when a subscription matches them.</p>
             \(clientTable(clients, hasSubscriptions: !subscriptions.isEmpty, query: request.query).html)
-            <h2>What clients are asked for</h2>
+            <h2>Subscriptions</h2>
             \(subscriptionTable(subscriptions, request: request).html)
-            <h3>Ask for metrics</h3>
+            <h3>New subscription</h3>
             \(creationForm(request.userSession, isFirst: subscriptions.isEmpty))
             """
         return ClientTabs.page(.metrics, body: body)
@@ -30,11 +30,11 @@ enum ClientMetricsPages {
     private static func clientTable(_ clients: [TelemetryClientInfo], hasSubscriptions: Bool, query: Query) -> Table {
         var table = Table(
             "Clients with metrics",
-            columns: [.text("Client"), .text("Software"), .text("Address"), .number("Broker"), .text("Last metrics")])
+            columns: [.text("Client"), .text("Software"), .text("Address"), .number("Broker"), .text("Last push")])
         table.emptyMessage =
             hasSubscriptions
-            ? "No client has sent metrics yet. Clients learn that they are asked when they connect."
-            : "Clients are not asked for metrics."
+            ? "No client has sent metrics yet. Clients receive their subscriptions when they connect."
+            : "Add a subscription to collect client metrics."
         table.fill(clients.sorted { ($0.clientId, $0.instance) < ($1.clientId, $1.instance) }, query: query) { client in
             let url: Html = "client?broker=\(client.broker.rawValue)&amp;instance=\(query: client.instance)"
             return [
@@ -50,14 +50,14 @@ enum ClientMetricsPages {
 
     static func show(_ request: PageRequest) throws -> PageResponse {
         guard let broker = Int32(request.query["broker"]), !request.query["instance"].isEmpty else {
-            throw PageError("The address of this page lacks the broker or the instance.", status: 404)
+            throw PageError("The URL is missing the broker ID or the client instance ID.", status: 404)
         }
         let instance = request.query["instance"]
         let found: TelemetryClientInfo? = try request.userSession.perform {
             $0.describeTelemetryClient(instance, at: NodeId(broker), completion: $1)
         }
         guard let client = found else {
-            throw PageError("The broker does not know this client any more: its connection has ended.", status: 404)
+            throw PageError("This client is no longer connected to the broker.", status: 404)
         }
         let searchTerm = request.query["q"].lowercased()
         let shown = client.metrics.filter {
@@ -66,7 +66,7 @@ enum ClientMetricsPages {
         var table = Table("Metrics", columns: [.text("Metric"), .text("Of"), .number("Value")])
         table.emptyMessage =
             client.pushedAt == nil
-            ? "The client has sent no metrics yet." : "No metric has “\(searchTerm)” in its name."
+            ? "The client has sent no metrics yet." : "No metrics match “\(searchTerm)”."
         table.fill(shown, query: request.query, size: 200) { metric in
             let name = metric.name.hasPrefix(prefix) ? String(metric.name.dropFirst(prefix.count)) : metric.name
             return ["\(name)", "\(metric.labels)", "\(DisplayFormat.exact(metric.value))"]
@@ -76,15 +76,15 @@ enum ClientMetricsPages {
             <div class="title"><h1>\(client.clientId.isEmpty ? instance : client.clientId)</h1></div>
             \(Layout.definitionList([
                 ("Software", "\(client.software)"), ("Address", "\(client.address)"),
-                ("Last metrics", client.pushedAt.map { DisplayFormat.time($0) } ?? "–"),
-                ("Sent every", "\(TimeExpression.text(client.interval))"),
+                ("Last push", client.pushedAt.map { DisplayFormat.time($0) } ?? "–"),
+                ("Push interval", "\(TimeExpression.text(client.interval))"),
                 ("Instance", "<span class=\"data\">\(client.instance)</span>"),
             ]))
             \(FormField.search("Find a metric", query: request.query, extraFields: hidden(request.query)))
             \(table.html)
-            <p class="hint">Totals count since the metrics before these. Only the last values are kept.</p>
+            <p class="hint">Totals cover the period since the previous push. Only the latest values are kept.</p>
             """
-        return .page(Page(title: "Metrics of \(client.clientId)", section: .clients, body: body, isLive: true))
+        return .page(Page(title: "Metrics for \(client.clientId)", section: .clients, body: body, isLive: true))
     }
 
     private static func hidden(_ query: Query) -> Html {
@@ -95,7 +95,8 @@ enum ClientMetricsPages {
 
     private static func subscriptionTable(_ subscriptions: [MetricSubscription], request: PageRequest) -> Table {
         var table = Table(
-            "Subscriptions", columns: [.text("Name"), .text("Metrics"), .number("Every"), .text("Clients"), .text("")])
+            "Subscriptions",
+            columns: [.text("Name"), .text("Metrics"), .number("Interval"), .text("Clients"), .text("")])
         table.emptyMessage = "There are no subscriptions, so clients push no metrics."
         table.fill(subscriptions, query: request.query, page: "asked") { subscription in
             [
@@ -115,23 +116,23 @@ enum ClientMetricsPages {
         """
         <form class="search" method="post">\(Layout.csrfField(userSession))
         \(FormField(title: "Name", name: "name", value: isFirst ? "all-clients" : "", attributes: " required").html)
-        \(FormField(title: "Metrics that begin with", name: "metrics", placeholder: "all").html)
-        \(FormField(title: "Every", name: "interval", value: "1m", placeholder: "such as 30s, 5m", attributes: " required").html)
-        \(FormField(title: "Only clients", name: "match", placeholder: "client_id=shop-.*").html)
-        <div class="actions"><button name="action" value="set">Ask clients</button></div>
+        \(FormField(title: "Metric prefixes", name: "metrics", placeholder: "all").html)
+        \(FormField(title: "Interval", name: "interval", value: "1m", placeholder: "such as 30s, 5m", attributes: " required").html)
+        \(FormField(title: "Client filter", name: "match", placeholder: "client_id=shop-.*").html)
+        <div class="actions"><button name="action" value="set">Add subscription</button></div>
         </form>
         """
     }
 
     private static func change(_ form: Query, userSession: UserSession) throws -> PageResponse {
         let name = form["name"]
-        guard !name.isEmpty else { throw PageError("Name the subscription. Nothing was changed.") }
+        guard !name.isEmpty else { throw PageError("Enter a subscription name. Nothing was changed.") }
         guard form["action"] == "set" else {
             try userSession.perform { $0.deleteSubscription(name, completion: $1) }
             return .redirect("client-metrics")
         }
         guard let interval = TimeExpression.duration(form["interval"]) else {
-            throw PageError("Write a time with its unit, such as 30s or 5m. Nothing was changed.")
+            throw PageError("Enter a duration with a unit, such as 30s or 5m. Nothing was changed.")
         }
         let subscription = MetricSubscription(
             name: name, metrics: form["metrics"].isEmpty ? "*" : form["metrics"], interval: interval,

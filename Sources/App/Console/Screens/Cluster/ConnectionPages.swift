@@ -38,9 +38,9 @@ enum ConnectionPages {
         let throttled = found.count { $0.throttleTime != nil }
         let count =
             DisplayFormat.count(found.count, singular: "connection")
-            + (throttled > 0 ? ", \(throttled) slowed down by a quota" : "")
+            + (throttled > 0 ? ", \(throttled) throttled by a quota" : "")
         let showsConnections = query.has("client") || !searchTerm.isEmpty
-        let title = "Connections of the cluster’s nodes (\(nodes))"
+        let title = "Inter-node connections (\(nodes))"
         let checkbox = nodes > 0 ? FormField.checkbox(title, name: "nodes", isChecked: query.has("nodes")) : .none
         let body: Html = """
             \(query.has("client") ? Layout.breadcrumbs(("All clients", "clients")) : .none)
@@ -55,10 +55,10 @@ enum ConnectionPages {
         var table = Table(
             "Clients",
             columns: [
-                .text("Client"), .text("Software"), .text("User"), .text("From"), .number("Connections"),
-                .number("Writes"), .number("Reads"), .number("Silent for"), .text("State"),
+                .text("Client"), .text("Software"), .text("User"), .text("Host"), .number("Connections"),
+                .number("Bytes in"), .number("Bytes out"), .number("Idle"), .text("State"),
             ])
-        table.emptyMessage = "No client is connected."
+        table.emptyMessage = "No clients are connected."
         let clients = Dictionary(grouping: connections) { [$0.clientId, $0.software, $0.principal] }.values.sorted {
             left, right in
             (left.first?.sortKey ?? "") < (right.first?.sortKey ?? "")
@@ -85,18 +85,19 @@ enum ConnectionPages {
         var table = Table(
             "Connections",
             columns: [
-                .text("Client"), .text("Software"), .text("User"), .text("Address"), .text("Broker"), .number("Writes"),
-                .number("Reads"), .number("Open for"), .number("Silent for"), .text("State"), .text(""),
+                .text("Client"), .text("Software"), .text("User"), .text("Address"), .text("Broker"),
+                .number("Bytes in"),
+                .number("Bytes out"), .number("Age"), .number("Idle"), .text("State"), .text(""),
             ])
         table.emptyMessage =
             request.query["q"].isEmpty
-            ? "The client has no connection any more." : "No connection has “\(request.query["q"])”."
+            ? "This client is no longer connected." : "No connections match “\(request.query["q"])”."
         table.fill(found, query: request.query) { row($0, userSession: request.userSession) }
         return table
     }
 
     private static func state(_ throttled: Duration?) -> Html {
-        throttled.map { Layout.badge(.warning, text: "waits for \(TimeExpression.text($0))") }
+        throttled.map { Layout.badge(.warning, text: "throttled for \(TimeExpression.text($0))") }
             ?? Layout.badge(.good, text: "open")
     }
 
@@ -129,7 +130,7 @@ enum ConnectionPages {
 }
 
 extension ConnectionInfo {
-    fileprivate var name: String { clientId.isEmpty ? "without a name" : clientId }
+    fileprivate var name: String { clientId.isEmpty ? "(no client ID)" : clientId }
     fileprivate var user: String { principal.hasPrefix("User:") ? String(principal.dropFirst(5)) : principal }
     /// The address without the port, which differs for each connection.
     fileprivate var host: String { address.lastIndex(of: ":").map { String(address[..<$0]) } ?? address }

@@ -6,15 +6,16 @@ import ClientCore
 
 enum EventPages {
     private static let titles = [
-        "controller-elected": "leads the cluster", "broker-registered": "has started",
-        "broker-fenced": "is down: the controller gets no heartbeats from it",
-        "broker-unfenced": "serves clients", "broker-stopping": "is in a controlled shutdown",
-        "broker-removed": "was removed",
-        "topic-created": "created", "topic-deleted": "deleted", "leader-elected": "a new leader",
+        "controller-elected": "elected active controller", "broker-registered": "registered",
+        "broker-fenced": "fenced (no heartbeats received)",
+        "broker-unfenced": "unfenced and serving clients", "broker-stopping": "in controlled shutdown",
+        "broker-removed": "removed",
+        "topic-created": "created", "topic-deleted": "deleted", "leader-elected": "leader elected",
         "leader-lost": "no leader",
-        "replicas-changed": "other replicas", "in-sync-changed": "in-sync replicas", "rule-created": "an access rule",
-        "rule-deleted": "deleted", "password-set": "a new password", "password-removed": "no password any more",
-        "quota-changed": "a limit", "feature-changed": "a new level",
+        "replicas-changed": "replicas changed", "in-sync-changed": "in-sync replicas changed",
+        "rule-created": "ACL created",
+        "rule-deleted": "deleted", "password-set": "password set", "password-removed": "password removed",
+        "quota-changed": "quota changed", "feature-changed": "feature level changed",
     ]
     private static let tones: [String: Layout.Tone] = [
         "leader-lost": .bad, "broker-fenced": .bad, "in-sync-changed": .warning,
@@ -26,15 +27,15 @@ enum EventPages {
             searchTerm.isEmpty || "\(subject(event)) \(text(event))".lowercased().contains(searchTerm)
         }
         var table = table()
-        table.emptyMessage = searchTerm.isEmpty ? "Nothing has changed lately." : "No change has “\(searchTerm)”."
+        table.emptyMessage = searchTerm.isEmpty ? "No recent changes." : "No changes match “\(searchTerm)”."
         table.fill(found, query: request.query, row: row)
         let body: Html = """
             \(Layout.breadcrumbs(("Overview", "./")))
-            <h1>What has changed</h1>
+            <h1>Recent changes</h1>
             \(FormField.search("Find a change", query: request.query))
             \(table.html)
             """
-        return .page(Page(title: "What has changed", section: .overview, body: body, isLive: true))
+        return .page(Page(title: "Recent changes", section: .overview, body: body, isLive: true))
     }
 
     static func events(_ userSession: UserSession) throws -> [ClusterEventInfo] {
@@ -49,7 +50,7 @@ enum EventPages {
     }
 
     private static func table() -> Table {
-        Table("Changes, newest first", columns: [.text("Time (UTC)"), .text("What"), .text("Change")])
+        Table("Changes, newest first", columns: [.text("Time (UTC)"), .text("Resource"), .text("Change")])
     }
 
     private static func row(_ event: ClusterEventInfo) -> [Html] {
@@ -73,8 +74,8 @@ enum EventPages {
         let isSet = event.kind == "setting-changed"
         if isSetting(event) {
             if event.subjects == Admin.pauseKey { return isSet ? "paused" : "resumed" }
-            guard isSet else { return "\(subjects(event)): back to the default" }
-            guard !event.value.isEmpty else { return "\(subjects(event)): a new value" }
+            guard isSet else { return "\(subjects(event)): reset to default" }
+            guard !event.value.isEmpty else { return "\(subjects(event)): changed" }
             let readableValue = SettingsEditor.humanReadable(event.value, of: event.subjects).map { " (\($0))" } ?? ""
             return "\(subjects(event)) = \(event.value)\(readableValue)"
         }

@@ -48,7 +48,10 @@ enum Overview {
         let ready = Int(reports.sum(readyMetric))
         let unacked = Int(reports.sum("martlet_amqp_queue_unacked_messages"))
         return
-            "<p>In the <a href=\"queues\">queues</a>: \(DisplayFormat.count(ready, singular: "message")) ready, \(DisplayFormat.count(unacked)) unacked.</p>"
+            """
+            <p><a href=\"queues\">Queues</a>: \(DisplayFormat.count(ready, singular: "message")) ready, \
+            \(DisplayFormat.count(unacked)) unacked.</p>
+            """
     }
 
     private static func health(_ condition: ClusterCondition, reports: BrokerReports, shares: ShareBacklogs) -> Html {
@@ -57,10 +60,10 @@ enum Overview {
         let problems = condition.problems.filter { !excludedKinds.contains($0.kind) }
         let groups = stallNotes(reports) + deadLetterFailureNotes(shares) + deadLetterNotes(shares)
         guard !problems.isEmpty else {
-            let brokers = "Every partition has its leader and its replicas."
+            let brokers = "All partitions are online and fully replicated."
             return Layout.note(
                 .good,
-                content: "<strong>\(groups.isEmpty ? "All is well" : "The brokers are well").</strong> \(brokers)")
+                content: "<strong>\(groups.isEmpty ? "Cluster healthy" : "Brokers healthy").</strong> \(brokers)")
                 + groups.joined()
         }
         return problems.prefix(maxProblems).map {
@@ -78,8 +81,8 @@ enum Overview {
             Layout.note(
                 lag.stallSeconds >= BrokerReports.stallAlertSeconds ? .bad : .note,
                 content: """
-                    <strong>\(GroupList.link(name, isShare: false)) does not get further:</strong> in a partition of \(lag.stalledTopic) it
-                    has committed nothing for \(TimeExpression.text(Duration.seconds(lag.stallSeconds))), and \(DisplayFormat.waiting(lag.records)).
+                    <strong>\(GroupList.link(name, isShare: false)) is stalled:</strong> a partition of \(lag.stalledTopic)
+                    has had no commits for \(TimeExpression.text(Duration.seconds(lag.stallSeconds))), and \(DisplayFormat.waiting(lag.records)).
                     """)
         }
     }
@@ -91,7 +94,10 @@ enum Overview {
             Layout.note(
                 .bad,
                 content:
-                    "<strong>Dead letters of \(GroupList.link(name, isShare: true)) wait:</strong> \(backlog.problem ?? "")"
+                    """
+                    <strong>Cannot write dead letters for \(GroupList.link(name, isShare: true)):</strong> \
+                    \(backlog.problem ?? "")
+                    """
             )
         }
     }
@@ -102,7 +108,7 @@ enum Overview {
                 .warning,
                 content: """
                     <strong>\(DisplayFormat.count(topic.pendingCount, singular: "dead letter"))</strong> in
-                    <a href="dead-letters?name=\(query: topic.name)">\(topic.name)</a>: records that a share group has given up.
+                    <a href="dead-letters?name=\(query: topic.name)">\(topic.name)</a>: records that a share group could not process.
                     """)
         }
     }
@@ -117,8 +123,8 @@ enum Overview {
             \(Chart.figure("Records in", points: ActivityHistory.rates(points, of: \.records), text: DisplayFormat.rate))
             \(Chart.figure("Bytes in", points: ActivityHistory.rates(points, of: \.receivedBytes), text: rate))
             \(Chart.figure("Bytes out", points: ActivityHistory.rates(points, of: \.sentBytes), text: rate))
-            \(Chart.figure("Lag of its groups", points: ActivityHistory.values(points, of: \.lag)) { DisplayFormat.short($0) })
-            \(Chart.figure("Disk use", points: ActivityHistory.values(points, of: \.diskBytes)) { "\(DisplayFormat.bytes(Int($0)))\(size)" })
+            \(Chart.figure("Consumer lag", points: ActivityHistory.values(points, of: \.lag)) { DisplayFormat.short($0) })
+            \(Chart.figure("Disk usage", points: ActivityHistory.values(points, of: \.diskBytes)) { "\(DisplayFormat.bytes(Int($0)))\(size)" })
             </div>
             """
     }
@@ -126,7 +132,7 @@ enum Overview {
     private static func changes(_ userSession: UserSession) -> Html {
         guard let events = try? EventPages.events(userSession), !events.isEmpty else { return .none }
         return """
-            <h2>What has changed</h2>
+            <h2>Recent changes</h2>
             \(EventPages.newest(events.prefix(maxEvents)))
             <p><a href="events">All changes</a></p>
             """
@@ -140,14 +146,14 @@ enum Overview {
             ($1.value.records, $0.key) < ($0.value.records, $1.key)
         }
         var table = Table(
-            "Groups with unread records", columns: [.text("Group"), .number("Lag"), .number("Oldest unread")])
-        table.emptyMessage = "All groups have read everything."
+            "Lagging groups", columns: [.text("Group"), .number("Lag"), .number("Oldest unread")])
+        table.emptyMessage = "No groups are lagging."
         table.rows = lagging.prefix(maxGroups).map { name, lag in
             [
                 GroupList.link(name, isShare: shares.groups[name] != nil), lag.html,
                 lag.seconds > 0 ? "\(TimeExpression.text(Duration.seconds(lag.seconds)))" : "–",
             ]
         }
-        return "<h2>Groups with unread records</h2>\(table.html)"
+        return "<h2>Lagging groups</h2>\(table.html)"
     }
 }

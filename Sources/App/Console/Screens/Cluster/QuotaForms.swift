@@ -8,13 +8,13 @@ import Security
 enum QuotaForms {
     /// Display names for Kafka's quota keys.
     private static let titles: [(value: String, title: String)] = [
-        ("producer_byte_rate", "Bytes written per s"), ("consumer_byte_rate", "Bytes read per s"),
-        ("request_percentage", "Part of a thread's time in %"),
-        ("controller_mutation_rate", "Partitions created or deleted in a second"),
-        ("connection_creation_rate", "Connections in a second"),
+        ("producer_byte_rate", "Produce rate (bytes/s)"), ("consumer_byte_rate", "Consume rate (bytes/s)"),
+        ("request_percentage", "Request time (% of one thread)"),
+        ("controller_mutation_rate", "Partitions created or deleted per second"),
+        ("connection_creation_rate", "New connections per second"),
     ]
     private static let kinds: [(value: String, title: String)] = [
-        ("user", "user"), ("client-id", "client id"), ("ip", "address"),
+        ("user", "user"), ("client-id", "client ID"), ("ip", "IP address"),
     ]
 
     static func title(_ key: String) -> String { titles.first { $0.value == key }?.title ?? key }
@@ -26,11 +26,11 @@ enum QuotaForms {
     static func creationForm(_ userSession: UserSession) -> Html {
         """
         <form class="search" method="post">\(Layout.csrfField(userSession))
-        \(FormField.menu("Whose", name: "kind", options: kinds))
-        \(FormField(title: "Name", name: "name", placeholder: "empty: all others").html)
-        \(FormField.menu("Limit", name: "key", options: titles))
+        \(FormField.menu("Entity type", name: "kind", options: kinds))
+        \(FormField(title: "Name", name: "name", placeholder: "blank for the default").html)
+        \(FormField.menu("Quota", name: "key", options: titles))
         \(FormField(title: "Value", name: "value", attributes: " required inputmode=\"decimal\"").html)
-        <div class="actions"><button name="action" value="set">Set the limit</button></div>
+        <div class="actions"><button name="action" value="set">Set quota</button></div>
         </form>
         """
     }
@@ -39,7 +39,7 @@ enum QuotaForms {
         let entity = names.sorted { $0.key < $1.key }.flatMap { type, name in
             [(name: "entity", value: type), (name: "entity-name", value: name.map { "=\($0)" } ?? "")]
         }
-        let label = "Delete the limit of \(QuotaInfo.text(names))"
+        let label = "Delete the quota for \(QuotaInfo.text(names))"
         return ActionButton(title: "Delete", action: "delete", fields: entity + [("key", key)], ariaLabel: label)
             .html(for: userSession)
     }
@@ -50,7 +50,7 @@ enum QuotaForms {
         if form["action"] == "set" {
             names[form["kind"]] = .some(form["name"].isEmpty ? nil : form["name"])
             guard let number = Double(form["value"]), number > 0, number.isFinite else {
-                throw PageError("A limit is a number above 0. Nothing was changed.")
+                throw PageError("The quota must be a number greater than 0. Nothing was changed.")
             }
             value = number
         } else {

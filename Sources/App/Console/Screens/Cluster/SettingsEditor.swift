@@ -19,7 +19,7 @@ enum SettingsEditor {
         let selectedKey = request.query["key"]
         let isOverridden = { (entry: ConfigEntry) in entry.sourceName != "default" }
         let shown = request.query.has("all") ? all : all.filter { isOverridden($0) || commonSettings.contains($0.name) }
-        var table = Table("Settings", columns: [.text("Setting"), .text("Value"), .text("From"), .text("")])
+        var table = Table("Settings", columns: [.text("Setting"), .text("Value"), .text("Source"), .text("")])
         table.emptyMessage = "All settings have their defaults."
         table.rows = (shown.filter(isOverridden) + shown.filter { !isOverridden($0) }).map { entry in
             let change = request.query.with(("key", entry.name)).text
@@ -28,12 +28,12 @@ enum SettingsEditor {
                 entry.isSensitive ? "<span class=\"off\">hidden</span>" : value(entry),
                 "\(origin(entry))",
                 entry.isReadOnly
-                    ? "<span class=\"off\">at the start</span>" : "<a href=\"?\(change)#setting\">Change</a>",
+                    ? "<span class=\"off\">read-only</span>" : "<a href=\"?\(change)#setting\">Change</a>",
             ]
         }
         let toggleLink: Html =
             request.query.has("all")
-            ? "<a href=\"?\(request.query.with(("all", "")).text)\">Show only the usual and the changed ones</a>"
+            ? "<a href=\"?\(request.query.with(("all", "")).text)\">Show only common and overridden settings</a>"
             : "<a href=\"?\(request.query.with(("all", "1")).text)\">Show all \(all.count) settings</a>"
         return """
             \(form(all.filter { !$0.isReadOnly }, selectedKey: selectedKey, resource: resource, request: request))
@@ -62,7 +62,7 @@ enum SettingsEditor {
         case "topic": "this topic"
         case "broker": "this broker"
         case "cluster": "all brokers"
-        case "static": "the configuration file"
+        case "static": "configuration file"
         case "default": "default"
         case let other: other
         }
@@ -89,9 +89,9 @@ enum SettingsEditor {
             \(Layout.csrfField(request.userSession))
             <div class="grow">\(key.html)</div><datalist id="settings">\(options)</datalist>
             <div class="grow">\(field.html)</div>
-            \(FormField.checkbox("It may delete records", name: "mayDelete", isChecked: false))
+            \(FormField.checkbox("Allow record deletion", name: "mayDelete", isChecked: false))
             <span class="actions"><button name="action" value="set">Set</button>
-            <button class="quiet" name="action" value="delete">Back to the default</button></span>
+            <button class="quiet" name="action" value="delete">Reset to default</button></span>
             </form>
             """
     }
@@ -99,7 +99,7 @@ enum SettingsEditor {
     /// Applies the submitted setting change.
     static func change(_ resource: ConfigResource, request: PageRequest) throws -> PageResponse {
         let form = request.form ?? Query()
-        guard !form["key"].isEmpty else { throw PageError("Name a setting. Nothing was changed.") }
+        guard !form["key"].isEmpty else { throw PageError("Enter a setting name. Nothing was changed.") }
         let isSet = form["action"] == "set"
         let change = ConfigChange(form["key"], operation: isSet ? .set : .delete, value: isSet ? form["value"] : nil)
         if !form.has("mayDelete"),
@@ -107,7 +107,10 @@ enum SettingsEditor {
                 of: resource, by: [change], now: request.userSession.environment.clock.wallClock)
         {
             throw PageError(
-                "This deletes \(loss.text) within minutes. Nothing was changed. If you mean it, check “It may delete records”."
+                """
+                This would delete \(loss.text) within minutes. Nothing was changed. To proceed, check “Allow \
+                record deletion”.
+                """
             )
         }
         try request.userSession.perform { $0.alterConfigs(resource, changes: [change], completion: $1) }

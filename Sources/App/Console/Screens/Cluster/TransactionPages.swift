@@ -12,11 +12,11 @@ enum TransactionPages {
         let searchTerm = request.query["q"].lowercased()
         let found = all.filter { searchTerm.isEmpty || $0.transactionalId.lowercased().contains(searchTerm) }
         var table = Table(
-            "Transactional ids",
+            "Transactional IDs",
             columns: [
-                .text("Transactional id"), .text("Last transaction"), .number("Producer"), .number("Coordinator"),
+                .text("Transactional ID"), .text("Last transaction"), .number("Producer"), .number("Coordinator"),
             ])
-        table.emptyMessage = "No producer uses transactions."
+        table.emptyMessage = "No transactional producers found."
         table.fill(found.filter { isOpen($0.state) } + found.filter { !isOpen($0.state) }, query: request.query) {
             item in
             [
@@ -26,10 +26,13 @@ enum TransactionPages {
             ]
         }
         let count =
-            "\(DisplayFormat.count(found.count, singular: "transactional id")), \(found.count { isOpen($0.state) }) with an open transaction"
+            """
+            \(DisplayFormat.count(found.count, singular: "transactional ID")), \
+            \(found.count { isOpen($0.state) }) with an open transaction
+            """
         let body: Html = """
             <h1>Transactions</h1>
-            \(FormField.search("Find a transactional id", query: request.query))
+            \(FormField.search("Find a transactional ID", query: request.query))
             <p class="count" role="status">\(count)</p>
             \(table.html)
             """
@@ -41,8 +44,8 @@ enum TransactionPages {
         switch state {
         case "Empty": "none yet"
         case "Ongoing": "open"
-        case "PrepareCommit": "is being committed"
-        case "PrepareAbort", "PrepareEpochFence": "is being aborted"
+        case "PrepareCommit": "committing"
+        case "PrepareAbort", "PrepareEpochFence": "aborting"
         case "CompleteCommit": "committed"
         case "CompleteAbort": "aborted"
         default: state.lowercased()
@@ -55,7 +58,7 @@ enum TransactionPages {
 
     static func show(_ request: PageRequest) throws -> PageResponse {
         let id = request.query["id"]
-        guard !id.isEmpty else { throw PageError("The address of this page lacks a transactional id.", status: 404) }
+        guard !id.isEmpty else { throw PageError("The URL is missing a transactional ID.", status: 404) }
         let coordinator = request.userSession.coordinator(of: id, kind: .transactions)
         defer { coordinator.close() }
         if request.form != nil {
@@ -67,21 +70,21 @@ enum TransactionPages {
         }
         let start = isOpen(found.state) ? found.start : nil
         let age = start.map { Duration.milliseconds(max(0, SystemClock().wallClock.milliseconds - $0.milliseconds)) }
-        var table = Table("Partitions of the transaction", columns: [.text("Topic"), .number("Partition")])
+        var table = Table("Partitions in the transaction", columns: [.text("Topic"), .number("Partition")])
         table.emptyMessage = "No transaction is open."
         table.fill(found.partitions, query: request.query) {
             ["<a href=\"topic?name=\(query: $0.topic)\">\($0.topic)</a>", "\($0.partition)"]
         }
         let abort: Html = """
-            \(ActionButton(title: "Abort the transaction", style: "danger").html(for: request.userSession))
-            <p class="hint">Its records never count, and its producer gets an error.</p>
+            \(ActionButton(title: "Abort transaction", style: "danger").html(for: request.userSession))
+            <p class="hint">Its records stay hidden from read_committed consumers, and its producer is fenced.</p>
             """
         let body: Html = """
             \(Layout.breadcrumbs(("Transactions", "transactions")))
             <div class="title"><h1>\(id)</h1></div>
             \(Layout.definitionList([
                 ("State", "\(title(of: found.state))"), ("Open for", "\(age.map { TimeExpression.text($0) } ?? "–")"),
-                ("Longest time", "\(TimeExpression.text(found.timeout))"),
+                ("Timeout", "\(TimeExpression.text(found.timeout))"),
                 ("Producer", "\(found.producerId), epoch \(found.epoch)"),
             ]))
             \(table.html)

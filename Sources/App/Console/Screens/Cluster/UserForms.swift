@@ -15,7 +15,7 @@ enum UserForms {
         <form class="bar" method="post">\(Layout.csrfField(userSession))
         <div class="grow">\(FormField(title: "Name", name: "user", attributes: " required").html)</div>
         <label class="grow">Password
-        <input name="password" type="password" autocomplete="new-password" placeholder="leave empty to make one"></label>
+        <input name="password" type="password" autocomplete="new-password" placeholder="leave empty to generate one"></label>
         <button name="action" value="set">Save</button>
         </form>
         """
@@ -29,12 +29,12 @@ enum UserForms {
     /// Applies the submitted form and returns a confirmation message.
     static func change(_ form: Query, userSession: UserSession) throws -> Html {
         let name = form["user"]
-        guard !name.isEmpty else { throw PageError("Name a user. Nothing was changed.") }
+        guard !name.isEmpty else { throw PageError("Enter a username. Nothing was changed.") }
         if form["action"] == "delete" {
             let users: [UserInfo] = try userSession.perform { $0.listUsers(completion: $1) }
             let removed = users.filter { $0.name == name }.map(\.mechanism)
             try userSession.perform { $0.alterUser(name, passwords: [], removed: removed, completion: $1) }
-            return Layout.note(.good, content: "\(name) cannot log in any more. Open connections stay.")
+            return Layout.note(.good, content: "\(name) can no longer log in. Existing connections remain open.")
         }
         let enteredPassword = form.untrimmed("password")
         let password = enteredPassword.isEmpty ? Secret.make() : enteredPassword
@@ -51,6 +51,7 @@ enum UserForms {
             return Layout.note(.good, content: "\(name) can log in with the new password.")
         }
         return Layout.note(
-            .good, content: "\(name) can log in with the password <code>\(password)</code>. It is shown only now.")
+            .good, content: "\(name) can log in with the password <code>\(password)</code>. It will not be shown again."
+        )
     }
 }

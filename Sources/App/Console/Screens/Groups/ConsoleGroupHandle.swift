@@ -13,7 +13,7 @@ struct ConsoleGroupHandle: Sendable {
     static func open<Value>(_ name: String, userSession: UserSession, body: (ConsoleGroupHandle) throws -> Value) throws
         -> Value
     {
-        guard !name.isEmpty else { throw PageError("The address of this page lacks the name of a group.", status: 404) }
+        guard !name.isEmpty else { throw PageError("The URL is missing a group name.", status: 404) }
         let coordinator = userSession.coordinator(of: name)
         defer { coordinator.close() }
         return try body(ConsoleGroupHandle(name: name, userSession: userSession, coordinator: coordinator))

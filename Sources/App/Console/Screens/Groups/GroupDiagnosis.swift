@@ -32,8 +32,9 @@ struct GroupDiagnosis {
             return GroupDiagnosis(
                 .note,
                 text: """
-                    <strong>These offsets are marks.</strong> They say which <a href="dead-letters?name=\(query: topic)">dead letters of
-                    \(topic)</a> were put back. Nobody reads with this group: leave it as it is.
+                    <strong>This group tracks redrives.</strong> Its offsets record which
+                    <a href="dead-letters?name=\(query: topic)">dead letters in \(topic)</a> have been redriven.
+                    It has no consumers; do not modify it.
                     """)
         }
         if let problem = report.history?.problem {
@@ -43,21 +44,27 @@ struct GroupDiagnosis {
         if report.group.state == "NotReady" {
             return GroupDiagnosis(
                 .bad,
-                text: "<strong>The group is not ready.</strong> The logs of its members say which topics do not fit.")
+                text: """
+                    <strong>The group is not ready.</strong> Check the member logs for missing or misconfigured \
+                    topics.
+                    """)
         }
         if report.isPaused {
             return GroupDiagnosis(
                 .warning,
                 text:
-                    "<strong>The group is paused.</strong> \(backlog(report)). Its members read on when you resume it.")
+                    """
+                    <strong>The group is paused.</strong> \(backlog(report)). Consumption continues when you \
+                    resume it.
+                    """)
         }
         guard !report.partitions.isEmpty else {
             return GroupDiagnosis(
-                .note, text: "<strong>Nothing to read.</strong> The group has no members, and has committed nothing.")
+                .note, text: "<strong>Nothing to read.</strong> The group has no members and no committed offsets.")
         }
         guard report.lag > 0 else {
             return GroupDiagnosis(
-                .good, text: "<strong>Up to date.</strong> The group has read all records of its partitions.")
+                .good, text: "<strong>Up to date.</strong> The group has consumed all records in its partitions.")
         }
         return nil
     }
@@ -69,7 +76,7 @@ struct GroupDiagnosis {
             return GroupDiagnosis(
                 .bad,
                 text: """
-                    <strong>Nobody reads.</strong> The group has no members, and \(backlog(report)). Start its consumers.
+                    <strong>No active consumers.</strong> The group has no members, and \(backlog(report)). Start its consumers.
                     \(lastLeave(report, now: now))
                     """)
         }
@@ -82,7 +89,10 @@ struct GroupDiagnosis {
             return GroupDiagnosis(
                 .warning,
                 text:
-                    "<strong>A rebalance is going on</strong>, so that members wait for their partitions. \(lastEvent(report))"
+                    """
+                    <strong>Rebalance in progress.</strong> Members are waiting for their assignments. \
+                    \(lastEvent(report))
+                    """
             )
         }
         let rebalances = recentRebalances(report, now: now)
@@ -90,8 +100,8 @@ struct GroupDiagnosis {
             return GroupDiagnosis(
                 .bad,
                 text: """
-                    <strong>One rebalance follows the other</strong>, \(rebalances) in the last ten minutes, and members read little
-                    meanwhile. \(lastEvent(report)) The events below have the reasons.
+                    <strong>Frequent rebalances</strong> (\(rebalances) in the last ten minutes) are slowing consumption.
+                    \(lastEvent(report)) See the events below for the causes.
                     """)
         }
         let staleMemberCount = (report.history?.members ?? [:]).count { $0.value.isStale }
@@ -99,7 +109,7 @@ struct GroupDiagnosis {
         return GroupDiagnosis(
             .warning,
             text: """
-                <strong>\(DisplayFormat.count(staleMemberCount, singular: "member")) sent no heartbeat for long.</strong> Without one, others get the partitions soon.
+                <strong>\(DisplayFormat.count(staleMemberCount, singular: "member")) stopped sending heartbeats.</strong> Unless heartbeats resume, the partitions will soon be reassigned.
                 """)
     }
 
@@ -108,7 +118,7 @@ struct GroupDiagnosis {
         return GroupDiagnosis(
             .warning,
             text: """
-                <strong>No member reads \(row.partition.description).</strong> The members have subscribed to other topics, or the group has
+                <strong>No member is assigned \(row.partition.description).</strong> The members are subscribed to other topics, or the group has
                 just changed.
                 """)
     }
@@ -126,8 +136,8 @@ struct GroupDiagnosis {
         return GroupDiagnosis(
             .note,
             text: """
-                <strong>Nothing was committed in \(longestStall.partition.description) for \(TimeExpression.text(longestStall.time)),</strong> though
-                \(backlog(report)). After half a minute this page says whether a member hangs.
+                <strong>No commits on \(longestStall.partition.description) for \(TimeExpression.text(longestStall.time)),</strong> although
+                \(backlog(report)). After 30 seconds, this page will show whether a member is stalled.
                 """)
     }
 
@@ -137,31 +147,35 @@ struct GroupDiagnosis {
         guard let read = report.readRate, let write = report.writeRate else {
             return GroupDiagnosis(
                 .note,
-                text: "<strong>\(backlog).</strong> This page measures how fast the group reads: a few seconds more.")
+                text: "<strong>\(backlog).</strong> Measuring the consume rate; this takes a few seconds.")
         }
-        let rates: Html = "It reads \(DisplayFormat.rate(read)), and \(DisplayFormat.rate(write)) come in."
+        let rates: Html = "Consume rate: \(DisplayFormat.rate(read)); produce rate: \(DisplayFormat.rate(write))."
         if report.lag < Int64(write * 15) {
-            return GroupDiagnosis(.good, text: "<strong>Keeps up.</strong> \(backlog). \(rates)")
+            return GroupDiagnosis(.good, text: "<strong>Keeping up.</strong> \(backlog). \(rates)")
         }
         if read == 0 {
             return GroupDiagnosis(
                 .bad,
                 text: """
-                    <strong>The group reads nothing.</strong> \(backlog). Its members are connected and commit nothing: their programs may hang,
-                    or fail before they commit. Their logs say more.
+                    <strong>The group is making no progress.</strong> \(backlog). Its members are connected but not
+                    committing: they may be stuck, or failing before they commit. Check their logs.
                     """)
         }
         if let left = report.catchUpTime {
             return GroupDiagnosis(
                 .note,
-                text: "<strong>Catching up</strong>, in about \(TimeExpression.text(left)). \(backlog). \(rates)")
+                text: "<strong>Catching up</strong>, about \(TimeExpression.text(left)) remaining. \(backlog). \(rates)"
+            )
         }
         let advice: Html =
             report.activeMemberCount < report.partitions.count
-            ? "Start more consumers: there are \(report.activeMemberCount) for \(report.partitions.count) partitions now."
-            : "Each partition has its own consumer already: only faster ones help, or more partitions."
+            ? """
+            Start more consumers: the group has \(report.activeMemberCount) for \(report.partitions.count) \
+            partitions.
+            """
+            : "Each partition already has its own consumer: speed up the consumers or add partitions."
         return GroupDiagnosis(
-            .bad, text: "<strong>The group reads too slowly.</strong> \(backlog). \(rates) \(advice)")
+            .bad, text: "<strong>The group is not keeping up.</strong> \(backlog). \(rates) \(advice)")
     }
 
     private static func isRebalancing(_ group: DescribedGroup) -> Bool {
@@ -178,7 +192,7 @@ struct GroupDiagnosis {
     }
 
     private static func lastEvent(_ report: GroupLagReport) -> Html {
-        report.history?.events.last { !$0.reason.isEmpty }.map { "The last event: \($0.reason)." } ?? .none
+        report.history?.events.last { !$0.reason.isEmpty }.map { "Last event: \($0.reason)." } ?? .none
     }
 
     private static func lastLeave(_ report: GroupLagReport, now: Timestamp) -> Html {
@@ -188,7 +202,10 @@ struct GroupDiagnosis {
         }
         let reason: Html = event.reason.isEmpty || event.reason == "it left" ? .none : ": \(event.reason)"
         return
-            " The last one left at \(DisplayFormat.time(event.time))\(reason).\(pollIntervalHint(before: event, report: report, now: now))"
+            """
+             The last member left at \
+            \(DisplayFormat.time(event.time))\(reason).\(pollIntervalHint(before: event, report: report, now: now))
+            """
     }
 
     /// Suggests that the member left because it exceeded max.poll.interval.ms, if it had stopped committing well
@@ -205,6 +222,6 @@ struct GroupDiagnosis {
         }
         let time = TimeExpression.text(
             Duration.milliseconds(timeSinceProgress.wholeMilliseconds - millisecondsSinceLeave))
-        return " It had committed nothing for \(time): perhaps one record took longer than max.poll.interval.ms."
+        return " It had not committed for \(time): processing a record may have exceeded max.poll.interval.ms."
     }
 }

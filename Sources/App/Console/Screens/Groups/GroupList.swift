@@ -24,7 +24,7 @@ enum GroupList {
             columns: [
                 Table.Column(
                     title: "Group", sortedBy: firstPageQuery.with(("sort", "name")), order: isByLag ? nil : .ascending),
-                .text("State"), .text("Kind"),
+                .text("State"), .text("Type"),
                 Table.Column(
                     title: "Lag", isNumber: true, sortedBy: firstPageQuery.with(("sort", "")),
                     order: isByLag ? .descending : nil
@@ -36,8 +36,8 @@ enum GroupList {
         }
         table.emptyMessage =
             searchTerm.isEmpty
-            ? "There are no groups. One comes into being with its first consumer."
-            : "No group has “\(searchTerm)” in its name."
+            ? "There are no groups. A group is created when its first consumer joins."
+            : "No groups match “\(searchTerm)”."
         let body: Html = """
             <div class="title"><h1>Groups</h1></div>
             \(FormField.search("Find a group", query: query))
@@ -54,7 +54,7 @@ enum GroupList {
         let stallSeconds = lag?.stallSeconds ?? 0
         let state =
             stallSeconds >= BrokerReports.stallAlertSeconds
-            ? Layout.badge(.bad, text: "stands still for \(TimeExpression.text(Duration.seconds(stallSeconds)))")
+            ? Layout.badge(.bad, text: "stalled for \(TimeExpression.text(Duration.seconds(stallSeconds)))")
             : Layout.badge(tone, text: state(group.state))
         return [
             GroupList.link(group.id, isShare: group.type == "share"), state,
@@ -79,9 +79,9 @@ enum GroupList {
     static func state(_ state: String) -> String {
         switch state {
         case "Empty": "no members"
-        case "Stable": "has members"
+        case "Stable": "stable"
         case "NotReady": "not ready"
-        case "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling": "in a rebalance"
+        case "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling": "rebalancing"
         default: state.lowercased()
         }
     }

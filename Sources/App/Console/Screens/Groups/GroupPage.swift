@@ -22,12 +22,12 @@ enum GroupPage {
                 ("Oldest unread", age(report.lag, age: report.age)),
                 ("Last progress", "\(report.timeSinceProgress.map { "\(TimeExpression.text($0)) ago" } ?? "–")"),
                 ("Members", "\(report.group.members.count)"), ("State", "\(GroupList.state(report.group.state))"),
-                ("Kind", "\(GroupList.kind(report.group.type))"),
+                ("Type", "\(GroupList.kind(report.group.type))"),
             ]))
             \(chart(request.activity.lag(of: name), report: report))
             <h2>Partitions</h2>\(partitions(report, query: request.query).html)
             <h2>Members</h2>\(members(report, query: request.query).html)
-            \(StreamsTables.sections(report.group, query: request.query))<h2>What has happened</h2>\(events(report).html)
+            \(StreamsTables.sections(report.group, query: request.query))<h2>Events</h2>\(events(report).html)
             \(Layout.commands(["martlet", "offsets", "-g", name], ["martlet", "group", "explain", name]))
             """
         return .page(Page(title: "Group \(name)", section: .groups, body: body, isLive: true))
@@ -38,9 +38,9 @@ enum GroupPage {
         let partitions = report.unstarted
         guard !partitions.isEmpty else { return .none }
         return """
-            <p class="hint">The group has committed nothing in \(DisplayFormat.count(partitions.count, singular: "partition")) yet, so that all
-            \(DisplayFormat.count(partitions.reduce(0) { $0 + $1.lag }, singular: "record")) there count. With auto.offset.reset=latest it leaves them
-            out.</p>
+            <p class="hint">The group has no committed offset for \(DisplayFormat.count(partitions.count, singular: "partition")), so the lag includes
+            the \(DisplayFormat.count(partitions.reduce(0) { $0 + $1.lag }, singular: "record")) stored there.
+            With auto.offset.reset=latest, the group skips existing records.</p>
             """
     }
 
@@ -60,8 +60,8 @@ enum GroupPage {
         if query.has("pause"), !report.isPaused {
             return """
                 <section class="box warning">
-                <p><strong>Pause the consumers?</strong> They read nothing until somebody resumes the group.</p>
-                <div class="actions">\(ActionButton(title: "Pause them", action: "pause", style: "").html(for: userSession))
+                <p><strong>Pause the consumers?</strong> They will stop consuming until the group is resumed.</p>
+                <div class="actions">\(ActionButton(title: "Pause group", action: "pause", style: "").html(for: userSession))
                 <a class="button quiet" href="group?name=\(query: report.group.id)">Cancel</a></div>
                 </section>
                 """
@@ -73,27 +73,30 @@ enum GroupPage {
             removed.isEmpty
             ? .none
             : """
-             <span class="data">\(removed.joined(separator: ", "))</span> did not give its partitions back and was removed, since all
-            others would have waited for it. It may hang: restart it.
+             <span class="data">\(removed.joined(separator: ", "))</span> did not release its partitions and was removed to unblock
+            the other members. It may be stuck; restart it.
             """
         let passed = query.number("passed") ?? 0
         let rest: Html =
             passed == 0
             ? .none
-            : " In \(DisplayFormat.count(passed, singular: "partition")) the group had read further meanwhile, and goes on from there."
+            : """
+             In \(DisplayFormat.count(passed, singular: "partition")), the group had already reached the \
+            target and continues from its current offset.
+            """
         return Layout.note(
             removed.isEmpty ? .good : .warning,
-            content: "<strong>\(DisplayFormat.count(count, singular: "offset")) moved.</strong>\(rest)\(note)")
+            content: "<strong>\(DisplayFormat.count(count, singular: "offset")) reset.</strong>\(rest)\(note)")
     }
 
     private static func buttons(_ report: GroupLagReport, request: PageRequest) -> Html {
-        let move: Html = "<a class=\"button\" href=\"group-offsets?name=\(query: report.group.id)\">Move offsets</a>"
+        let move: Html = "<a class=\"button\" href=\"group-offsets?name=\(query: report.group.id)\">Reset offsets</a>"
         if report.isPaused {
             return "\(move)\(ActionButton(title: "Resume", action: "resume").html(for: request.userSession))"
         }
         guard !report.group.members.isEmpty else { return move }
         let pause: Html = "group?name=\(query: report.group.id)&amp;pause=1"
-        return "\(move)<a class=\"button quiet\" href=\"\(pause)\">Pause the consumers</a>"
+        return "\(move)<a class=\"button quiet\" href=\"\(pause)\">Pause consumers</a>"
     }
 
     private static func change(_ name: String, action: String, request: PageRequest) throws -> PageResponse {
@@ -109,21 +112,25 @@ enum GroupPage {
         var table = Table(
             "Partitions",
             columns: [
-                .text("Partition"), .number("Lag"), .number("Oldest unread"), .number("Committed"), .number("End"),
-                .number("Reads"), .text("Reader"),
+                .text("Partition"), .number("Lag"), .number("Oldest unread"), .number("Committed"),
+                .number("End offset"),
+                .number("Consume rate"), .text("Consumer"),
             ])
         table.emptyMessage = "The group has no partitions."
         table.fill(
             report.partitions.sorted { ($1.lag, $0.partition) < ($0.lag, $1.partition) }, query: query, size: 100
         ) { row in
             [
-                "<a href=\"topic?name=\(query: row.partition.topic)\">\(row.partition.topic)</a> \(row.partition.partition)",
+                """
+                <a href=\"topic?name=\(query: row.partition.topic)\">\(row.partition.topic)</a> \
+                \(row.partition.partition)
+                """,
                 "\(DisplayFormat.count(row.lag))", age(row.lag, age: row.age),
                 "\(row.position.committed.map { DisplayFormat.count($0.rawValue) } ?? "none yet")",
                 "\(DisplayFormat.count(row.position.end.rawValue))",
                 "\(row.readRate.map { DisplayFormat.rate($0) } ?? "–")",
                 row.owner.map { "\($0.clientId) <span class=\"off\">\($0.address)</span>" }
-                    ?? "<span class=\"off\">nobody</span>",
+                    ?? "<span class=\"off\">unassigned</span>",
             ]
         }
         return table
@@ -139,7 +146,7 @@ enum GroupPage {
             let heartbeatAge: Html = activity?.timeSinceHeartbeat.map { "\(TimeExpression.text($0)) ago" } ?? "–"
             return [
                 "\(member.clientId)", "\(member.address)", "\(member.assigned.count)",
-                activity?.isStale == true ? "\(heartbeatAge) \(Layout.badge(.warning, text: "silent"))" : heartbeatAge,
+                activity?.isStale == true ? "\(heartbeatAge) \(Layout.badge(.warning, text: "overdue"))" : heartbeatAge,
                 "<span class=\"data\">\(member.instanceId ?? member.id)</span>",
             ]
         }
@@ -149,7 +156,7 @@ enum GroupPage {
     private static func events(_ report: GroupLagReport) -> Table {
         var table = Table(
             "Events, newest first", columns: [.text("Time (UTC)"), .text("Event"), .text("Reason"), .text("Member")])
-        table.emptyMessage = "The coordinator remembers nothing of this group since its start."
+        table.emptyMessage = "No events have been recorded for this group since the coordinator started."
         for run in (report.history?.runs ?? []).reversed() {
             table.rows += run.events.reversed().map { event in
                 [

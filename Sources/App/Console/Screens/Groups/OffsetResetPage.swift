@@ -49,10 +49,10 @@ enum OffsetResetPage {
             }
             let body: Html = """
                 \(Layout.breadcrumbs(("Groups", "groups"), (name, "group?name=\(Query.encoded(name))")))
-                <h1>Move offsets</h1>
+                <h1>Reset offsets</h1>
                 \(content)
                 """
-            return .page(Page(title: "Move offsets of \(name)", section: .groups, body: body))
+            return .page(Page(title: "Reset offsets for \(name)", section: .groups, body: body))
         }
     }
 
@@ -74,7 +74,10 @@ enum OffsetResetPage {
         func choice(_ kind: String, _ name: String, _ value: String, _ text: Html, isChosen: Bool) -> Html {
             let checkedAttribute: Html = isChosen ? " checked" : .none
             return
-                "<label class=\"choice\"><input type=\"\(kind)\" name=\"\(name)\" value=\"\(value)\"\(checkedAttribute)> \(text)</label>"
+                """
+                <label class=\"choice\"><input type=\"\(kind)\" name=\"\(name)\" \
+                value=\"\(value)\"\(checkedAttribute)> \(text)</label>
+                """
         }
         func target(_ value: String, _ text: Html) -> Html {
             choice("radio", "to", value, text, isChosen: selectedMode == value)
@@ -87,27 +90,30 @@ enum OffsetResetPage {
         let boxes = shown.sorted().map { choice("checkbox", "topic", $0, "\($0)", isChosen: chosen.contains($0)) }
         let more: Html =
             topics.count > maxCheckboxes
-            ? "<p class=\"hint\">The group reads \(DisplayFormat.count(topics.count - maxCheckboxes)) more topics. Write the name of one below.</p>"
+            ? """
+            <p class=\"hint\">The group consumes \(DisplayFormat.count(topics.count - maxCheckboxes)) more \
+            topics. To select one, enter its name below.</p>
+            """
             : .none
         return """
-            <p>Choose topics, and where the group shall go on reading. The next page shows what would change.</p>
+            <p>Select the topics and the position to reset to. You can review the changes before applying them.</p>
             <form class="stacked">
             \(FormField.hidden("name", value: query["name"]))
             \(FormField.hidden("preview", value: "1"))
             <fieldset><legend>Topics</legend>
-            \(boxes.isEmpty ? ["<p>The group reads no topic yet.</p>"] : boxes)
+            \(boxes.isEmpty ? ["<p>The group does not consume any topics yet.</p>"] : boxes)
             \(more)
             \(FormField(title: "Another topic", name: "other", value: query["other"]).html)
             \(FormField(title: "Only these partitions", name: "partition", value: query["partition"], placeholder: "all").html)
             </fieldset>
-            <fieldset><legend>Go on reading</legend>
-            \(target("start", "at the first record: everything again"))
-            \(target("end", "behind the last record: leave out what waits"))
-            \(target("time", "at the time (UTC) \(field("time", "Time in UTC", "-2h or 2026-11-21 09:41"))"))
-            \(target("offset", "at the offset \(field("offset", "Offset", "484")), such as the one after a record that fails"))
-            \(target("shift", "a number of records later, or earlier with a minus \(field("shift", "Records", "1 or -100"))"))
+            <fieldset><legend>Reset to</legend>
+            \(target("start", "Earliest (replay all records)"))
+            \(target("end", "Latest (skip the backlog)"))
+            \(target("time", "Timestamp (UTC) \(field("time", "Time in UTC", "-2h or 2026-11-21 09:41"))"))
+            \(target("offset", "Offset \(field("offset", "Offset", "484")) (for example, just past a failing record)"))
+            \(target("shift", "Shift by (negative to rewind) \(field("shift", "Records", "1 or -100"))"))
             </fieldset>
-            <button>Show what would change</button>
+            <button>Preview changes</button>
             </form>
             """
     }
@@ -132,13 +138,13 @@ enum OffsetResetPage {
         let described = describe(group)
         var table = Table(
             "Changes",
-            columns: [.text("Partition"), .number("Committed now"), .number("Will be"), .number("Difference")])
+            columns: [.text("Partition"), .number("Current offset"), .number("New offset"), .number("Difference")])
         table.rows = moves.map { move in
             let (skipped, repeated) = move.change
             let difference =
                 skipped > 0
-                ? "\(DisplayFormat.count(skipped)) left out"
-                : repeated > 0 ? "\(DisplayFormat.count(repeated)) again" : move.from.map { _ in "none" }
+                ? "\(DisplayFormat.count(skipped)) skipped"
+                : repeated > 0 ? "\(DisplayFormat.count(repeated)) replayed" : move.from.map { _ in "none" }
             return [
                 "\(move.partition.topic) \(move.partition.partition)",
                 "\(move.from.map { DisplayFormat.count($0.rawValue) } ?? "none")",
@@ -148,20 +154,21 @@ enum OffsetResetPage {
         let (skipped, repeated) = moves.map(\.change).reduce((0, 0)) { ($0.0 + $1.skipped, $0.1 + $1.repeated) }
         let changed = moves.filter { $0.from != $0.to }
         guard !changed.isEmpty else {
-            return "\(Layout.note(.note, content: "The group is there already. Nothing would change."))\(table.html)"
+            return
+                "\(Layout.note(.note, content: "The group is already at these offsets. Nothing would change."))\(table.html)"
         }
         return """
-            <p>Nothing is changed yet.</p>
-            \(skipped > 0 ? Layout.note(.warning, content: "\(DisplayFormat.count(skipped, singular: "unread record")) will be left out.") : .none)
-            \(repeated > 0 ? Layout.note(.note, content: "\(DisplayFormat.count(repeated, singular: "record")) will be read again.") : .none)
+            <p>Nothing has been changed yet.</p>
+            \(skipped > 0 ? Layout.note(.warning, content: "\(DisplayFormat.count(skipped, singular: "unread record")) will be skipped.") : .none)
+            \(repeated > 0 ? Layout.note(.note, content: "\(DisplayFormat.count(repeated, singular: "record")) will be replayed.") : .none)
             \(table.html)
             \(described.map { warning($0) } ?? .none)
-            <form method="post" action="?name=\(query: group.name)" class="actions" data-wait="Moving offsets …">
+            <form method="post" action="?name=\(query: group.name)" class="actions" data-wait="Resetting offsets…">
             \(Layout.csrfField(group.userSession))
             <input type="hidden" name="moves" value="\(list(changed) { $0.to })">
             <input type="hidden" name="seen" value="\(list(changed) { $0.from })">
-            <button>Move \(DisplayFormat.count(changed.count, singular: "offset"))</button>
-            <a class="button quiet" href="?\(request.query.with(("to", ""), ("preview", "")).text)">Choose again</a>
+            <button>Reset \(DisplayFormat.count(changed.count, singular: "offset"))</button>
+            <a class="button quiet" href="?\(request.query.with(("to", ""), ("preview", "")).text)">Change selection</a>
             </form>
             """
     }
@@ -186,9 +193,10 @@ enum OffsetResetPage {
         return Layout.note(
             .warning,
             content: """
-                The group has \(DisplayFormat.count(group.members.count, singular: "member")). Reading stops for a moment while the offsets change, and
-                goes on from there. A member that does not give its partitions back within \(TimeExpression.text(PausedGroup.waitLimit)) is
-                removed from the group, so that the others need not wait for it. If it is alive, it joins again.
+                The group has \(DisplayFormat.count(group.members.count, singular: "member")). Consumption pauses briefly
+                and resumes from the new offsets. A member that does not release its partitions within
+                \(TimeExpression.text(PausedGroup.waitLimit)) is removed from the group so that it does not block the others.
+                It rejoins if it is still running.
                 """)
     }
 
@@ -203,16 +211,17 @@ enum OffsetResetPage {
                     TopicPartition(topic, $0)
                 }
         }
-        guard !partitions.isEmpty else { throw PageError("The topics do not have these partitions.") }
+        guard !partitions.isEmpty else { throw PageError("The selected topics do not have these partitions.") }
         guard partitions.count <= maxPartitions else {
-            throw PageError("These are \(partitions.count) partitions. Choose topics with \(maxPartitions) at most.")
+            throw PageError(
+                "You selected \(partitions.count) partitions, but the limit is \(maxPartitions). Select fewer topics.")
         }
         let current = Dictionary(committed.map { ($0.partition, $0.offset) }) { first, _ in first }
         let bounds = try userSession.bounds(of: partitions)
         let target = try target(query, partitions: partitions, userSession: userSession)
         return try partitions.sorted().map { partition in
             guard let bounds = bounds[partition] else {
-                throw PageError("The partition \(partition) does not exist any more.")
+                throw PageError("Partition \(partition) no longer exists.")
             }
             let targetOffset = target(partition, current[partition], bounds)
             let position = ConsumerLagPosition(committed: current[partition], start: bounds.start, end: bounds.end)
@@ -226,7 +235,7 @@ enum OffsetResetPage {
         let isSeparator = { (character: Character) in character == "," || character == " " }
         let partitionNumbers = text.split(whereSeparator: isSeparator).compactMap { Int32($0) }
         guard partitionNumbers.count == text.split(whereSeparator: isSeparator).count else {
-            throw PageError("“\(text)” are no partitions. Write numbers such as 0, 3.")
+            throw PageError("“\(text)” is not a valid partition list. Enter numbers such as 0, 3.")
         }
         return Set(partitionNumbers)
     }
@@ -240,7 +249,7 @@ enum OffsetResetPage {
         case "end": return { $2.end }
         case "shift":
             guard let count = Int64(query["shift"]) else {
-                throw PageError("Write by how many records the offsets shall move, such as 1 or -100.")
+                throw PageError("Enter the number of records to shift by, such as 1 or -100.")
             }
             return { partition, current, bounds in
                 let from = current ?? bounds.start
@@ -248,17 +257,17 @@ enum OffsetResetPage {
             }
         case "offset":
             guard let offset = Int64(query["offset"]), offset >= 0 else {
-                throw PageError("Write the offset from which the group shall go on, such as 484.")
+                throw PageError("Enter the offset to reset to, such as 484.")
             }
             return { _, _, _ in Offset(offset) }
         case "time":
             guard let time = TimeExpression.time(query["time"], now: SystemClock().wallClock) else {
-                throw PageError("Write a time, such as -2h for two hours ago, or 2026-11-21 09:41 in UTC.")
+                throw PageError("Enter a time, such as -2h for two hours ago, or 2026-11-21 09:41 in UTC.")
             }
             let found = try userSession.offsets(partitions.map { ($0, .time(time)) })
             let offsets = Dictionary(found.map { ($0.partition, $0.offset) }) { first, _ in first }
             return { partition, _, bounds in offsets[partition].flatMap { $0 < .zero ? nil : $0 } ?? bounds.end }
-        default: throw PageError("Choose where the group shall go on reading.")
+        default: throw PageError("Select a position to reset to.")
         }
     }
 
@@ -302,7 +311,10 @@ enum OffsetResetPage {
         guard let refused = outcomes.first(where: { $0.code.isError }) else { return }
         guard refused.code != .unknownMemberId else {
             throw PageError(
-                "The group has members, which would overwrite the offsets. Stop them, and try again. Nothing was changed."
+                """
+                The group has active members, which would overwrite the offsets. Stop them and try again. Nothing \
+                was changed.
+                """
             )
         }
         throw ClientError.refused(refused.code, "\(refused.partition): \(refused.code.message)")
@@ -326,8 +338,8 @@ enum PausedGroup {
             else {
                 throw PageError(
                     """
-                    Members keep their partitions in spite of the pause. The group goes on as before, and no offset was moved. Stop its
-                    consumers, and try again.
+                    The members did not release their partitions while the group was paused. No offsets were reset,
+                    and the group has been resumed. Stop its consumers and try again.
                     """, status: 503)
             }
             try change()
@@ -337,9 +349,10 @@ enum PausedGroup {
             try group.userSession.perform { $0.setPause(of: group.name, end: nil, completion: $1) }
         } catch {
             // Report the outcome of the reset first, since it matters more than the failure to resume.
-            let outcome = (try? result.get()) == nil ? "No offset was moved" : "The offsets were moved"
+            let outcome = (try? result.get()) == nil ? "No offsets were reset" : "The offsets were reset"
             throw PageError(
-                "\(outcome), but the group is still paused: \(error). It goes on by itself in a minute.", status: 503)
+                "\(outcome), but the group is still paused: \(error). It will resume automatically within a minute.",
+                status: 503)
         }
         return try result.get()
     }

@@ -31,12 +31,12 @@ enum ShareGroupPage {
             <div class="title"><h1>\(name)</h1></div>
             \(deadLetterNote(report))\(lossNotes(report))\(diagnosis(report))
             \(Layout.definitionList([
-                ("Not finished", "\(DisplayFormat.count(report.lag, singular: "record"))"),
+                ("Backlog", "\(DisplayFormat.count(report.lag, singular: "record"))"),
                 ("Oldest", "\(report.age.map { TimeExpression.text($0) } ?? "–")"), ("Ready", count(ready(report), report: report)),
                 ("Unacked", count(report.sum(\.acquired), report: report)),
                 ("Delayed", count(report.sum(\.delayed), report: report)), ("Dead letters", deadLetters),
                 ("Members", "\(report.group.members.count)"), ("State", "\(GroupList.state(report.group.state))"),
-                ("Kind", "\(GroupList.kind("share"))"),
+                ("Type", "\(GroupList.kind("share"))"),
             ]))
             <h2>Partitions</h2>\(partitions(report, query: request.query).html)
             <h2>Members</h2>\(members(report.group, query: request.query).html)
@@ -67,8 +67,8 @@ enum ShareGroupPage {
         return Layout.note(
             .warning,
             content: """
-                <strong>\(DisplayFormat.count(deadLetters.pendingCount, singular: "dead letter")).</strong> The group has given up these records.
-                <a href="dead-letters?name=\(query: deadLetters.name)">See why, and put them back</a>.
+                <strong>\(DisplayFormat.count(deadLetters.pendingCount, singular: "dead letter")).</strong> The group could not process these records.
+                <a href="dead-letters?name=\(query: deadLetters.name)">Inspect and redrive them</a>.
                 """)
     }
 
@@ -85,18 +85,24 @@ enum ShareGroupPage {
             Layout.note(
                 .bad,
                 content:
-                    "<strong>Dead letters of \(records.partition.description) wait:</strong> \(records.problem ?? "")")
+                    """
+                    <strong>Cannot write dead letters for \(records.partition.description):</strong> \
+                    \(records.problem ?? "")
+                    """)
         }
         guard problems.isEmpty else { return problems.joined() }
         guard report.lag > 0 else {
             guard report.deadLetters?.pendingCount ?? 0 == 0 else { return .none }
-            return Layout.note(.good, content: "<strong>Up to date.</strong> All records are finished.")
+            return Layout.note(.good, content: "<strong>Up to date.</strong> All records have been processed.")
         }
         let count = DisplayFormat.waiting(report.lag)
         guard !report.group.members.isEmpty else {
             return Layout.note(
                 .bad,
-                content: "<strong>Nobody works.</strong> The group has no members, and \(count). Start its consumers.")
+                content: """
+                    <strong>No active consumers.</strong> The group has no members, and \(count). Start its \
+                    consumers.
+                    """)
         }
         let delayed = report.sum(\.delayed)
         let acquiredCount = report.sum(\.acquired)
@@ -104,29 +110,36 @@ enum ShareGroupPage {
             return Layout.note(
                 .warning,
                 content:
-                    "<strong>\(DisplayFormat.count(delayed, singular: "record")) failed</strong> and wait for their next try. Members work on \(acquiredCount)."
+                    """
+                    <strong>\(DisplayFormat.count(delayed, singular: "record")) failed</strong> and will be \
+                    retried. Consumers are processing \(acquiredCount).
+                    """
             )
         }
         return Layout.note(
             .note,
             content:
-                "<strong>\(count).</strong> Members work on \(DisplayFormat.count(acquiredCount)). The table says what the oldest wait for."
+                """
+                <strong>\(count).</strong> Consumers are processing \(DisplayFormat.count(acquiredCount)). The \
+                table shows the status of the oldest record in each partition.
+                """
         )
     }
 
     private static func reason(_ records: ShareRecords) -> Html {
-        guard let oldest = records.oldest else { return records.undelivered == 0 ? "nothing" : "a member" }
+        guard let oldest = records.oldest else { return records.undelivered == 0 ? "none" : "waiting for a consumer" }
         let time = TimeExpression.text(oldest.remaining)
         let record: Html =
             "<a href=\"\(RecordPage.url(records.partition, offset: oldest.offset))\">\(oldest.offset.rawValue)</a>"
         let deliveries = DisplayFormat.count(oldest.deliveryCount, singular: "delivery", plural: "deliveries")
         switch oldest.state {
         case "acquired":
-            return "\(record): the acknowledgement of \(oldest.member), for \(time) more, after \(deliveries)"
-        case "archiving": return "\(record): its dead letter, after \(deliveries)"
+            return "\(record): acquired by \(oldest.member), lock expires in \(time) (\(deliveries))"
+        case "archiving": return "\(record): being dead-lettered (\(deliveries))"
         default:
             return oldest.remaining > .zero
-                ? "\(record): its next try in \(time), after \(deliveries)" : "\(record): a member, after \(deliveries)"
+                ? "\(record): next retry in \(time) (\(deliveries))"
+                : "\(record): waiting for a consumer (\(deliveries))"
         }
     }
 
@@ -146,10 +159,10 @@ enum ShareGroupPage {
         var table = Table(
             "Partitions",
             columns: [
-                .text("Partition"), .number("Not finished"), .number("Ready"), .number("Unacked"), .number("Delayed"),
-                .text("The oldest waits for"),
+                .text("Partition"), .number("Backlog"), .number("Ready"), .number("Unacked"), .number("Delayed"),
+                .text("Oldest pending record"),
             ])
-        table.emptyMessage = "The group has not begun to read."
+        table.emptyMessage = "The group has not started consuming."
         table.fill(report.progress.partitions, query: query, size: 100) { offset in
             let topic = offset.partition.topic
             let records = report.records[offset.partition]
@@ -160,7 +173,8 @@ enum ShareGroupPage {
                 "<a href=\"topic?name=\(query: topic)\">\(topic)</a> \(offset.partition.partition)",
                 "\(DisplayFormat.count(offset.lag))",
                 records.map { "\(DisplayFormat.count($0.undelivered + $0.available))" } ?? "–",
-                count(\.acquired), count(\.delayed), records.map(reason) ?? (offset.lag == 0 ? "nothing" : "a member"),
+                count(\.acquired), count(\.delayed),
+                records.map(reason) ?? (offset.lag == 0 ? "none" : "waiting for a consumer"),
             ]
         }
         return table

@@ -15,9 +15,9 @@ struct StallMessages {
         for stall in report.stalls {
             guard case .departures(let count) = stall.cause else { continue }
             return """
-                <strong>Members fail again and again.</strong> \(DisplayFormat.count(count)) have gone since \(time(stall)), and none has
-                come further. They may fail at \(candidates(stall)). Their logs say why. \(skipRecordLinks(stall))
-                \(report.group.members.isEmpty ? "Now the group has no members." : Html.none)
+                <strong>Members are failing repeatedly.</strong> \(DisplayFormat.count(count)) have left since \(time(stall)), and none has
+                made progress. They may be failing on \(candidates(stall)). Check their logs for the cause. \(skipRecordLinks(stall))
+                \(report.group.members.isEmpty ? "The group currently has no members." : Html.none)
                 """
         }
         return nil
@@ -29,11 +29,11 @@ struct StallMessages {
             guard let member = stall.member else { return nil }
             let symptom: Html =
                 stall.progressesElsewhere
-                ? "does not get further in \(stall.candidates[0].partition.description)" : "stands still"
+                ? "is stalled on \(stall.candidates[0].partition.description)" : "is stalled"
             return """
-                <strong>\(member.clientId) \(symptom).</strong> It has committed nothing\(stall.progressesElsewhere ? " there" : Html.none) since
-                \(time(stall)), though records wait. It may hang at \(candidates(stall)). Its log says at which.
-                \(skipRecordLinks(stall)) Then restart the member: before, another one would get the same record.
+                <strong>\(member.clientId) \(symptom).</strong> It has not committed\(stall.progressesElsewhere ? " there" : Html.none) since
+                \(time(stall)), although records are pending. It may be stuck on \(candidates(stall)). Check its log to identify the record.
+                \(skipRecordLinks(stall)) Then restart the member. If you restart it first, another member will receive the same record.
                 """
         }
         return texts.isEmpty ? nil : texts.joined(by: "<br>")
@@ -50,29 +50,32 @@ struct StallMessages {
         let late = report.group.members.filter { history.members[$0.id]?.isAwaited ?? false }
         guard time > .seconds(10), !late.isEmpty else { return nil }
         return """
-            <strong>All members wait for \(late.prefix(3).map(\.clientId).joined(separator: ", ")).</strong> A rebalance has been going
-            on for \(TimeExpression.text(time)), and nobody reads before its end. That member may hang: restart it.
+            <strong>All members are waiting for \(late.prefix(3).map(\.clientId).joined(separator: ", ")).</strong> A rebalance has been in
+            progress for \(TimeExpression.text(time)), and consumption is blocked until it completes. That member may be stuck; restart it.
             """
     }
 
     private func time(_ stall: GroupStall) -> Html {
         let start = (now.milliseconds - stall.duration.wholeMilliseconds) / 1000 * 1000
-        return "\(DisplayFormat.time(Timestamp(milliseconds: start))), for \(TimeExpression.text(stall.duration))"
+        return "\(DisplayFormat.time(Timestamp(milliseconds: start))) (\(TimeExpression.text(stall.duration)) ago)"
     }
 
     private func candidates(_ stall: GroupStall) -> Html {
         let links = stall.candidates.prefix(6).map { RecordPage.link($0.partition, offset: $0.offset) }
         let rest = stall.candidates.count - links.count
         return stall.candidates.count == 1
-            ? "the record at \(links.joined()), or soon after it"
-            : "one of these records, or soon after: \(links.joined(by: ", "))\(rest > 0 ? " and \(rest) more" : Html.none)"
+            ? "the record at \(links.joined()), or one shortly after it"
+            : """
+            one of these records, or one shortly after: \
+            \(links.joined(by: ", "))\(rest > 0 ? " and \(rest) more" : Html.none)
+            """
     }
 
     private func skipRecordLinks(_ stall: GroupStall) -> Html {
         let links = stall.candidates.prefix(3).map { candidate -> Html in
             let url: Html = "group-offsets?name=\(query: report.group.id)&amp;topic=\(query: candidate.partition.topic)"
             return """
-                <a href="\(url)&amp;partition=\(candidate.partition.partition)&amp;to=offset">go on behind it in
+                <a href="\(url)&amp;partition=\(candidate.partition.partition)&amp;to=offset">skip past it in
                 \(candidate.partition.description)</a>
                 """
         }

@@ -27,7 +27,7 @@ enum StreamsTables {
             [
                 "\(client)", "<span class=\"data\">\(tasks.endpoint ?? tasks.process)</span>",
                 names(tasks.current.active), names(tasks.current.standby + tasks.current.warmup),
-                tasks.target.active == tasks.current.active ? "the same" : names(tasks.target.active),
+                tasks.target.active == tasks.current.active ? "unchanged" : names(tasks.target.active),
             ]
         }
         return table
@@ -36,8 +36,8 @@ enum StreamsTables {
     private static func topology(_ group: DescribedGroup, query: Query) -> Table {
         var table = Table(
             "Topology",
-            columns: [.text("Subtopology"), .text("Reads"), .text("Repartitions into"), .text("Changelogs")])
-        table.emptyMessage = "The topology has no parts."
+            columns: [.text("Subtopology"), .text("Source topics"), .text("Repartition topics"), .text("Changelogs")])
+        table.emptyMessage = "The topology has no subtopologies."
         table.fill(group.subtopologies, query: query, page: "topology") {
             ["\($0.id)", links($0.sourceTopics), links($0.sinkTopics), links($0.changelogs)]
         }

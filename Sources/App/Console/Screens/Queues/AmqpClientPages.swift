@@ -24,10 +24,10 @@ enum AmqpClientPages {
             "Connections",
             columns: [
                 .text("Connection"), .text("Software"), .text("User"), .text("Virtual host"), .text("Broker"),
-                .number("Channels"), .text("Since (UTC)"), .text("State"), .text(""),
+                .number("Channels"), .text("Connected (UTC)"), .text("State"), .text(""),
             ])
         table.emptyMessage =
-            all.isEmpty ? "No client of AMQP is connected." : "No connection has “\(request.query["q"])”."
+            all.isEmpty ? "No AMQP clients are connected." : "No connections match “\(request.query["q"])”."
         table.fill(found, query: request.query) { row($0, userSession: request.userSession) }
         let body: Html = """
             \(FormField.search("Find a name, user or address", query: request.query))
@@ -47,7 +47,10 @@ enum AmqpClientPages {
             title: "Close", fields: [("connection", name)],
             ariaLabel: "Close the connection \(providedName.isEmpty ? "" : providedName + " ")from \(address)")
         let link: Html =
-            "<a class=\"name\" href=\"amqp-channels?connection=\(query: name)\">\(providedName.isEmpty ? address : providedName)</a>"
+            """
+            <a class=\"name\" \
+            href=\"amqp-channels?connection=\(query: name)\">\(providedName.isEmpty ? address : providedName)</a>
+            """
         let state = Layout.badge(
             connection["state"].text == "running" ? .good : .warning, text: connection["state"].text)
         return [
@@ -75,10 +78,10 @@ enum AmqpClientPages {
                 .number("Prefetch"),
                 .number("Unacked"), .number("Unconfirmed"), .number("In"), .number("Deliver"), .text("State"),
             ])
-        table.emptyMessage = all.isEmpty ? "No channel is open." : "No channel has “\(request.query["q"])”."
+        table.emptyMessage = all.isEmpty ? "No channels are open." : "No channels match “\(request.query["q"])”."
         table.fill(found, query: request.query, row: row(ofChannel:))
         let connectionNote: Html =
-            "<p>Those of the connection \(connection). <a href=\"amqp-channels\">All channels</a></p>"
+            "<p>Channels on connection \(connection). <a href=\"amqp-channels\">All channels</a></p>"
         let body: Html = """
             \(connection.isEmpty ? FormField.search("Find a user or address", query: request.query) : connectionNote)
             <p class="count" role="status">\(DisplayFormat.count(found.count, singular: "channel"))</p>
@@ -94,9 +97,12 @@ enum AmqpClientPages {
         let address = "\(connection["peer_host"].text):\(connection["peer_port"].text)"
         let mode = channel["confirm"].isTrue ? "confirm" : channel["transactional"].isTrue ? "transactional" : "–"
         return [
-            "<a href=\"amqp-connections?q=\(query: connection["name"].text)\">\(address)</a>&nbsp;(\(channel["number"].number))",
+            """
+            <a \
+            href=\"amqp-connections?q=\(query: connection["name"].text)\">\(address)</a>&nbsp;(\(channel["number"].number))
+            """,
             "\(channel["user"].text)", "\(channel["vhost"].text)", "\(mode)", channel["consumer_count"].count,
-            channel["prefetch_count"].limit + (globalPrefetch.number > 0 ? ", \(globalPrefetch.count) for all" : .none),
+            channel["prefetch_count"].limit + (globalPrefetch.number > 0 ? ", \(globalPrefetch.count) global" : .none),
             channel["messages_unacknowledged"].count, channel["messages_unconfirmed"].count,
             channel.rate(of: "publish"), channel.rate(of: "deliver_get"),
             Layout.badge(channel["state"].text == "running" ? .good : .warning, text: channel["state"].text),

@@ -48,7 +48,7 @@ struct AmqpPageResource {
     /// Names with invalid UTF-8 are not linked: JSON encoding has replaced those bytes, so a lookup would fail.
     var link: Html {
         guard !name.unicodeScalars.contains("\u{fffd}") else {
-            return "<span class=\"name\">\(name)</span> \(Layout.badge(.note, text: "no UTF-8"))"
+            return "<span class=\"name\">\(name)</span> \(Layout.badge(.note, text: "invalid UTF-8"))"
         }
         return "<a class=\"name\" href=\"\(url())\">\(isDefaultExchange ? "(default)" : name)</a>"
     }
@@ -65,7 +65,7 @@ struct AmqpPageResource {
         let badges =
             [Layout.badge(.note, text: object["type"].text)]
             + object.badges("durable", "auto_delete", "exclusive", "internal")
-        let title = isDefaultExchange ? "The default exchange" : name
+        let title = isDefaultExchange ? "Default exchange" : name
         let content: Html = """
             \(host == "/" ? Layout.breadcrumbs(list) : Layout.breadcrumbs(list, (host, "\(list.address)?vhost=\(Query.encoded(host))")))
             <div class="title"><h1>\(title)</h1><span>\(badges.joined(by: " "))</span></div>

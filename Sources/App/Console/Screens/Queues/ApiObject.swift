@@ -96,7 +96,7 @@ extension UserSession {
         body: [(String, Json)]? = nil
     ) throws -> ApiObject {
         // An empty last component would address the whole collection.
-        guard !path.contains("") else { throw PageError("The address of this page lacks a name.", status: 404) }
+        guard !path.contains("") else { throw PageError("The URL is missing a name.", status: 404) }
         do throws(ClientError) {
             let call = ManagementCall(method, path: path, query: query, body: body.map(Json.object))
             guard let management else { return ApiObject(value: try manage(call)) }
@@ -105,7 +105,7 @@ extension UserSession {
             guard case .refused(let code, let text) = error, code == .resourceNotFound || code == .invalidRequest else {
                 throw error
             }
-            throw PageError("The broker says: \(text)", status: code == .resourceNotFound ? 404 : 400)
+            throw PageError("The broker rejected the request: \(text)", status: code == .resourceNotFound ? 404 : 400)
         }
     }
 }
@@ -115,7 +115,7 @@ extension Query {
     func pairs(in field: String) throws -> [(String, Json)] {
         try untrimmed(field).split { $0 == "\n" || $0 == "\r\n" }.map { line in
             guard let equals = line.firstIndex(of: "="), equals > line.startIndex else {
-                throw PageError("“\(line)” is no pair: write NAME=VALUE. Nothing was changed.")
+                throw PageError("“\(line)” is invalid: expected NAME=VALUE. Nothing was changed.")
             }
             return (String(line[..<equals]), .string(String(line[line.index(after: equals)...])))
         }

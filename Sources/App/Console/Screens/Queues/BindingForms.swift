@@ -14,9 +14,9 @@ enum BindingForms {
         let pathSuffix = resource.kind == .queue ? [] : [isIncoming ? "destination" : "source"]
         let list = try ApiList(resource.path + ["bindings"] + pathSuffix, request: request, page: direction.rawValue)
         var table = Table(
-            isIncoming ? "Bindings to here" : "Bindings from here",
+            isIncoming ? "Incoming bindings" : "Outgoing bindings",
             columns: [.text(isIncoming ? "From exchange" : "To"), .text("Routing key"), .text("Arguments"), .text("")])
-        table.emptyMessage = isIncoming ? "No exchange sends its messages here." : "Nothing is bound to this exchange."
+        table.emptyMessage = isIncoming ? "No incoming bindings." : "Nothing is bound to this exchange."
         list.fill(&table) { binding in
             let source = AmqpPageResource(.exchange, name: binding["source"].text, in: resource.host)
             let kind = AmqpPageResource.Kind(rawValue: binding["destination_type"].text) ?? .queue
@@ -27,7 +27,8 @@ enum BindingForms {
                 ("key", binding["properties_key"].text))
             let button = ActionButton(
                 title: "Unbind", fields: [("binding", endpoints.text)],
-                ariaLabel: "Unbind \(target.name) from \(source.name) with the key “\(binding["routing_key"].text)”")
+                ariaLabel: "Unbind \(target.name) from \(source.name) with routing key “\(binding["routing_key"].text)”"
+            )
             return [
                 isIncoming ? source.link : "<span class=\"off\">\(kind.rawValue)</span> \(target.link)",
                 "<span class=\"name\">\(binding["routing_key"].text)</span>", binding["arguments"].lines,
@@ -54,7 +55,9 @@ enum BindingForms {
         let other = form.untrimmed("other")
         let isQueue = resource.kind == .queue
         let outcome = try FormOutcome(request) { form in
-            guard !other.isEmpty else { throw PageError("Write the name of the other end. Nothing was changed.") }
+            guard !other.isEmpty else {
+                throw PageError("Enter the name of the queue or exchange to bind. Nothing was changed.")
+            }
             let target =
                 isQueue
                 ? resource
@@ -70,16 +73,16 @@ enum BindingForms {
         }
         if request.form != nil, outcome.status == 200 { return .redirect(resource.url()) }
         let kinds = FormField.menu(
-            "To", name: "kind", options: [("queue", "a queue"), ("exchange", "an exchange")], selected: form["kind"])
+            "To", name: "kind", options: [("queue", "queue"), ("exchange", "exchange")], selected: form["kind"])
         let command = isQueue ? resource : AmqpPageResource(.queue, name: "QUEUE", in: resource.host)
         let body: Html = """
             \(outcome.html)
             <form method="post" class="stacked">\(Layout.csrfField(request.userSession))
             \(isQueue ? .none : kinds)
-            \(FormField(title: isQueue ? "From the exchange" : "Its name", name: "other", value: other, attributes: " required").html)
+            \(FormField(title: isQueue ? "From exchange" : "Destination name", name: "other", value: other, attributes: " required").html)
             \(FormField(title: "Routing key", name: "key", value: form.untrimmed("key")).html)
-            \(FormField.textArea("Arguments, one NAME=VALUE in a line", name: "arguments", value: form.untrimmed("arguments"), rows: 2))
-            <button>Add the binding</button>
+            \(FormField.textArea("Arguments, one NAME=VALUE per line", name: "arguments", value: form.untrimmed("arguments"), rows: 2))
+            <button>Add binding</button>
             </form>
             \(Layout.commands(command.command("bind", arguments: [isQueue ? "EXCHANGE" : resource.name, "KEY"])))
             """

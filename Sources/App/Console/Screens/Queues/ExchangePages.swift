@@ -10,7 +10,7 @@ enum ExchangePages {
         var table = Table(
             "Exchanges",
             columns: [.text("Exchange")] + hosts.columns + [.text("Type"), .text("Features"), .text("Policy")])
-        table.emptyMessage = "No exchange has “\(request.query["q"])” in its name."
+        table.emptyMessage = "No exchanges match “\(request.query["q"])”."
         list.fill(&table) { exchange in
             let link = AmqpPageResource(.exchange, name: exchange["name"].text, in: exchange["vhost"].text).link
             let badges = exchange.badges("durable", "auto_delete", "internal").joined(by: " ")
@@ -32,12 +32,12 @@ enum ExchangePages {
         }
         let exchange = try request.userSession.api(.get, path: resource.path)
         let policy = exchange["policy"].text
-        let hint: Html = "<p>Every queue is bound to it, with its name as the routing key.</p>"
+        let hint: Html = "<p>Every queue is bound to the default exchange, with the queue name as the routing key.</p>"
         let body: Html = """
             \(Layout.definitionList([("Virtual host", "\(resource.host)"), ("Policy", "\(policy.isEmpty ? "none" : policy)")]))
             \(resource.isDefaultExchange ? hint : .none)
-            <h2>Bindings from here</h2>\(try BindingForms.table(.outgoing, of: resource, request: request))
-            <h2>Bindings to here</h2>\(try BindingForms.table(.incoming, of: resource, request: request))
+            <h2>Outgoing bindings</h2>\(try BindingForms.table(.outgoing, of: resource, request: request))
+            <h2>Incoming bindings</h2>\(try BindingForms.table(.incoming, of: resource, request: request))
             <h2>Arguments</h2>\(exchange["arguments"].table("Arguments", empty: "The exchange was declared without arguments."))
             \(Layout.commands(resource.command("describe")))
             """

@@ -18,9 +18,9 @@ enum PublishPage {
             <form method="post" class="stacked">\(Layout.csrfField(request.userSession))
             \(key)
             \(FormField.textArea("Body", name: "body", value: form.untrimmed("body"), rows: 6))
-            \(FormField.textArea("Headers, one NAME=VALUE in a line", name: "headers", value: form.untrimmed("headers"), rows: 2))
+            \(FormField.textArea("Headers, one NAME=VALUE per line", name: "headers", value: form.untrimmed("headers"), rows: 2))
             \(FormField.textArea("Properties, such as content_type=application/json", name: "properties", value: form.untrimmed("properties"), rows: 2))
-            <button>Publish the message</button>
+            <button>Publish message</button>
             </form>
             \(Layout.commands(resource.command("publish")))
             """
@@ -31,7 +31,10 @@ enum PublishPage {
         var properties = try form.pairs(in: "properties")
         if let (unknown, _) = properties.first(where: { !ManagementCall.propertyNames.contains($0.0) }) {
             throw PageError(
-                "“\(unknown)” is no property: there are \(ManagementCall.propertyNames.joined(separator: ", ")).")
+                """
+                “\(unknown)” is not a message property. Valid properties: \
+                \(ManagementCall.propertyNames.joined(separator: ", ")).
+                """)
         }
         let headers = try form.pairs(in: "headers")
         if !headers.isEmpty {
@@ -47,9 +50,10 @@ enum PublishPage {
             ("payload", .string(form.untrimmed("body").replacing("\r\n", with: "\n"))),
         ]
         return try userSession.api(.post, path: exchange.path + ["publish"], body: message)["routed"].isTrue
-            ? Layout.note(.good, content: "<strong>Published and routed:</strong> a queue has the message.")
+            ? Layout.note(
+                .good, content: "<strong>Published and routed:</strong> the message reached at least one queue.")
             : Layout.note(
                 .warning,
-                content: "<strong>Not routed:</strong> no binding leads this message to a queue, so it is dropped.")
+                content: "<strong>Not routed:</strong> no binding routes this message to a queue, so it was dropped.")
     }
 }

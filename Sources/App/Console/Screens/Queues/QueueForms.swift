@@ -15,25 +15,25 @@ enum QueueForms {
         let queue = try request.userSession.api(.get, path: resource.path)
         let outcome = try FormOutcome(request) { form in
             guard let count = form.number("count"), (1...maxGetCount).contains(count) else {
-                throw PageError("Write a number from 1 to \(maxGetCount).")
+                throw PageError("Enter a number from 1 to \(maxGetCount).")
             }
             let parameters: [(String, Json)] = [
                 ("count", .int(count)), ("ackmode", .string("ack_requeue_true")), ("encoding", .string("base64")),
                 ("truncate", .int(RecordText.maxDisplayBytes)),
             ]
             let found = try request.userSession.api(.post, path: resource.path + ["get"], body: parameters).items
-            guard !found.isEmpty else { return Layout.note(.note, content: "No message is ready.") }
+            guard !found.isEmpty else { return Layout.note(.note, content: "No messages are ready.") }
             let them = found.count == 1 ? "it" : "them"
             return Layout.note(
-                .good, content: "Got \(DisplayFormat.count(found.count, singular: "message")) and put \(them) back.")
+                .good, content: "Got \(DisplayFormat.count(found.count, singular: "message")) and requeued \(them).")
                 + found.enumerated().map { message($1, number: $0 + 1, in: resource.host) }.joined()
         }
         let count = request.form?["count"] ?? "1"
         let body: Html = """
-            <p>This takes the first messages as a consumer does, and puts them back. That does not count as a delivery.</p>
+            <p>Gets messages from the head of the queue and requeues them. This does not count as a delivery attempt.</p>
             <form method="post" class="bar">\(Layout.csrfField(request.userSession))
-            \(FormField(title: "How many", name: "count", value: count, attributes: " required inputmode=\"numeric\"").html)
-            <button>Get messages and put them back</button>
+            \(FormField(title: "Count", name: "count", value: count, attributes: " required inputmode=\"numeric\"").html)
+            <button>Get and requeue</button>
             </form>
             \(outcome.html)
             \(Layout.commands(resource.command("get", arguments: ["--requeue"])))
@@ -71,7 +71,8 @@ enum QueueForms {
             var parameters: [(String, Json)] = [("destination", .string(destination))]
             if !form["count"].isEmpty {
                 guard let count = form.number("count"), count > 0 else {
-                    throw PageError("Write the number in digits, or nothing for all. Nothing was moved.")
+                    throw PageError(
+                        "Enter a positive integer, or leave the field blank to move all messages. Nothing was moved.")
                 }
                 parameters.append(("count", .int(count)))
             }
@@ -90,12 +91,12 @@ enum QueueForms {
         let body: Html = """
             \(outcome.html)
             \(Layout.definitionList(QueueList.counts(queue)))
-            <p>This moves ready messages to another queue of the same virtual host, the first ones first. Each leaves this
-            queue when the other has stored it.</p>
+            <p>Moves ready messages, in order, to another queue in the same virtual host. Each is removed from this
+            queue only after the destination has stored it.</p>
             <form method="post" class="stacked" data-wait="Moving…">\(Layout.csrfField(request.userSession))
-            \(FormField(title: "To the queue", name: "destination", value: destination, attributes: " required").html)
-            \(FormField(title: "How many", name: "count", value: count, placeholder: "all", attributes: " inputmode=\"numeric\"").html)
-            \(remaining > 0 ? "<button autofocus>Go on</button>" as Html : "<button>Move the messages</button>")
+            \(FormField(title: "Destination queue", name: "destination", value: destination, attributes: " required").html)
+            \(FormField(title: "Count", name: "count", value: count, placeholder: "all", attributes: " inputmode=\"numeric\"").html)
+            \(remaining > 0 ? "<button autofocus>Continue</button>" as Html : "<button>Move messages</button>")
             </form>
             \(Layout.commands(resource.command("move", arguments: [destination.isEmpty ? "DESTINATION" : destination])))
             """
@@ -116,9 +117,9 @@ enum QueueForms {
             ?? "all ready messages"
         let body: Html = """
             <section class="box warning">
-            <p><strong>Delete \(count) for ever?</strong> Those that come until then are deleted, too. Unacked ones stay.</p>
+            <p><strong>Permanently delete \(count)?</strong> Messages that arrive before you confirm are also deleted. Unacked messages are kept.</p>
             <form method="post" class="actions">\(Layout.csrfField(request.userSession))
-            <button class="danger">Delete them</button>
+            <button class="danger">Purge messages</button>
             <a class="button quiet" href="\(resource.url())">Cancel</a>
             </form>
             </section>

@@ -31,8 +31,8 @@ enum QueueList {
         var table = table(list, hosts: hosts, sortedBy: sorting?.key ?? "", request: request)
         table.emptyMessage =
             query["q"].isEmpty
-            ? "There are no queues. A client of AMQP declares one, or martlet queue create."
-            : "No queue has “\(query["q"])” in its name."
+            ? "There are no queues. Declare one from an AMQP client, or run martlet queue create."
+            : "No queues match “\(query["q"])”."
         let totals = overview["object_totals"]
         let clients: [(name: String, value: Html)] = [
             ("Consumers", totals["consumers"].count), ("Connections", totals["connections"].count),
@@ -75,7 +75,7 @@ enum QueueList {
         var columns = [column("Queue", "")] + hosts.columns + [.text("Type")]
         columns +=
             numericColumns.map { column($0.title, $0.key) } + [
-                .number("Delayed"), .number("Dead letters"), .text("Log"),
+                .number("Delayed"), .number("Dead letters"), .text("Storage"),
             ]
         var table = Table("Queues", columns: columns)
         let reports = QueueReport.all(behind: list.items, userSession: request.userSession)
@@ -99,6 +99,9 @@ enum QueueList {
         let link: Html = "<a href=\"topic?name=\(query: topic)\" aria-label=\"The topic \(topic)\">topic</a>"
         guard queue["type"].text != "stream" else { return link }
         return
-            "\(link),&nbsp;<a href=\"share-group?name=\(query: topic)\" aria-label=\"The share group \(topic)\">group</a>"
+            """
+            \(link),&nbsp;<a href=\"share-group?name=\(query: topic)\" aria-label=\"The share group \
+            \(topic)\">group</a>
+            """
     }
 }

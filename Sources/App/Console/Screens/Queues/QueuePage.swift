@@ -17,7 +17,7 @@ enum QueuePage {
                 + (report.deadLetterTopic == nil ? [] : [("Dead letters", report.deadLetters)])
         }
         let down = Layout.note(
-            .bad, content: "<strong>The leader of this queue does not answer.</strong> <a href=\"brokers\">Brokers</a>")
+            .bad, content: "<strong>The queue leader is not responding.</strong> <a href=\"brokers\">Brokers</a>")
         let body: Html = """
             \(queue["state"].text == "down" ? down : .none)
             \(Layout.definitionList(statistics))
@@ -34,39 +34,42 @@ enum QueuePage {
     private static func placement(_ queue: ApiObject) -> [(name: String, value: Html)] {
         let inSync = queue["online"].items.map(\.text)
         let replicas = queue["members"].items.map { member -> Html in
-            member.broker + (inSync.contains(member.text) ? .none : " " + Layout.badge(.warning, text: "behind"))
+            member.broker + (inSync.contains(member.text) ? .none : " " + Layout.badge(.warning, text: "out of sync"))
         }
         var details: [(name: String, value: Html)] = [
             ("Virtual host", "\(queue["vhost"].text)"), ("Leader", queue["node"].broker),
         ]
         if !replicas.isEmpty { details.append(("Replicas", replicas.joined(by: ", "))) }
-        return details + [("Log", QueueList.storageLinks(of: queue))]
+        return details + [("Storage", QueueList.storageLinks(of: queue))]
     }
 
     private static func consumers(_ queue: ApiObject, query: Query) -> Html {
         var table = Table(
             "Consumers",
             columns: [
-                .text("Consumer"), .text("Channel"), .text("User"), .number("Prefetch"), .text("Acknowledges"),
+                .text("Consumer"), .text("Channel"), .text("User"), .number("Prefetch"), .text("Ack required"),
                 .text("State"),
             ])
         let details = queue["consumer_details"].items
         let others = queue["consumers"].number - details.count
-        table.emptyMessage = others > 0 ? "No client of AMQP consumes this queue." : "Nobody consumes this queue."
+        table.emptyMessage = others > 0 ? "This queue has no AMQP consumers." : "This queue has no consumers."
         table.fill(details, query: query, page: "consumers") { consumer in
             let channel = consumer["channel_details"]
             let state =
-                consumer["active"].isTrue ? Layout.badge(.good, text: "active") : Layout.badge(.note, text: "waits")
+                consumer["active"].isTrue ? Layout.badge(.good, text: "active") : Layout.badge(.note, text: "waiting")
             return [
                 "<span class=\"name\">\(consumer["consumer_tag"].text)</span>",
-                "<a href=\"amqp-channels?connection=\(query: channel["connection_name"].text)\">\(channel["name"].text)</a>",
+                """
+                <a \
+                href=\"amqp-channels?connection=\(query: channel["connection_name"].text)\">\(channel["name"].text)</a>
+                """,
                 "\(channel["user"].text)", consumer["prefetch_count"].limit,
                 consumer["ack_required"].isTrue ? "yes" : "no",
                 ([state] + consumer.badges("exclusive")).joined(by: " "),
             ]
         }
         guard others > 0 else { return table.html }
-        let group: Html = "<a href=\"share-group?name=\(query: queue["topic"].text)\">its share group</a>"
+        let group: Html = "<a href=\"share-group?name=\(query: queue["topic"].text)\">the queue’s share group</a>"
         return "\(table.html)<p>\(DisplayFormat.count(others, singular: "more consumer")): see \(group).</p>"
     }
 
@@ -75,7 +78,7 @@ enum QueuePage {
             !$0.1.isEmpty
         }
         let values = queue["effective_policy_definition"].table(
-            "What the policy sets", empty: "No policy sets anything here.")
+            "Effective policy definition", empty: "No policy settings apply to this queue.")
         return (names.isEmpty ? .none : Layout.definitionList(names.map { ($0.0, "\($0.1)") })) + values
     }
 }

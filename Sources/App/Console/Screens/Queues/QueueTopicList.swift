@@ -29,7 +29,7 @@ enum QueueTopicList {
         table.fill(found, query: request.query) { reports[$0.name].map(row) ?? [] }
         table.emptyMessage =
             searchTerm.isEmpty
-            ? "There are no queues. martlet queue create makes one." : "No queue has “\(searchTerm)” in its name."
+            ? "There are no queues. Create one with martlet queue create." : "No queues match “\(searchTerm)”."
         let body: Html = """
             <div class="title"><h1>Queues</h1></div>
             \(FormField.search("Find a queue", query: request.query))

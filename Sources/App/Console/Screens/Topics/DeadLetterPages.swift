@@ -24,9 +24,9 @@ enum DeadLetterPages {
             return """
                 \(note)
                 \(Layout.definitionList([
-                    ("Waiting", "\(DisplayFormat.count(deadLetters.pendingCount))"), ("Put back", "\(DisplayFormat.count(deadLetters.redrivenCount))"),
+                    ("Pending", "\(DisplayFormat.count(deadLetters.pendingCount))"), ("Redriven", "\(DisplayFormat.count(deadLetters.redrivenCount))"),
                 ]))
-                \(deadLetters.pendingCount > 0 ? pendingSection(deadLetters, request: request) : "<p>No dead letter waits here.</p>")
+                \(deadLetters.pendingCount > 0 ? pendingSection(deadLetters, request: request) : "<p>No pending dead letters.</p>")
                 \(Layout.commands(
                     ["martlet", "dlq", "peek", topic.name], ["martlet", "dlq", "redrive", topic.name, "--execute"],
                     ["martlet", "dlq", "purge", topic.name]))
@@ -42,7 +42,7 @@ enum DeadLetterPages {
         var redriveRun = RedriveRun(deadLetters, client: request.userSession)
         redriveRun.skipsMissing = true
         let list: Html =
-            "<h2>Why they are here</h2>\((try? list(deadLetters, userSession: request.userSession).html) ?? .none)"
+            "<h2>Pending dead letters</h2>\((try? list(deadLetters, userSession: request.userSession).html) ?? .none)"
         let isComplete: Bool
         do {
             isComplete = try redriveRun.run(execute: false, shouldStop: { clock.now >= end })
@@ -50,11 +50,11 @@ enum DeadLetterPages {
             return
                 "\(Layout.note(.warning, content: "\(text(error))"))\(form(request, deadLetters: deadLetters, needsTopic: true))\(list)"
         }
-        var table = Table("Where they go", columns: [.text("Topic"), .number("Records")])
+        var table = Table("Redrive destinations", columns: [.text("Topic"), .number("Records")])
         table.fill(redriveRun.redrivenCounts.sorted { $0.key < $1.key }, query: request.query) { name, count in
             [
                 "<a href=\"topic?name=\(query: name)\">\(name)</a>",
-                "\(DisplayFormat.count(count))\(isComplete ? "" : " and more")",
+                "\(DisplayFormat.count(count))\(isComplete ? "" : " or more")",
             ]
         }
         let missingRecordsNote: Html =
@@ -63,10 +63,16 @@ enum DeadLetterPages {
             : Layout.note(
                 .warning,
                 content:
-                    "\(DisplayFormat.count(redriveRun.skipped, singular: "dead letter")) only name a record that is gone. They are left out."
+                    """
+                    \(DisplayFormat.count(redriveRun.skipped, singular: "dead letter")) will be skipped because \
+                    the original record no longer exists.
+                    """
             )
         return
-            "\(form(request, deadLetters: deadLetters, needsTopic: false))\(missingRecordsNote)\(list)<h2>Where they go</h2>\(table.html)"
+            """
+            \(form(request, deadLetters: deadLetters, needsTopic: false))\(missingRecordsNote)\(list)<h2>Redrive \
+            destinations</h2>\(table.html)
+            """
     }
 
     /// The oldest pending dead letters and their reasons. Values stored only in the source topic are fetched while the
@@ -76,9 +82,9 @@ enum DeadLetterPages {
         let clock = SystemClock()
         let end = clock.now + countingTimeBudget
         var table = Table(
-            "Dead letters that wait, oldest first",
+            "Pending dead letters, oldest first",
             columns: [
-                .text("Time (UTC)"), .text("Dead letter"), .text("Comes from"), .text("Value"), .text("Reason"),
+                .text("Time (UTC)"), .text("Dead letter"), .text("Source"), .text("Value"), .text("Reason"),
                 .text(""),
             ])
         var originals = OriginalReader(userSession)
@@ -88,7 +94,7 @@ enum DeadLetterPages {
             let url = RecordPage.url(deadLetter.partition, offset: deadLetter.record.offset)
             let offset = deadLetter.record.offset.rawValue
             let button = ActionButton(
-                title: "Put back", url: url, action: "back", ariaLabel: "Put offset \(offset) back")
+                title: "Redrive", url: url, action: "back", ariaLabel: "Redrive offset \(offset)")
             return [
                 DisplayFormat.time(deadLetter.record.timestamp, withZone: false),
                 "<a href=\"\(url)\">offset \(offset)</a>", source ?? "\(deadLetter.topic ?? "–")",
@@ -103,11 +109,11 @@ enum DeadLetterPages {
         """
         <form method="post" class="bar">\(Layout.csrfField(request.userSession))
         <div class="grow">\(FormField(
-            title: "Into another topic", name: "target", placeholder: "each into its own", attributes: needsTopic ? " required" : .none).html)</div>
-        <span class="actions"><button>Put all \(DisplayFormat.count(deadLetters.pendingCount)) back</button>
+            title: "Destination topic", name: "target", placeholder: "each record’s source topic", attributes: needsTopic ? " required" : .none).html)</div>
+        <span class="actions"><button>Redrive all \(DisplayFormat.count(deadLetters.pendingCount))</button>
         <a class="button quiet" href="?\(request.query.with(("delete", "1")).text)">Delete all</a></span>
         </form>
-        <p class="hint">Each comes back once, with its key, value and headers. Those that came back one by one are left out.</p>
+        <p class="hint">Each record is republished once, with its key, value and headers. Records already redriven individually are skipped.</p>
         """
     }
 
@@ -118,10 +124,10 @@ enum DeadLetterPages {
         let ends = deadLetters.partitions.filter { $0.end > $0.start }.map { "\($0.partition.partition):\($0.end)" }
         return """
             <section class="box warning">
-            <p><strong>Delete \(DisplayFormat.count(deadLetters.pendingCount, singular: "dead letter")) for ever?</strong> Nobody will work on these records.</p>
+            <p><strong>Permanently delete \(DisplayFormat.count(deadLetters.pendingCount, singular: "dead letter"))?</strong> These records will never be processed.</p>
             <form method="post" action="?name=\(query: deadLetters.name)" class="actions">\(Layout.csrfField(request.userSession))
             \(FormField.hidden("ends", value: ends.joined(separator: ",")))
-            <button class="danger" name="action" value="delete">Delete them</button>
+            <button class="danger" name="action" value="delete">Delete dead letters</button>
             <a class="button quiet" href="dead-letters?name=\(query: deadLetters.name)">Cancel</a>
             </form>
             </section>
@@ -137,10 +143,10 @@ enum DeadLetterPages {
             }
             return (TopicPartition(topic, partition), Offset(end))
         }
-        guard !ends.isEmpty else { throw PageError("This form is not complete. Nothing was deleted.") }
+        guard !ends.isEmpty else { throw PageError("This form is incomplete. Nothing was deleted.") }
         let outcomes: [OffsetLookupResult] = try userSession.perform { $0.deleteRecords(ends, completion: $1) }
         if let error = outcomes.lazy.compactMap(\.error).first { throw error }
-        return Layout.note(.good, content: "The dead letters are deleted.")
+        return Layout.note(.good, content: "The dead letters were deleted.")
     }
 
     private static func redrive(_ form: Query, topic: String, userSession: UserSession) throws -> Html {
@@ -152,9 +158,10 @@ enum DeadLetterPages {
         do {
             let isDone = try redriveRun.run(execute: true, shouldStop: { clock.now >= end })
             let count = redriveRun.redrivenCounts.values.reduce(0, +)
-            let text = "\(DisplayFormat.count(count, singular: "record")) \(count == 1 ? "is" : "are") back"
+            let text = "\(DisplayFormat.count(count, singular: "record")) \(count == 1 ? "has" : "have") been redriven"
             return Layout.note(
-                isDone ? .good : .warning, content: isDone ? "\(text)." : "\(text) so far. Go on with the rest.")
+                isDone ? .good : .warning,
+                content: isDone ? "\(text)." : "\(text) so far. Redrive again to process the rest.")
         } catch let problem as RedriveRun.Problem {
             return Layout.note(.bad, content: "\(text(problem))")
         }
@@ -164,12 +171,16 @@ enum DeadLetterPages {
     static func text(_ error: any Error) -> String {
         switch error as? RedriveRun.Problem {
         case .unknownSource(let deadLetter):
-            "The record at \(deadLetter.name) does not say from which topic it comes. Name one for it."
+            "The record at \(deadLetter.name) does not identify its source topic. Enter a destination topic."
         case .missingTopic(let deadLetter, let topic):
-            "The record at \(deadLetter.name) comes from the topic \(topic), which does not exist. Name another one."
+            """
+            The record at \(deadLetter.name) came from topic \(topic), which does not exist. Enter a different \
+            destination topic.
+            """
         case .tooManyMarks(let deadLetter):
-            "Too many dead letters behind \(deadLetter.name) came back one by one. Put the others back together."
-        case .missingRecord(let deadLetter): "The dead letter at \(deadLetter.name) only names a record that is gone."
+            "Too many dead letters after \(deadLetter.name) were redriven individually. Redrive the rest in bulk."
+        case .missingRecord(let deadLetter):
+            "The dead letter at \(deadLetter.name) refers to a record that no longer exists."
         case nil: "\(error)"
         }
     }

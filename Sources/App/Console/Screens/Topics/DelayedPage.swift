@@ -15,7 +15,7 @@ enum DelayedPage {
             }
             guard done.cancelledCount > 0 else {
                 throw PageError(
-                    done.isComplete ? "The record has appeared already, or was cancelled." : incompleteResultsMessage,
+                    done.isComplete ? "The record has already been delivered or canceled." : incompleteResultsMessage,
                     status: 409)
             }
             return .redirect("topic-delayed?name=\(Query.encoded(topic.name))")
@@ -28,13 +28,14 @@ enum DelayedPage {
             }
             let total = found.counts[topic.name] ?? 0
             var table = Table(
-                "The next records that are due",
+                "Delayed records, earliest due first",
                 columns: [
                     .text("Due"), .number("Partition"), .text("Key"), .text("Value"), .text("Id"), .text("Action"),
                 ])
             table.emptyMessage =
                 key.isEmpty
-                ? "No record waits. One with the header martlet-delay=30s would." : "No record with this key waits."
+                ? "No delayed records are pending. To delay a record, set a header such as martlet-delay=30s."
+                : "No delayed records with this key are pending."
             table.fill(found.rows, query: request.query) { row in
                 [
                     "\(TimeExpression.text(row.due))", "\(row.partition)", "\(row.key ?? "–")", "\(row.value ?? "–")",
@@ -44,8 +45,8 @@ enum DelayedPage {
                 ]
             }
             return """
-                \(FormField.search("Find by the whole key", query: request.query, extraFields: FormField.hidden("name", value: topic.name)))
-                <p class="count" role="status">\(DisplayFormat.count(total, singular: "record")) waiting\(total > maxRows ? "; here are the first" : "")</p>
+                \(FormField.search("Find by exact key", query: request.query, extraFields: FormField.hidden("name", value: topic.name)))
+                <p class="count" role="status">\(DisplayFormat.count(total, singular: "record")) pending\(total > maxRows ? "; showing the first \(maxRows)" : "")</p>
                 \(found.isComplete ? .none : Layout.note(.warning, content: "\(incompleteResultsMessage)"))
                 \(table.html)
                 """
@@ -53,5 +54,5 @@ enum DelayedPage {
     }
 
     private static let incompleteResultsMessage =
-        "Some logs of delayed records have no leader that responds. Try again when the cluster is healthy."
+        "Some delay logs have no reachable leader. Try again when the cluster is healthy."
 }

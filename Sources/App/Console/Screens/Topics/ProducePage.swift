@@ -17,7 +17,10 @@ enum ProducePage {
                 note = Layout.note(
                     .good,
                     content:
-                        "Written: <a href=\"\(url)\">offset \(delivery.offset.rawValue) of partition \(delivery.partition)</a>."
+                        """
+                        Produced to <a href=\"\(url)\">offset \(delivery.offset.rawValue) of partition \
+                        \(delivery.partition)</a>.
+                        """
                 )
             } catch let problem as PageError {
                 note = Layout.note(.bad, content: "\(problem.text)")
@@ -31,10 +34,10 @@ enum ProducePage {
             <form method="post" class="stacked">\(Layout.csrfField(request.userSession))
             \(FormField(title: "Key", name: "key", value: form.untrimmed("key"), placeholder: "none").html)
             \(FormField.textArea("Value", name: "value", value: form.untrimmed("value"), rows: 6))
-            \(FormField.textArea("Headers, one NAME=VALUE in a line", name: "headers", value: form.untrimmed("headers"), rows: 2))
-            \(FormField(title: "Partition", name: "partition", value: form["partition"], placeholder: "by the key").html)
-            \(FormField.checkbox("Without a value: compaction deletes the key", name: "null", isChecked: form.has("null")))
-            <button>Write the record</button>
+            \(FormField.textArea("Headers, one NAME=VALUE per line", name: "headers", value: form.untrimmed("headers"), rows: 2))
+            \(FormField(title: "Partition", name: "partition", value: form["partition"], placeholder: "chosen by key").html)
+            \(FormField.checkbox("Tombstone (null value): compaction deletes the key", name: "null", isChecked: form.has("null")))
+            <button>Produce record</button>
             </form>
             """
         return try TopicPageHeader.page(topic, tab: .produce, request: request) { body }
@@ -44,13 +47,13 @@ enum ProducePage {
         var partition: Int32?
         if !form["partition"].isEmpty {
             guard let number = Int32(form["partition"]) else {
-                throw PageError("“\(form["partition"])” is no partition. Nothing was written.")
+                throw PageError("“\(form["partition"])” is not a valid partition number. Nothing was written.")
             }
             partition = number
         }
         let headers = try form.untrimmed("headers").split(whereSeparator: \.isNewline).map { line in
             guard let equals = line.firstIndex(of: "=") else {
-                throw PageError("“\(line)” is no header: write NAME=VALUE. Nothing was written.")
+                throw PageError("“\(line)” is not a valid header: expected NAME=VALUE. Nothing was written.")
             }
             return RecordHeader(key: String(line[..<equals]), value: ByteSlice(line[line.index(after: equals)...].utf8))
         }

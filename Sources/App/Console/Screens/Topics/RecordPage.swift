@@ -22,12 +22,12 @@ enum RecordPage {
     static func show(_ request: PageRequest) throws -> PageResponse {
         let topic = try request.userSession.topic(request.query["name"])
         guard let number = Int32(request.query["partition"]), let offset = Int64(request.query["offset"]) else {
-            throw PageError("The address of this page lacks the partition or the offset.", status: 404)
+            throw PageError("The URL is missing the partition or the offset.", status: 404)
         }
         let partition = TopicPartition(topic.name, number)
         guard let found = try request.userSession.record(at: Offset(offset), of: partition) else {
             throw PageError(
-                "There is no record at offset \(offset) of \(partition). It was deleted, or never was.", status: 404)
+                "There is no record at offset \(offset) of \(partition). It was deleted or never existed.", status: 404)
         }
         let record = found.record
         let parsed = DeadLetter(record, in: partition)
@@ -46,11 +46,11 @@ enum RecordPage {
             \(try origin.map { try deadLetter($0, original: original, userSession: request.userSession) } ?? .none)
             \(Layout.definitionList([
                 ("Time", DisplayFormat.time(record.timestamp)), ("Partition", "\(number)"), ("Offset", "\(offset)"),
-                ("Size of the value", "\(DisplayFormat.bytes(found.valueSize))"),
+                ("Value size", "\(DisplayFormat.bytes(found.valueSize))"),
             ]))
             <h2>Key</h2>\(RecordText.block(original?.key ?? record.key))
             <h2>Value</h2>\(RecordText.block(original?.value ?? record.value))
-            <p><a class="button quiet" href="?\(request.query.with(("file", "1")).text)">Save the value as a file</a></p>
+            <p><a class="button quiet" href="?\(request.query.with(("file", "1")).text)">Download value</a></p>
             <h2>Headers</h2>\(headers(record).html)
             \(Layout.commands(["martlet", "consume", topic.name, "-p", "\(number)", "--offset", "\(offset)", "-n", "1", "-o", "json"]))
             """
@@ -99,17 +99,18 @@ enum RecordPage {
         let content: Html =
             deadLetter.hasContent
             ? .none
-            : original == nil ? " That record is gone." : " Key and value below are those of that record."
-        let title = isRedriven ? "Put back into \(source) again" : "Put back into \(source)"
+            : original == nil
+                ? " The original record no longer exists." : " The key and value below are from the original record."
+        let title = isRedriven ? "Redrive to \(source) again" : "Redrive to \(source)"
         let button = ActionButton(title: title, action: isRedriven ? "again" : "back", style: isRedriven ? "quiet" : "")
         let hint =
             isRedriven
-            ? "It was put back already. Once more, and its work may be done twice."
-            : "The topic gets a copy at its end. This record stays here, marked as put back."
-        let heading = isRedriven ? "This dead letter was put back." : "This is a dead letter."
+            ? "Redriving this record again may cause it to be processed twice."
+            : "A copy is appended to the source topic. This record stays here and is marked as redriven."
+        let heading = isRedriven ? "This dead letter has been redriven." : "This is a dead letter."
         return """
             <section class="box \(isRedriven ? "good" : "note")">
-            <p><strong>\(heading)</strong> It comes from \(sourceLink).\(content)</p>
+            <p><strong>\(heading)</strong> Source: \(sourceLink).\(content)</p>
             \(deadLetter.explanation.map { "<p>Reason: \($0)</p>" as Html } ?? .none)
             <div class="actions">\(button.html(for: userSession))
             <a class="button quiet" href="dead-letters?name=\(query: deadLetter.partition.topic)">All dead letters</a></div>
@@ -121,7 +122,7 @@ enum RecordPage {
     private static func redrive(_ deadLetter: DeadLetter?, form: Query, userSession: UserSession) throws -> PageResponse
     {
         guard let deadLetter, let topic = deadLetter.topic else {
-            throw PageError("The headers of this record do not say from which topic it comes.")
+            throw PageError("This record’s headers do not identify a source topic.")
         }
         let deadLetterTopic = deadLetter.partition.topic
         var redriveRun = RedriveRun(try DeadLetterTopic(deadLetterTopic, client: userSession), client: userSession)
@@ -131,19 +132,19 @@ enum RecordPage {
                 let url = RecordPage.url(
                     TopicPartition(delivery.topic, delivery.partition), offset: delivery.offset)
                 note = Layout.note(
-                    .good, content: "<a href=\"\(url)\">\(topic) has the record again</a>, at its end.")
+                    .good, content: "<a href=\"\(url)\">The record was appended to \(topic)</a>.")
             } else {
-                note = Layout.note(.note, content: "This dead letter was put back before. Nothing was written.")
+                note = Layout.note(.note, content: "This dead letter has already been redriven. Nothing was written.")
             }
         } catch let problem as RedriveRun.Problem {
             throw PageError("\(DeadLetterPages.text(problem)) Nothing was written.")
         }
         let body: Html = """
             \(Layout.breadcrumbs(("Topics", "topics"), (deadLetterTopic, "topic?name=\(Query.encoded(deadLetterTopic))")))
-            <h1>Put back</h1>
+            <h1>Redrive</h1>
             \(note)
-            <p><a class="button" href="dead-letters?name=\(query: deadLetterTopic)">Back to the dead letters</a></p>
+            <p><a class="button" href="dead-letters?name=\(query: deadLetterTopic)">Back to dead letters</a></p>
             """
-        return .page(Page(title: "Put back", section: .topics, body: body))
+        return .page(Page(title: "Redrive", section: .topics, body: body))
     }
 }

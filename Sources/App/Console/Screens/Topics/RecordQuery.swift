@@ -33,14 +33,17 @@ struct RecordQuery {
         guard !query["partition"].isEmpty else {
             guard all.count <= RecordQuery.maxPartitions else {
                 throw PageError(
-                    "This topic has \(all.count) partitions, and a search looks at \(RecordQuery.maxPartitions) at most. Name one."
+                    """
+                    This topic has \(all.count) partitions, but a search is limited to \
+                    \(RecordQuery.maxPartitions). Enter a partition number.
+                    """
                 )
             }
             return all
         }
         guard let number = Int32(query["partition"]), all.contains(number) else {
             throw PageError(
-                "The topic has no partition “\(query["partition"])”. It has the partitions 0 to \(all.count - 1).")
+                "The topic has no partition “\(query["partition"])”. Valid partitions are 0 to \(all.count - 1).")
         }
         return [number]
     }
@@ -49,7 +52,7 @@ struct RecordQuery {
         let text = query[name]
         guard !text.isEmpty else { return nil }
         guard let time = TimeExpression.time(text, now: SystemClock().wallClock) else {
-            throw PageError("“\(text)” is no time. Write -2h for two hours ago, or 2026-11-21 09:41 in UTC.")
+            throw PageError("“\(text)” is not a valid time. Enter -2h for two hours ago, or 2026-11-21 09:41 in UTC.")
         }
         return time
     }

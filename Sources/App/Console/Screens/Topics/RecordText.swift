@@ -48,7 +48,10 @@ enum RecordText {
         let size = max(totalBytes, bytes.count)
         let rest: Html =
             size > maxDisplayBytes
-            ? "<p class=\"hint\">The first \(DisplayFormat.bytes(maxDisplayBytes)) of \(DisplayFormat.bytes(size)).</p>"
+            ? """
+            <p class=\"hint\">Showing the first \(DisplayFormat.bytes(maxDisplayBytes)) of \
+            \(DisplayFormat.bytes(size)).</p>
+            """
             : .none
         let text: String
         if size <= maxDisplayBytes, (try? JsonReader.read(bytes)) != nil {

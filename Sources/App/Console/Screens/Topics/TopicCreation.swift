@@ -30,9 +30,9 @@ enum TopicCreation {
             \(problem.map { $0.field.isEmpty ? Layout.note(.bad, content: "\($0.text)") : .none } ?? .none)
             <form method="post" class="stacked">\(Layout.csrfField(request.userSession))
             \(field("Name", "topic", "", " required maxlength=\"249\"\(problem == nil ? " autofocus" : Html.none)"))
-            \(field("Partitions", "partitions", defaults["num.partitions"] ?? "as the brokers are set"))
-            \(field("Replicas of each", "replicas", defaults["default.replication.factor"] ?? "as the brokers are set"))
-            \(field("Keep records for", "retention", defaults["retention"] ?? "such as 7 days, 12h"))
+            \(field("Partitions", "partitions", defaults["num.partitions"] ?? "broker default"))
+            \(field("Replication factor", "replicas", defaults["default.replication.factor"] ?? "broker default"))
+            \(field("Retention", "retention", defaults["retention"] ?? "such as 7 days, 12h"))
             <button>Create</button>
             </form>
             """
@@ -48,7 +48,7 @@ enum TopicCreation {
         let units = [("log.retention.ms", 1), ("log.retention.minutes", 60_000), ("log.retention.hours", 3_600_000)]
         let times = units.lazy.compactMap { key, unit in values[key].flatMap { Int64($0) }.map { $0 * Int64(unit) } }
         if let time = times.first {
-            values["retention"] = time < 0 ? "for ever" : DisplayFormat.span(.milliseconds(time))
+            values["retention"] = time < 0 ? "unlimited" : DisplayFormat.span(.milliseconds(time))
         }
         return values
     }
@@ -57,12 +57,14 @@ enum TopicCreation {
         var topic = NewTopic(form["topic"])
         if let count = try count(form, name: "partitions") { topic.partitions = count }
         if let count = try count(form, name: "replicas") {
-            guard let count = Int16(exactly: count) else { throw PageError("There are fewer brokers.", at: "replicas") }
+            guard let count = Int16(exactly: count) else {
+                throw PageError("The replication factor exceeds the number of brokers.", at: "replicas")
+            }
             topic.replicationFactor = count
         }
         if !form["retention"].isEmpty {
             guard let time = DurationInput.duration(form["retention"]) else {
-                throw PageError("Write a time with its unit, such as 7 days or 12h.", at: "retention")
+                throw PageError("Enter a duration with a unit, such as 7 days or 12h.", at: "retention")
             }
             topic.configs = [("retention.ms", "\(time.wholeMilliseconds)")]
         }
@@ -75,8 +77,8 @@ enum TopicCreation {
     /// Nil for an empty field.
     private static func count(_ form: Query, name: String) throws(PageError) -> Int32? {
         guard !form[name].isEmpty else { return nil }
-        guard let count = Int32(form[name]) else { throw PageError("Write the number in digits, such as 3.", at: name) }
-        guard count > 0 else { throw PageError("There must be at least 1.", at: name) }
+        guard let count = Int32(form[name]) else { throw PageError("Enter an integer, such as 3.", at: name) }
+        guard count > 0 else { throw PageError("The value must be at least 1.", at: name) }
         return count
     }
 }

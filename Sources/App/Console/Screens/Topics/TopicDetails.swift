@@ -25,7 +25,8 @@ enum TopicDetails {
         var table = Table(
             "Partitions",
             columns: [
-                .number("Partition"), .text("Leader"), .text("Replicas"), .number("First offset"), .number("End"),
+                .number("Partition"), .text("Leader"), .text("Replicas"), .number("Start offset"),
+                .number("End offset"),
                 .number("Size"), .text("State"),
             ])
         table.rows = shown.map { partition in
@@ -36,7 +37,7 @@ enum TopicDetails {
                 ? Layout.badge(.bad, text: "no leader")
                 : missing.isEmpty
                     ? Layout.badge(.good, text: "in sync")
-                    : Layout.badge(.warning, text: "behind: \(missing.map { "\($0)" }.joined(separator: ", "))")
+                    : Layout.badge(.warning, text: "out of sync: \(missing.map { "\($0)" }.joined(separator: ", "))")
             return [
                 "\(partition.partition)", partition.leader == .none ? "none" : "\(partition.leader.rawValue)",
                 "\(partition.replicas.map { "\($0)" }.joined(separator: ", "))",
@@ -53,22 +54,22 @@ enum TopicDetails {
 
     private static func addPartitionsForm(_ topic: TopicInfo, userSession: UserSession) -> Html {
         let field = FormField(
-            title: "Partitions in all", name: "partitions", placeholder: "\(topic.partitions.count + 1)",
+            title: "Total partitions", name: "partitions", placeholder: "\(topic.partitions.count + 1)",
             attributes: " required inputmode=\"numeric\"")
         return """
-            <h2>More partitions</h2>
+            <h2>Increase partition count</h2>
             <form method="post" class="bar">\(Layout.csrfField(userSession))
             <div>\(field.html)</div>
             <button class="quiet">Add partitions</button>
             </form>
-            <p class="hint">There is no way back. New records of a key may come into another partition than its old ones.</p>
+            <p class="hint">This cannot be undone. New records may go to a different partition than earlier records with the same key.</p>
             """
     }
 
     private static func addPartitions(_ form: Query, topic: TopicInfo, request: PageRequest) throws -> PageResponse {
         guard let count = Int32(form["partitions"]), count > topic.partitions.count else {
             throw PageError(
-                "The topic has \(topic.partitions.count) partitions. Write a higher number. Nothing was changed.")
+                "The topic has \(topic.partitions.count) partitions. Enter a higher number. Nothing was changed.")
         }
         let outcome: Admin.Outcome = try request.userSession.perform {
             $0.createPartitions(of: topic.name, count: count, completion: $1)
@@ -89,8 +90,8 @@ enum TopicDetails {
             ? (reports.lags(of: topic.name), consumerGroups.count)
             : queryLags(consumerGroups, topic: topic, userSession: request.userSession)
         let shares = ShareBacklogs(all, userSession: request.userSession)
-        var table = Table("Groups that read the topic", columns: [.text("Group"), .text("State"), .number("Lag")])
-        table.emptyMessage = "No group reads this topic."
+        var table = Table("Groups consuming this topic", columns: [.text("Group"), .text("State"), .number("Lag")])
+        table.emptyMessage = "No groups consume this topic."
         let found = all.compactMap { group in
             (lags[group.id] ?? shares.groups[group.id]?.topics[topic.name].map { Int($0) }).map {
                 (group: group, lag: $0)
@@ -104,7 +105,8 @@ enum TopicDetails {
         }
         let more: Html =
             queriedCount < consumerGroups.count
-            ? "<p class=\"hint\">Of \(consumerGroups.count) groups, the first \(queriedCount) were asked.</p>" : .none
+            ? "<p class=\"hint\">Only the first \(queriedCount) of \(consumerGroups.count) groups were checked.</p>"
+            : .none
         return try TopicPageHeader.page(topic, tab: .groups, request: request) { "\(table.html)\(more)" }
     }
 
@@ -137,7 +139,7 @@ enum TopicDetails {
             \(try SettingsEditor.html(.topic(topic.name), request: request))
             <h2>Delete</h2>
             <p class="actions"><a class="button quiet" href="topic-empty?name=\(query: topic.name)">Delete all records</a>
-            <a class="button quiet" href="topic-delete?name=\(query: topic.name)">Delete the topic</a></p>
+            <a class="button quiet" href="topic-delete?name=\(query: topic.name)">Delete topic</a></p>
             """
         }
     }

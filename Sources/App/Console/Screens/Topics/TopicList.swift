@@ -76,7 +76,7 @@ enum TopicList {
         }
         table.emptyMessage =
             request.query["q"].isEmpty
-            ? "There are no topics yet. <a href=\"new-topic\">Create one</a>." : "No topic has this in its name."
+            ? "There are no topics yet. <a href=\"new-topic\">Create one</a>." : "No topics match your search."
         return table
     }
 }
@@ -88,7 +88,7 @@ enum TopicBadges {
         let underReplicated = topic.partitions.count { $0.leader != .none && $0.inSync.count < $0.replicas.count }
         return [
             withoutLeader == 0 ? .none : Layout.badge(.bad, text: "\(withoutLeader) without a leader"),
-            underReplicated == 0 ? .none : Layout.badge(.warning, text: "\(underReplicated) with replicas behind"),
+            underReplicated == 0 ? .none : Layout.badge(.warning, text: "\(underReplicated) under-replicated"),
             topic.isInternal ? Layout.badge(.note, text: "internal") : .none,
         ].joined(by: " ")
     }

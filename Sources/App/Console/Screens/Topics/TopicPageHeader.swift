@@ -56,15 +56,15 @@ enum TopicPageHeader {
     private static func permissionDeniedNote(_ topic: TopicInfo, tab: Tab?, userSession: UserSession) -> Html {
         let (action, operation) =
             switch tab {
-            case .records, .delayed, .deadLetters: ("read the records of", "read")
-            case .settings: ("see the settings of", "describe-configs")
+            case .records, .delayed, .deadLetters: ("read from", "read")
+            case .settings: ("view the settings of", "describe-configs")
             case .produce: ("write to", "write")
-            case .partitions, .groups: ("see this of", "describe")
+            case .partitions, .groups: ("describe", "describe")
             case nil: ("delete", "delete")
             }
         let user = userSession.name ?? "USER"
         return """
-            \(Layout.note(.note, content: "<strong>You may not \(action) \(topic.name).</strong> Somebody who looks after the cluster can allow it:"))
+            \(Layout.note(.note, content: "<strong>You do not have permission to \(action) \(topic.name).</strong> A cluster administrator can grant it with:"))
             <pre><code>\(Layout.shellLine(["martlet", "acl", "add", "--allow", user, "--operation", operation, "--topic", topic.name]))</code></pre>
             """
     }

@@ -52,7 +52,7 @@ enum TopicRecords {
             \(field("to", "Until (UTC)", "now"))
             \(field("partition", "Partition", "all"))
             <div class="actions wide"><button>Search</button>\(clear)
-            <button class="quiet" name="file" value="1">Save what is found</button></div>
+            <button class="quiet" name="file" value="1">Export results</button></div>
             </form>
             """
     }
@@ -92,7 +92,10 @@ enum TopicRecords {
         Layout.note(
             .note,
             content:
-                "<strong>Here are dead letters:</strong> records that somebody could not process. <a href=\"dead-letters?name=\(query: topic)\">See why, and put them back</a>."
+                """
+                <strong>This topic contains dead letters:</strong> records that a consumer could not process. <a \
+                href=\"dead-letters?name=\(query: topic)\">Inspect and redrive them</a>.
+                """
         )
     }
 
@@ -100,15 +103,21 @@ enum TopicRecords {
         _ search: RecordSearch, searched: Int64, reached: Timestamp?, showsAll: Bool, isFull: Bool, next: Query
     ) -> Html {
         let all = searched + search.remaining
-        guard all > 0 else { return "<p class=\"progress\" role=\"status\">There are no records here.</p>" }
+        guard all > 0 else { return "<p class=\"progress\" role=\"status\">No records.</p>" }
         let reached = reached.map { ", back to \(DisplayFormat.time($0))" as Html } ?? .none
         let text: Html =
             showsAll
-            ? "The newest \(DisplayFormat.count(searched)) of \(DisplayFormat.count(all, singular: "record"))\(reached)."
+            ? """
+            Showing the newest \(DisplayFormat.count(searched)) of \
+            \(DisplayFormat.count(all, singular: "record"))\(reached).
+            """
             : "Searched \(DisplayFormat.count(searched)) of \(DisplayFormat.count(all, singular: "record"))\(reached)."
         guard search.remaining > 0 else {
             return
-                "<p class=\"progress\" role=\"status\">\(showsAll ? "All" : "Searched all") \(DisplayFormat.count(all, singular: "record")).</p>"
+                """
+                <p class=\"progress\" role=\"status\">\(showsAll ? "All" : "Searched all") \
+                \(DisplayFormat.count(all, singular: "record")).</p>
+                """
         }
         let url: Html = "?\(next.text)"
         let kind: Html = isFull ? .none : " data-goes-on"
@@ -116,7 +125,7 @@ enum TopicRecords {
             <div class="progress"\(kind) data-next="\(url)">
             <p role="status">\(text)</p>
             \(isFull ? .none : "<progress max=\"\(all)\" value=\"\(searched)\" aria-label=\"Searched\"></progress>")
-            <a class="button quiet" href="\(url)">\(isFull ? "Show older ones" : "Search on")</a>
+            <a class="button quiet" href="\(url)">\(isFull ? "Show older records" : "Continue search")</a>
             </div>
             """
     }

@@ -7,7 +7,7 @@ enum TopicRemoval {
     static func delete(_ request: PageRequest) throws -> PageResponse {
         try show(
             request, button: "Delete \(request.query["name"])",
-            warning: { "This deletes the topic with \($0), at once and for ever." }
+            warning: { "This immediately and permanently deletes the topic, including \($0)." }
         ) {
             topic, userSession in
             let outcomes: [Admin.Outcome] = try userSession.perform { $0.deleteTopics([topic.name], completion: $1) }
@@ -19,7 +19,7 @@ enum TopicRemoval {
     static func empty(_ request: PageRequest) throws -> PageResponse {
         try show(
             request, button: "Delete all records",
-            warning: { "This deletes \($0), at once and for ever. The topic and its settings stay." }
+            warning: { "This immediately and permanently deletes \($0). The topic and its settings are kept." }
         ) {
             topic, userSession in
             // -1 means up to the high watermark.
@@ -39,7 +39,7 @@ enum TopicRemoval {
         var problem: PageError?
         if let form = request.form {
             if form["topic"] == topic.name { return try remove(topic, request.userSession) }
-            problem = PageError("The name is not that of this topic. Nothing was deleted.", at: "topic")
+            problem = PageError("The name does not match this topic. Nothing was deleted.", at: "topic")
         }
         return try TopicPageHeader.page(topic, tab: nil, request: request) {
             let count = TopicPageStatistics.all([topic], userSession: request.userSession)[topic.name]?.records
@@ -47,7 +47,7 @@ enum TopicRemoval {
             return """
                 \(Layout.note(.warning, content: "\(warning(records))"))
                 <form method="post" class="stacked">\(Layout.csrfField(request.userSession))
-                \(FormField(title: "Write the name of the topic", name: "topic", attributes: " required", problem: problem).html)
+                \(FormField(title: "Type the topic name to confirm", name: "topic", attributes: " required", problem: problem).html)
                 <button class="danger">\(button)</button>
                 </form>
                 """

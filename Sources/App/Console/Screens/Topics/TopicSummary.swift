@@ -21,7 +21,7 @@ enum TopicSummary {
             ]
         }
         if let size { details.append(("Size", "\(DisplayFormat.bytes(size))")) }
-        if let retentionSummary = retentionSummary(values) { details.append(("Kept", "\(retentionSummary)")) }
+        if let retentionSummary = retentionSummary(values) { details.append(("Retention", "\(retentionSummary)")) }
         return Layout.definitionList(details + [("Partitions", "\(topic.partitions.count)")])
     }
 
@@ -30,14 +30,14 @@ enum TopicSummary {
         guard let policy = settings["cleanup.policy"], let time = settings["retention.ms"].flatMap({ Int64($0) }) else {
             return nil
         }
-        let newest = policy.contains("compact") ? "the newest of each key" : ""
-        guard policy.contains("delete") else { return newest.isEmpty ? "for ever" : newest }
+        let newest = policy.contains("compact") ? "compacted" : ""
+        guard policy.contains("delete") else { return newest.isEmpty ? "unlimited" : newest }
         let bytes = settings["retention.bytes"].flatMap { Int64($0) }.flatMap { $0 < 0 ? nil : $0 }
         let limits = [
             time < 0 ? nil : DisplayFormat.span(.milliseconds(time)),
-            bytes.map { "\(DisplayFormat.bytes($0)) a partition" },
+            bytes.map { "\(DisplayFormat.bytes($0)) per partition" },
         ]
         let text = limits.compactMap(\.self).joined(separator: ", at most ")
-        return [newest, text.isEmpty ? "for ever" : text].filter { !$0.isEmpty }.joined(separator: ", ")
+        return [newest, text.isEmpty ? "unlimited" : text].filter { !$0.isEmpty }.joined(separator: ", ")
     }
 }

@@ -14,10 +14,10 @@ import ReplicaManagement
 /// Returns an error message if streams groups are disabled on this node.
 private func streamsError(_ shard: Shard) -> String? {
     guard shard.view.image.level(of: "streams.version") >= 1 else {
-        return "The cluster offers no streams groups: raise its feature streams.version to 1."
+        return "Streams groups are disabled in this cluster. Upgrade the streams.version feature to 1."
     }
     guard shard.node.configuration[BrokerKeys.groupCoordinatorRebalanceProtocols].contains("streams") else {
-        return "The broker offers no streams groups: add streams to its group.coordinator.rebalance.protocols."
+        return "Streams groups are disabled on this broker. Add streams to group.coordinator.rebalance.protocols."
     }
     return nil
 }

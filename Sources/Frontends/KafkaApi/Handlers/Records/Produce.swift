@@ -155,7 +155,7 @@ enum ProduceHandler {
         let throttleTime = max(throttleTime, call.recordProduce())
         for index in parts.indices {
             guard case .failed(.notDelayed(wasFirst: true)) = parts[index].result else { continue }
-            return call.fail("the first batch of a producer has delayed records, and their topic has not taken them")
+            return call.fail("cannot write the delayed records in a producer's first batch to the delay log")
         }
         guard acks != 0 else { return finishWithoutResponse(parts, throttleTime: throttleTime, call: call) }
         var response = ProduceResponse()
@@ -186,7 +186,7 @@ enum ProduceHandler {
             call.shard.counters.count(error(failure, call: call).code, of: .produce)
             hasError = true
         }
-        guard !hasError else { return call.fail("a produce with acks=0 failed") }
+        guard !hasError else { return call.fail("a produce request with acks=0 failed") }
         call.completeWithoutResponse()
         call.mute(for: throttleTime)
     }
@@ -234,19 +234,28 @@ enum ProduceHandler {
             ProduceError(code: error.code(usesTopicIds: call.version >= firstVersionWithTopicIds))
         case .batch(let error, _): ProduceError(code: error.kind.code, message: error.message)
         case .log(.storage(.file(let error))) where error.kind == .noSpace:
-            ProduceError(code: .kafkaStorageError, message: "The disk of the broker is full.")
+            ProduceError(code: .kafkaStorageError, message: "The broker's disk is full.")
         case .log(.queueIsFull):
             ProduceError(
                 code: AppendError.queueIsFull.code,
-                message: "The queue is full: start workers, or raise martlet.queue.max.records or .bytes of the topic.")
+                message: """
+                    The queue is full: start consumers, or raise the topic's martlet.queue.max.records or \
+                    martlet.queue.max.bytes.
+                    """)
         case .log(.idIsInTransaction):
             ProduceError(
                 code: AppendError.idIsInTransaction.code,
-                message: "An open transaction has a record with the same martlet-id: try again until it has ended.")
+                message: """
+                    An open transaction has a record with the same martlet-id. Retry after that transaction \
+                    completes.
+                    """)
         case .notDelayed:
             ProduceError(
                 code: .requestTimedOut,
-                message: "The topic for delayed records has not taken them: martlet cluster health says what it lacks.")
+                message: """
+                    The delayed records could not be written to the delay log. Run martlet cluster health to find \
+                    the cause.
+                    """)
         case .log(let error): ProduceError(code: error.code)
         case .timedOut: ProduceError(code: .requestTimedOut)
         case .refused(let reason): reason as? ProduceError ?? ProduceError(code: .unknownServerError)

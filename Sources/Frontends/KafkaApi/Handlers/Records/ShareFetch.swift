@@ -108,7 +108,7 @@ extension ShareClient {
     fileprivate func submit(_ call: Call, send: () -> Void) {
         let shares = call.shard.shares
         guard call.onConnectionClose("share:" + groupId, action: { shares.endConnection(of: self) }) else {
-            return call.fail("the connection has members of too many share groups: use further connections")
+            return call.fail("too many share groups on one connection; use additional connections")
         }
         send()
         call.park { if $0 == .nodeStopping { shares.finishFetches(of: self) } }

@@ -106,6 +106,6 @@ final class TransactionVerifier {
 
     /// Describes the coordinator's original error if it was mapped to a different code; otherwise nil.
     private func reason(_ code: ErrorCode) -> String? {
-        clientError(for: code) == code ? nil : "The coordinator of the transaction responded: \(code.message)"
+        clientError(for: code) == code ? nil : "The transaction coordinator responded: \(code.message)"
     }
 }
