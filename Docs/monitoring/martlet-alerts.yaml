@@ -1,4 +1,4 @@
-# Alerts for a Martlet cluster whose nodes Prometheus scrapes as the job "martlet".
+# Prometheus alert rules for a Martlet cluster. The scrape job must be named "martlet".
 groups:
   - name: martlet
     rules:
@@ -7,8 +7,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not respond to scrapes"
-          description: "Look at its process and its log. With a second node down, partitions can lose their leaders."
+          summary: "Prometheus cannot scrape {{ $labels.instance }}"
+          description: "Check the node's process and log. A second node failure can take partitions offline."
           runbook: "Docs/operations/alerts.md#martletnodedown"
       - alert: MartletPartitionsOffline
         expr: max by (job) (martlet_partitions_offline * on (job, instance) martlet_controller_active) > 0
@@ -16,30 +16,30 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions have no leader"
-          description: "`martlet cluster health` names them. Start the brokers with their replicas."
+          description: "List them with `martlet cluster health --all`, and start the brokers that host their replicas."
           runbook: "Docs/operations/alerts.md#martletpartitionsoffline"
       - alert: MartletWritesRefused
         expr: sum by (job) (martlet_partitions_under_min_isr) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions refuse writes with acks=all"
-          description: "They have fewer replicas in sync than min.insync.replicas."
+          summary: "{{ $value }} partitions are rejecting acks=all writes"
+          description: "They have fewer in-sync replicas than min.insync.replicas. Start any brokers that are down."
           runbook: "Docs/operations/alerts.md#martletwritesrefused"
       - alert: MartletUnderReplicated
         expr: sum by (job) (martlet_partitions_under_replicated) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} partitions have replicas out of sync"
-          description: "A broker is down, or its disk or network does not keep up."
+          summary: "{{ $value }} partitions are under-replicated"
+          description: "A broker is down, or its disk or network cannot keep up."
           runbook: "Docs/operations/alerts.md#martletunderreplicated"
       - alert: MartletRecordsMissing
         expr: sum by (job, instance) (martlet_log_missing_partitions) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} lacks records of {{ $value }} partitions"
-          description: "`martlet cluster health` names the offsets."
+          summary: "{{ $labels.instance }} is missing records in {{ $value }} partitions"
+          description: "Run `martlet cluster health` to list the missing offsets."
           runbook: "Docs/operations/alerts.md#martletrecordsmissing"
       - alert: MartletNoController
         expr: min by (job) (martlet_metadata_lag_seconds) > 10
@@ -47,30 +47,30 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No node has heard from an active controller for {{ $value }} seconds"
-          description: "Without a majority of the controllers no topic, leader or setting can change."
+          description: "Topics, leaders and settings cannot change until a majority of the controllers is available."
           runbook: "Docs/operations/alerts.md#martletnocontroller"
       - alert: MartletVoterSilent
         expr: max by (job, voter) (martlet_quorum_voter_silence_seconds) > 60
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The voter {{ $labels.voter }} does not follow the leader of the metadata quorum"
-          description: "Look at its log, and start it. Without a majority of the voters no topic, leader or setting can change."
+          summary: "Voter {{ $labels.voter }} is not fetching from the metadata quorum leader"
+          description: "Check its log and start it. Metadata changes require a majority of the voters."
           runbook: "Docs/operations/alerts.md#martletvotersilent"
       - alert: MartletQuorumUnstable
         expr: max by (job) (delta(martlet_quorum_epoch[15m])) > 5
         labels: {severity: warning}
         annotations:
-          summary: "The metadata quorum elects leaders again and again"
-          description: "The network between the controllers or their disks are too slow."
+          summary: "The metadata quorum held more than five elections in 15 minutes"
+          description: "Check the controllers' disk and network latency."
           runbook: "Docs/operations/alerts.md#martletquorumunstable"
       - alert: MartletMetadataBehind
         expr: martlet_metadata_lag_seconds > 10
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has metadata that are {{ $value }} seconds old"
-          description: "It does not reach the leader of the metadata quorum, or cannot write them."
+          summary: "Metadata on {{ $labels.instance }} is {{ $value }} seconds old"
+          description: "The node cannot reach the quorum leader, or cannot write its metadata log."
           runbook: "Docs/operations/alerts.md#martletmetadatabehind"
       - alert: MartletBrokersFenced
         expr: max by (job) (martlet_brokers{state="fenced"} * on (job, instance) group_left () martlet_controller_active) > 0
@@ -78,68 +78,68 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} brokers are fenced"
-          description: "They send no heartbeats. `martlet cluster nodes` names them."
+          description: "The controller is not receiving their heartbeats. Identify them with `martlet cluster nodes`."
           runbook: "Docs/operations/alerts.md#martletbrokersfenced"
       - alert: MartletUncleanElection
         expr: sum by (job) (increase(martlet_unclean_elections_total[15m])) > 0
         labels: {severity: critical}
         annotations:
-          summary: "A replica that was out of sync became leader"
-          description: "Records that only the other replicas had are lost."
+          summary: "Unclean leader election: an out-of-sync replica became leader"
+          description: "Records that existed only on the other replicas are lost."
           runbook: "Docs/operations/alerts.md#martletuncleanelection"
       - alert: MartletInSyncSetsChange
         expr: sum by (job, instance) (rate(martlet_isr_shrinks_total[10m])) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "Followers of {{ $labels.instance }} fall behind again and again"
-          description: "A disk or the network does not keep up with the producers."
+          summary: "Followers of {{ $labels.instance }} keep dropping out of the ISR"
+          description: "A disk or the network cannot keep up with the producers."
           runbook: "Docs/operations/alerts.md#martletinsyncsetschange"
       - alert: MartletDirectoryOffline
         expr: martlet_folder_offline > 0
         labels: {severity: critical}
         annotations:
-          summary: "The log directory {{ $labels.folder }} of {{ $labels.instance }} has failed"
-          description: "The log of the node has the reason. Replace the disk, then start the machine anew."
+          summary: "Log directory {{ $labels.folder }} on {{ $labels.instance }} is offline"
+          description: "Check the node's log for the cause. Reboot the machine, and replace the disk if it fails again."
           runbook: "Docs/operations/alerts.md#martletdirectoryoffline"
       - alert: MartletDiskFull
         expr: martlet_folder_full > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} refuses producers: the disk of {{ $labels.folder }} is full"
-          description: "Delete records or topics, shorten their retention, or enlarge the disk."
+          summary: "{{ $labels.instance }} is rejecting writes: the disk for {{ $labels.folder }} is full"
+          description: "Delete records or topics, reduce retention, or expand the disk."
           runbook: "Docs/operations/alerts.md#martletdiskfull"
       - alert: MartletDiskNearlyFull
         expr: martlet_folder_nearly_full > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} throttles producers: the disk of {{ $labels.folder }} is nearly full"
-          description: "Delete records or topics, shorten their retention, or enlarge the disk."
+          summary: "{{ $labels.instance }} is throttling producers: the disk for {{ $labels.folder }} is nearly full"
+          description: "Delete records or topics, reduce retention, or expand the disk."
           runbook: "Docs/operations/alerts.md#martletdisknearlyfull"
       - alert: MartletDiskFillsUp
         expr: predict_linear(martlet_folder_free_bytes[1h], 4 * 3600) < 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.folder }} on {{ $labels.instance }} will be full in four hours"
-          description: "Delete records or topics, shorten their retention, or enlarge the disk."
+          summary: "The disk for {{ $labels.folder }} on {{ $labels.instance }} will be full within four hours"
+          description: "Delete records or topics, reduce retention, or expand the disk."
           runbook: "Docs/operations/alerts.md#martletdiskfillsup"
       - alert: MartletSyncsSlow
         expr: histogram_quantile(0.99, sum by (job, instance, folder, le) (rate(martlet_log_sync_seconds_bucket[5m]))) > 0.5
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Syncs of {{ $labels.folder }} on {{ $labels.instance }} take {{ $value }} seconds"
-          description: "Producers of topics with durability=fsync wait for them."
+          summary: "p99 fsync latency for {{ $labels.folder }} on {{ $labels.instance }} is {{ $value }} seconds"
+          description: "Slow fsyncs delay producers of topics with durability=fsync."
           runbook: "Docs/operations/alerts.md#martletsyncsslow"
       - alert: MartletProduceSlow
         expr: histogram_quantile(0.95, sum by (job, le) (rate(martlet_request_seconds_bucket{kind="produce"}[5m]))) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "One produce request of twenty takes longer than {{ $value }} seconds"
-          description: "martlet_request_phase_seconds tells whether it waits for replicas (remote), for this node (local, queue) or for its clients (send)."
+          summary: "p95 produce latency is {{ $value }} seconds"
+          description: "martlet_request_phase_seconds shows whether requests wait for replicas (remote), the broker (local, queue) or clients (send)."
           runbook: "Docs/operations/alerts.md#martletproduceslow"
       - alert: MartletErrors
         expr: >-
@@ -148,102 +148,102 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "More than 1 % of the produce and fetch requests fail"
-          description: "martlet_request_errors_total names the errors."
+          summary: "More than 1% of produce and fetch requests are failing"
+          description: "See martlet_request_errors_total for a breakdown by error."
           runbook: "Docs/operations/alerts.md#martleterrors"
       - alert: MartletGroupBehind
         expr: max by (job, group, topic) (martlet_group_lag_seconds) > 600
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The group {{ $labels.group }} is {{ $value }} seconds behind in {{ $labels.topic }}"
-          description: "`martlet group explain` says why. It may have committed nothing yet: then all records count."
+          summary: "Consumer lag of group {{ $labels.group }} on topic {{ $labels.topic }} is {{ $value }} seconds"
+          description: "Run `martlet group explain` for the cause. Without a committed offset, the lag includes every record."
           runbook: "Docs/operations/alerts.md#martletgroupbehind"
       - alert: MartletQueueHeldUp
         expr: max by (job, group, topic) (martlet_share_next_try_seconds) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The members of {{ $labels.group }} get nothing of {{ $labels.topic }}: all its unfinished records wait for their next try"
-          description: "`martlet group explain` says until when. Look why the workers fail."
+          summary: "Share group {{ $labels.group }} is blocked on {{ $labels.topic }}: all in-flight records are in retry backoff"
+          description: "Check why the workers are failing. `martlet group explain` shows when delivery resumes."
           runbook: "Docs/operations/alerts.md#martletqueueheldup"
       - alert: MartletDeadLettersUnwritten
         expr: sum by (job, group, topic) (martlet_share_unwritten_dead_letters) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} dead letters of {{ $labels.group }} cannot be written"
-          description: "`martlet group explain` says why. Their records count as unfinished, so that the queue can stop."
+          summary: "Share group {{ $labels.group }} cannot write {{ $value }} dead letters"
+          description: "These records stay in flight and can stall the queue. Run `martlet group explain` for the cause."
           runbook: "Docs/operations/alerts.md#martletdeadlettersunwritten"
       - alert: MartletQueueDeadLetters
         expr: >-
           sum by (job, vhost, queue) (increase(martlet_amqp_queue_dead_letters_total[10m])) > 0
         labels: {severity: info}
         annotations:
-          summary: "The queue {{ $labels.queue }} in {{ $labels.vhost }} has given up messages as dead letters"
-          description: "Their header x-death says why. `martlet queue move` brings them back."
+          summary: "Queue {{ $labels.queue }} in vhost {{ $labels.vhost }} has dead-lettered messages"
+          description: "The x-death header gives the reason. Move the messages back with `martlet queue move`."
           runbook: "Docs/operations/alerts.md#martletqueuedeadletters"
       - alert: MartletQueueWithoutConsumers
         expr: martlet_amqp_queue_ready_messages > 0 and martlet_amqp_queue_consumers == 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} messages wait in the queue {{ $labels.queue }} in {{ $labels.vhost }}, which has no consumer"
-          description: "Start its workers. `martlet amqp connections` shows who is connected."
+          summary: "Queue {{ $labels.queue }} in vhost {{ $labels.vhost }} has {{ $value }} ready messages and no consumers"
+          description: "Start its consumers. `martlet amqp connections` lists the connected clients."
           runbook: "Docs/operations/alerts.md#martletqueuewithoutconsumers"
       - alert: MartletPublishersBlocked
         expr: martlet_amqp_blocked_connections > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} connections of AMQP cannot publish at {{ $labels.instance }}"
-          description: "A disk is full, or the memory for temporary queues. The log of the node says which."
+          summary: "{{ $value }} AMQP connections on {{ $labels.instance }} are blocked from publishing"
+          description: "A disk is full, temporary queues are at their memory limit, or the broker has no controller session. Check the node's log."
           runbook: "Docs/operations/alerts.md#martletpublishersblocked"
       - alert: MartletDelayedRecordsLate
         expr: martlet_delayed_lateness_seconds > 60
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Delayed records at {{ $labels.instance }} are due for {{ $value | humanizeDuration }}"
-          description: "Their topic does not take them. The log of the node names it."
+          summary: "Delayed records on {{ $labels.instance }} are overdue by {{ $value | humanizeDuration }}"
+          description: "The destination partition is not accepting them. The node's log identifies the partition."
           runbook: "Docs/operations/alerts.md#martletdelayedrecordslate"
       - alert: MartletBucketFails
         expr: martlet_bucket_problem_seconds > 300
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has a problem with the bucket: {{ $labels.cause }}"
-          description: "Old records may be out of reach, and the disk fills. Remedy: {{ $labels.remedy }}."
+          summary: "Tiered storage is failing on {{ $labels.instance }}: {{ $labels.cause }}"
+          description: "Old records may be unavailable, and the local disk may fill up. Suggested fix: {{ $labels.remedy }}."
           runbook: "Docs/operations/alerts.md#martletbucketfails"
       - alert: MartletTransactionHangs
         expr: martlet_late_transactions > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} partitions of {{ $labels.instance }} have a transaction that does not end"
-          description: "Readers of committed records wait for it. `martlet transaction find-hanging` names it."
+          summary: "{{ $value }} partitions on {{ $labels.instance }} have a hanging transaction"
+          description: "read_committed consumers are blocked. Run `martlet transaction find-hanging`."
           runbook: "Docs/operations/alerts.md#martlettransactionhangs"
       - alert: MartletCertificateEnds
         expr: martlet_certificate_remaining_days < 14
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires in {{ $value }} days"
-          description: "Clients cannot connect afterwards. Replace the file, and send SIGHUP."
+          summary: "The TLS certificate for {{ $labels.listener }} on {{ $labels.instance }} expires in {{ $value }} days"
+          description: "Clients cannot connect once it expires. Replace the file and send the node SIGHUP."
           runbook: "Docs/operations/alerts.md#martletcertificateends"
       - alert: MartletLoopBusy
         expr: rate(martlet_reactor_busy_seconds_total[5m]) > 0.7
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "An event loop of {{ $labels.instance }} is busy for {{ $value | humanizePercentage }} of the time"
-          description: "Move leaders to other nodes, or give the node more processors."
+          summary: "An event loop on {{ $labels.instance }} is {{ $value | humanizePercentage }} busy"
+          description: "Move partition leadership to other nodes, or add CPUs."
           runbook: "Docs/operations/alerts.md#martletloopbusy"
       - alert: MartletFilesRunOut
         expr: process_open_fds{job="martlet"} / process_max_fds > 0.8
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its files open"
+          summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its file descriptor limit"
           description: "Raise the limit (LimitNOFILE), or move partitions to other nodes."
           runbook: "Docs/operations/alerts.md#martletfilesrunout"
       - alert: MartletVersionsMixed
@@ -251,14 +251,14 @@ groups:
         for: 1d
         labels: {severity: info}
         annotations:
-          summary: "The nodes have run {{ $value }} versions for a day"
-          description: "End the upgrade: `martlet cluster health` names the features that wait for it."
+          summary: "The cluster has been running {{ $value }} different versions for a day"
+          description: "Finish the rolling upgrade. `martlet cluster health` lists the features that are waiting for it."
           runbook: "Docs/operations/alerts.md#martletversionsmixed"
       - alert: MartletFeatureWaiting
         expr: max by (job, feature, until) (martlet_feature_waiting) > 0
         for: 1d
         labels: {severity: info}
         annotations:
-          summary: "Not offered for a day: {{ $labels.feature }}"
-          description: "It waits until {{ $labels.until }}."
+          summary: "Feature unavailable for a day: {{ $labels.feature }}"
+          description: "The feature is unavailable until {{ $labels.until }}."
           runbook: "Docs/operations/alerts.md#martletfeaturewaiting"
