@@ -150,11 +150,15 @@ min.insync.replicas=2
             process.wait()
 
 
-def test_every_command_in_the_security_docs_runs(tmp_path):
-    result = run("security", tmp_path, "localhost:30993", tmp_path, page="Docs/operations/security.md",
+@pytest.mark.parametrize("page, expected", [
+    ("tls", ["hello\nhello\n", "rejected without a certificate"]),
+    ("authentication", ["alice"]),
+    ("authorization", ["one apple", "denied, as expected"])])
+def test_every_command_in_the_security_docs_runs(tmp_path, page, expected):
+    result = run("security", tmp_path, "", tmp_path, page=f"Docs/operations/{page}.md",
                before="unset MARTLET_BROKERS; export XDG_CONFIG_HOME=$PWD/config\n"
                       "trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT")
-    assert result.stdout.count("hello") == 2
+    assert all(text in result.stdout for text in expected), result.stdout
 
 
 def test_every_command_for_a_secured_cluster_runs(tmp_path):
