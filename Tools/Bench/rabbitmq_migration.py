@@ -1,4 +1,4 @@
-"""Moves a Celery application from RabbitMQ to Martlet by the commands of Docs/rabbitmq.md, while it works on 10,000 jobs.
+"""Migrates a busy Celery application from RabbitMQ to Martlet, using the commands in Docs/guides/migrate-from-rabbitmq.md.
 
     RABBITMQ=/path/to/rabbitmq-server python3 Tools/Bench/rabbitmq_migration.py
 
@@ -69,7 +69,8 @@ def is_listening(port):
 
 
 def documented_commands(name):
-    return re.search(rf"```sh evening-{name}\n(.*?)```", (ROOT / "Docs/rabbitmq.md").read_text(), re.DOTALL)[1]
+    page = (ROOT / "Docs/guides/migrate-from-rabbitmq.md").read_text()
+    return re.search(rf"```sh migration-{name}\n(.*?)```", page, re.DOTALL)[1]
 
 
 class Migration:

@@ -65,7 +65,7 @@ def test_queue_commands_accept_any_name_type_and_virtual_host(amqp, channel):
 
 
 def test_exchange_commands_route_as_documented(amqp, channel, tmp_path):
-    result = run_example("exchanges", tmp_path, amqp.address, tmp_path, "Docs/guides/work-queues.md")
+    result = run_example("exchanges", tmp_path, amqp.address, tmp_path, "Docs/guides/amqp.md")
     message = json.loads(result.stdout.splitlines()[0])
     assert (message["key"], message["value"], message["properties"]["content_type"]) == ("eu.paid", "17", "text/plain")
     assert drain(channel, "failed") == ["17"] and "*.paid" in result.stdout
