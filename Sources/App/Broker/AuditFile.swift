@@ -1,5 +1,6 @@
 // Writes the audit log (`martlet.audit.log`) on the thread pool, so no event loop blocks on the disk. Lines are
-// buffered while the disk is slow; lines that overflow the buffer are counted and reported in the node's log.
+// buffered while the disk is slow. Lines that overflow the buffer or fail to be written are dropped, with a warning in
+// the node's log. The file is not fsynced.
 
 import Bytes
 import Configuration
@@ -24,7 +25,7 @@ final class AuditFile: Sendable {
     private let logger: Logger
     private let state = Mutex(State())
 
-    /// Returns nil if no audit file is configured.
+    /// Returns nil if the audit log is disabled or goes to standard error.
     init?(_ environment: Environment, configuration: NodeConfiguration, logger: Logger) {
         let path = configuration[BrokerKeys.auditLog]
         guard !path.isEmpty, path != "stderr" else { return nil }

@@ -1,5 +1,5 @@
-// Reacts to log directories that fail or are cordoned: reports them to the controller, and stops the node if it cannot
-// run without one.
+// Reports failed and cordoned log directories to the controller through broker heartbeats. If the directory of the
+// metadata log or the last online directory fails, the node halts instead.
 
 import Basics
 import ClusterImage
@@ -13,7 +13,8 @@ import Synchronization
 extension Broker {
     /// Installs the failure handlers of the log directories. Call this before the node serves clients.
     func watchDirectories() {
-        // Coordinators load when a view is published, so delayed leadership requires republishing it.
+        // A replica can become leader some time after the metadata change. Coordinators load only when an image is
+        // applied, so apply the current one again.
         replicas.local.onDelayedLeadership.withLock { $0 = { self.replicas.reapplyImage() } }
         for directory in replicas.local.directories {
             directory.health.onFailure { reason in

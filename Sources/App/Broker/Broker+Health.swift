@@ -1,5 +1,6 @@
-// Node metrics and readiness. Readiness depends only on local state; otherwise replicas missing elsewhere would take
-// healthy nodes out of service.
+// Node metrics and readiness, for the `/metrics` and `/healthz/ready` endpoints. A node is ready if it serves clients,
+// is in contact with the metadata quorum, is unfenced, has caught up since startup and can write to its disks.
+// Out-of-sync replicas on other brokers are ignored, because they would take healthy nodes out of service.
 
 import Basics
 import ClusterImage
@@ -31,7 +32,7 @@ extension Broker {
         }
     }
 
-    /// Certificate problems that will block clients unless an operator intervenes.
+    /// Warnings about TLS certificates that have expired or expire soon. They do not affect readiness.
     package var warnings: [String] { networks.tlsListeners.compactMap { $0.expiryWarning(at: node.wallClock) } }
 
     func logWarnings() {

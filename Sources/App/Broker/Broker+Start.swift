@@ -1,5 +1,8 @@
 // Node startup: opens the log directories, loads the metadata, opens the logs and listeners, joins the quorum,
-// registers and then serves clients. A stop requested during startup is deferred until startup ends.
+// registers and then serves clients. A stop requested during startup aborts the wait for the controller, and the
+// shutdown runs once startup has ended.
+//
+// The controller loop is event loop 0. A shard is the server state of one event loop.
 
 import Acl
 import Amqp

@@ -1,5 +1,6 @@
 // Graceful shutdown: moves leadership away, finishes in-flight requests, closes the logs and writes clean-shutdown
-// markers. A stop requested during startup is deferred until startup ends.
+// markers. A stop requested during startup aborts the wait for the controller, and the shutdown runs once startup has
+// ended. Shutdown errors use the type `StartFailure` too.
 
 import Basics
 import Environment
@@ -13,11 +14,12 @@ import ReplicaManagement
 import ShareGroups
 
 extension Broker {
-    /// Stops the node; `completion` runs on loop 0 when all data is on disk. Only the first call has an effect.
+    /// Stops the node; `completion` runs on loop 0 when all data is on disk, or with an error. Only the first call has
+    /// an effect: after an earlier `stop` or `halt`, `completion` is never called.
     package func stop(_ completion: @escaping @Sendable (StartFailure?) -> Void) {
         let isStarting = withState { state in
-            guard case .running(let stop) = state.start else { return false }
-            if stop == nil { state.start = .running(stop: { self.startControlledShutdown(completion) }) }
+            guard case .inProgress(let stop) = state.start else { return false }
+            if stop == nil { state.start = .inProgress(stop: { self.startControlledShutdown(completion) }) }
             return true
         }
         guard isStarting else { return startControlledShutdown(completion) }
@@ -28,7 +30,7 @@ extension Broker {
     /// loop.
     func abortStart() {
         let (lifecycle, start) = withState { ($0.lifecycle, $0.start) }
-        if case .running(.some) = start { lifecycle?.value.fail(.stopped) }
+        if case .inProgress(.some) = start { lifecycle?.value.fail(.stopped) }
     }
 
     /// Marks startup as complete, whether or not it succeeded, and runs any deferred stop.
@@ -37,7 +39,7 @@ extension Broker {
             defer { state.start = .complete }
             return state.start
         }
-        if case .running(let stop?) = start { stop() }
+        if case .inProgress(let stop?) = start { stop() }
     }
 
     /// Moves leadership to other brokers while this node still serves, so its clients can discover the new leaders.

@@ -41,14 +41,14 @@ package final class Broker: Sendable {
         /// Replicas that have not joined the ISR since startup. Nil until the broker is unfenced.
         var replicasCatchingUp: [TopicIdPartition]?
         var loadReporter: Confined<LoadReporter>?
-        var start = StartupPhase.running()
+        var start = StartupPhase.inProgress()
         var hasHalted = false
     }
 
     /// Progress of `Broker.start`.
     enum StartupPhase: Sendable {
         /// `stop` is set if `Broker.stop` was called during startup, and runs when startup ends.
-        case running(stop: (@Sendable () -> Void)? = nil)
+        case inProgress(stop: (@Sendable () -> Void)? = nil)
         case complete
     }
 

@@ -79,7 +79,7 @@ private struct LoadSample: Sendable {
         var id: TopicIdPartition
         var size: Int
         /// Identifies the traffic counters shared by all partitions of the topic.
-        var counts: ObjectIdentifier
+        var countersId: ObjectIdentifier
     }
 
     let time: Instant
@@ -94,7 +94,7 @@ private struct LoadSample: Sendable {
         for partition in service.view.replicas {
             let id = TopicIdPartition(partition.topicId, partition: partition.id.partition)
             let counts = partition.traffic.counts
-            replicas.append(Replica(id: id, size: partition.log.size, counts: ObjectIdentifier(partition.traffic)))
+            replicas.append(Replica(id: id, size: partition.log.size, countersId: ObjectIdentifier(partition.traffic)))
             clientBytes[ObjectIdentifier(partition.traffic)] = counts.receivedBytes + counts.sentBytes
             if partition.leaderEpoch != nil { endOffsets[id] = partition.log.endOffset }
         }
@@ -104,7 +104,7 @@ private struct LoadSample: Sendable {
     private func traffic(since previous: LoadSample) -> [TopicIdPartition: Int64] {
         let seconds = max(0.001, (time - previous.time) / .seconds(1))
         var traffic: [TopicIdPartition: Int64] = [:]
-        for (counts, members) in Dictionary(grouping: replicas.filter { endOffsets[$0.id] != nil }, by: \.counts) {
+        for (counts, members) in Dictionary(grouping: replicas.filter { endOffsets[$0.id] != nil }, by: \.countersId) {
             let bytes = Double(clientBytes[counts, default: 0] - previous.clientBytes[counts, default: 0])
             let growth = members.compactMap { replica in
                 previous.endOffsets[replica.id].map {
@@ -121,6 +121,7 @@ private struct LoadSample: Sendable {
         return traffic
     }
 
+    /// Builds the load report. It lists only the largest replicas, and a traffic value of -1 means not measured.
     func load(since previous: LoadSample, service: ReplicaService) -> BalanceLoads.Load {
         let traffic = traffic(since: previous)
         let disks = service.local.directories.map(\.health).filter { !$0.isOffline }.map {

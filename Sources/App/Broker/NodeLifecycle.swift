@@ -83,7 +83,8 @@ final class NodeLifecycle {
     /// Called with the broker epoch after each registration. A running broker registers again if the controller no
     /// longer recognizes it.
     var onEpoch: (Int64) -> Void = { _ in }
-    /// Called with the session expiry time after each accepted heartbeat. A fenced broker has no session.
+    /// Called whenever the `SessionLease` is updated, with the time until which the broker may rely on its metadata.
+    /// For a fenced broker, that time is in the past.
     var onSessionEndChanged: (Instant) -> Void = { _ in }
     /// Log directories that have failed since registration. Sent with heartbeats.
     var offlineDirectories: [Uuid] = []
@@ -245,7 +246,8 @@ final class NodeLifecycle {
         if registration.epoch == visibleUnfencedEpoch { completeStart(.success(registration.epoch)) }
     }
 
-    /// Asks the controller to unfence the broker, once the local metadata contains the registration.
+    /// Asks the controller to unfence the broker, once the local metadata contains the registration. The broker epoch
+    /// is the offset of the registration record.
     private func sendFirstHeartbeat() {
         guard case .registered(let registration) = state, registration.isFenced,
             metadataEnd.rawValue > registration.epoch

@@ -115,7 +115,7 @@ struct OpenedDirectories {
                 throw .storage(error)
             }
         }
-        try requireMetadata(in: metadataPath(node), directories: found.map(\.directory))
+        try rejectMisplacedMetadataLog(in: metadataPath(node), directories: found.map(\.directory))
         return (found, failed)
     }
 
@@ -142,7 +142,7 @@ struct OpenedDirectories {
 
     /// Throws if the metadata log is in a directory other than `path`, which means the configuration has changed.
     /// Creating a new metadata log would start a new cluster that lacks this node's partitions.
-    private static func requireMetadata(in path: String, directories: [LogDirectory]) throws(StartFailure) {
+    private static func rejectMisplacedMetadataLog(in path: String, directories: [LogDirectory]) throws(StartFailure) {
         for directory in directories where directory.path != path {
             let log = directory.path + "/" + MetadataStore.partition.description
             guard let found = try? directory.fileSystem.attributes(log), found.isDirectory else { continue }

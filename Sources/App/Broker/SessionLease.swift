@@ -8,19 +8,20 @@
 package import Basics
 
 package struct SessionLease {
-    private static let never = Instant(nanoseconds: .min)
+    private static let distantPast = Instant(nanoseconds: .min)
 
-    package private(set) var end = SessionLease.never
+    /// The time until which the broker may rely on its metadata. In the past if the broker has no lease.
+    package private(set) var end = SessionLease.distantPast
     /// The expiry time of the latest session granted by a controller. Nil before the first one.
     private var grantedEnd: Instant?
     /// Renewals whose metadata has not been applied yet, oldest first.
     private var pending: [(end: Instant, metadataEnd: Offset)] = []
     /// Until this time, renewals that carry no metadata offset are ignored.
-    private var catchUpEnd = SessionLease.never
+    private var catchUpEnd = SessionLease.distantPast
 
     package init() {}
 
-    /// Whether the controller may have fenced the broker since the last renewal.
+    /// Whether the controller may have fenced the broker since the last renewal. This checks `grantedEnd`, not `end`.
     func hasExpired(at now: Instant) -> Bool { grantedEnd.map { $0 <= now } ?? false }
 
     /// Records an accepted heartbeat. Apache Kafka and older Martlet releases send no `metadataEnd`; in that case, a
@@ -37,6 +38,7 @@ package struct SessionLease {
         }
     }
 
+    /// Activates the pending renewals whose metadata the broker has now applied.
     package mutating func applied(upTo metadataEnd: Offset) {
         while let first = pending.first, first.metadataEnd <= metadataEnd { end = pending.removeFirst().end }
     }
@@ -45,6 +47,6 @@ package struct SessionLease {
     mutating func revoke(at now: Instant) {
         if grantedEnd != nil { grantedEnd = now }
         pending = []
-        end = SessionLease.never
+        end = SessionLease.distantPast
     }
 }

@@ -91,8 +91,8 @@ package struct BrokerOptions: Sendable {
         }
     }
 
-    /// Returns defaults that depend on the system. Sealed segments may use a quarter of the process's file descriptors;
-    /// the rest is for active segments and connections.
+    /// Raises the process's open-file limit and returns the defaults that depend on it. Sealed segments may use a
+    /// quarter of the file descriptors; the rest is for active segments and connections.
     private func systemDefaults() -> [ConfiguredValue] {
         let key = "martlet.open.segments.max"
         let limit = Process.raiseOpenFileLimit() / 4

@@ -1,5 +1,6 @@
 // Loads client properties from a Kafka-style properties file and from `-X` options, which override the file.
-// `--profile`, `--command-config` or $MARTLET_CONFIG selects the file; the default is the current profile.
+// `--profile`, `--command-config` or $MARTLET_CONFIG selects the file. The default is the current profile (a saved
+// properties file, see `Profiles`), unless broker addresses are given explicitly.
 
 import Basics
 import Bytes

@@ -1,4 +1,4 @@
-// Buffered standard output and text tables.
+// Buffered standard output and text tables. If the reader closes the pipe, writing exits the process with code 0.
 
 import Basics
 package import Bytes

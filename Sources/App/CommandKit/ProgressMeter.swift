@@ -1,5 +1,5 @@
-// Shows a long-running command's progress on one terminal line: records, bytes and throughput. The line is hidden if
-// standard error is not a terminal or the input is interactive.
+// Shows a long-running command's progress on one line of standard error: records, bytes and throughput. Callers disable
+// the line if standard error is not a terminal or the input is interactive.
 //
 // Owner: the main thread. Other threads may call `clear`.
 

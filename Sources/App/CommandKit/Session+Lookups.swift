@@ -1,4 +1,5 @@
-// Cluster lookups shared by the record commands and the admin commands.
+// Blocking cluster lookups shared by the record commands and the admin commands. `Session` is a command's connection to
+// the cluster.
 
 import AdminClient
 import Basics
@@ -24,8 +25,9 @@ extension Session {
         return found
     }
 
-    /// Counts the existing records of each topic that the share group has not started reading and whose
-    /// `martlet.queue.groups` does not list the group. Best effort: errors are ignored.
+    /// Counts, per topic, the existing records that a share group would skip by starting at the end. Topics are left
+    /// out if the group already has a start offset, or if their `martlet.queue.groups` lists the group, which makes it
+    /// start at the beginning. Best effort: errors are ignored.
     package func recordsBefore(group: String, of topics: [String]) -> [(topic: String, count: Int64)] {
         let coordinator = coordinator(of: group)
         let offsets: [ShareOffset] = (try? admin { $0.shareOffsets(coordinator.value, completion: $1) }) ?? []

@@ -1,5 +1,8 @@
 // The web console for cluster operators. `ConsoleGuard` filters requests and `PageRouter` routes them to pages. Worker
 // threads and client connections are created on the first request, so an unused console has none.
+//
+// The console is served on two HTTP ports: the admin port (metrics and health checks) and the management port
+// (RabbitMQ's management API).
 
 import Basics
 import Bytes

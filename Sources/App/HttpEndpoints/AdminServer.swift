@@ -150,12 +150,12 @@ package final class AdminServer: Sendable {
                 HttpResponse(status: 405, text: "Only GET and HEAD are allowed.", headers: [("Allow", "GET, HEAD")]))
         }
         switch request.path {
-        case "/metrics": sendMetrics(exchange, families: MetricTable.families)
-        case "/metrics/kafka": sendMetrics(exchange, families: KafkaMetricTable.families)
-        case "/metrics/rabbitmq": sendMetrics(exchange, families: RabbitMetricTable.families)
+        case "/metrics": respondWithMetrics(exchange, families: MetricTable.families)
+        case "/metrics/kafka": respondWithMetrics(exchange, families: KafkaMetricTable.families)
+        case "/metrics/rabbitmq": respondWithMetrics(exchange, families: RabbitMetricTable.families)
         case "/healthz/live": livenessCheck.check(exchange)
         case "/healthz/started": exchange.respond(startupProbeResponse)
-        case "/healthz/ready": sendReadiness(exchange)
+        case "/healthz/ready": respondWithReadiness(exchange)
         default:
             let text =
                 """
@@ -178,7 +178,9 @@ package final class AdminServer: Sendable {
         """
     }
 
-    private func sendReadiness(_ exchange: HttpExchange) {
+    /// Handles the readiness probe. `respond(after:)` sets a fallback response that is sent only if no other comes
+    /// first.
+    private func respondWithReadiness(_ exchange: HttpExchange) {
         guard let broker = broker.value.withLock(\.self) else {
             return exchange.respond(HttpResponse(status: 503, text: recoveryStatusText))
         }
@@ -194,7 +196,9 @@ package final class AdminServer: Sendable {
         }
     }
 
-    private func sendMetrics(_ exchange: HttpExchange, families: @escaping @Sendable (NodeSample) -> [MetricFamily]) {
+    private func respondWithMetrics(
+        _ exchange: HttpExchange, families: @escaping @Sendable (NodeSample) -> [MetricFamily]
+    ) {
         guard let broker = broker.value.withLock(\.self) else {
             return exchange.respond(HttpResponse(status: 503, text: recoveryStatusText))
         }

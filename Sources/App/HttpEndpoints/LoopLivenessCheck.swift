@@ -1,4 +1,6 @@
-// The liveness probe: each request posts a message to every event loop. Nothing runs between requests.
+// The liveness probe: each request posts a message to every event loop that has none pending. The probe fails only if a
+// message has been pending for over `maxStall`, so the first probe after a loop hangs still succeeds. Nothing runs
+// between requests.
 
 import Basics
 import Environment

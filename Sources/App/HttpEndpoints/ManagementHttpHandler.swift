@@ -23,8 +23,9 @@ enum ManagementHttpHandler {
 
     static func serves(_ path: String) -> Bool { path.hasPrefix(prefix) }
 
-    /// `isAllowedHost` is whether the Host header identifies this node. A page on another site can reach the loopback
-    /// address through DNS rebinding, but sends its own host name.
+    /// Authenticates and executes a request. `isAllowedHost` is whether the Host header identifies this node. If it
+    /// does not, the request is still served but is not treated as local, because a page on another site can reach the
+    /// loopback address through DNS rebinding.
     static func handle(_ exchange: HttpExchange, server: AmqpServer?, isAllowedHost: Bool) {
         let request = exchange.request
         guard let server else {
@@ -80,6 +81,7 @@ enum ManagementHttpHandler {
         }
     }
 
+    /// Whether the request comes directly from this machine, which loopback-only users such as `guest` require.
     private static func isLocal(_ request: HttpRequest, isAllowedHost: Bool) -> Bool {
         let isForwarded = ["forwarded", "x-forwarded-for", "x-real-ip"].contains { request.headers[$0] != nil }
         return isAllowedHost && !isForwarded && HostAddress(request.peer)?.isLoopback ?? false

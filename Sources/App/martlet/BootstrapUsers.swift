@@ -41,8 +41,7 @@ enum BootstrapUsers {
         let salt = secureRandomBytes(ScramCredential.saltSize)
         let credential = try ScramCredential(
             mechanism, saltedPassword: try mechanism.saltedPassword(password, salt: salt, iterations: iterations),
-            salt: salt,
-            iterations: iterations)
+            salt: salt, iterations: iterations)
         return UserScramCredentialRecord {
             $0.name = name
             $0.mechanism = mechanism.rawValue

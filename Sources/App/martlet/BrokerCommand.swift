@@ -1,4 +1,5 @@
-// `martlet broker [server.properties] [--set key=value]… [--accept-unbuilt]`: runs a node until a signal stops it.
+// `martlet broker [server.properties] [--set key=value]…`: runs a node until a signal stops it. Exits with 1 after a
+// failed startup, a fatal error or an unclean shutdown.
 
 import Basics
 import Broker
@@ -89,7 +90,8 @@ enum BrokerCommand {
         Process.exit(shutdown.isClean ? 0 : 1)
     }
 
-    /// SIGTERM and SIGINT stop the node. SIGHUP reloads the certificates and then calls `reload`.
+    /// SIGTERM and SIGINT stop the node. SIGHUP reloads the certificates, reopens the audit log and then calls
+    /// `reload`.
     private static func handleSignals(
         _ runtime: RealEnvironment, notifier: Confined<SystemdNotifier>, shutdown: GracefulShutdown,
         reload: @escaping @Sendable () -> Void
@@ -97,7 +99,7 @@ enum BrokerCommand {
         try runtime.onSignal { signal in
             if signal != .hangUp { return shutdown.requestStop() }
             notifier.value.reload {
-                shutdown.reloadCertificates()
+                shutdown.reloadFiles()
                 reload()
             }
         }
@@ -149,8 +151,8 @@ private final class GracefulShutdown: Sendable {
         if let broker { stop(broker) }
     }
 
-    /// Blocks on file I/O.
-    func reloadCertificates() { state.withLock(\.broker)?.reloadFiles() }
+    /// Reloads the certificates and reopens the audit log. Blocks on file I/O.
+    func reloadFiles() { state.withLock(\.broker)?.reloadFiles() }
 
     func brokerStarted(_ broker: Broker) {
         let isRequested = state.withLock { state in

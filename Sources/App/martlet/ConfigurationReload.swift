@@ -1,4 +1,4 @@
-// On SIGHUP, rereads the configuration file and logs which settings a restart would change.
+// On SIGHUP, rereads the configuration file and logs which settings a restart would change. No change is applied.
 
 import CommandKit
 import Commands

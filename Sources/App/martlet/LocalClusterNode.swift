@@ -1,4 +1,5 @@
-// Supervises the nodes of `martlet cluster try`. Each node is a child process that is restarted when it exits.
+// Supervises the nodes of `martlet cluster try`. Each node is a child process that is restarted when it exits. If a
+// node cannot be launched or keeps exiting early, the whole cluster is stopped.
 
 import Basics
 import Bytes
@@ -73,7 +74,7 @@ final class LocalClusterSupervisor: Sendable {
 
 /// One supervised node. `run` blocks its thread until the cluster stops.
 struct LocalClusterNode: Sendable {
-    /// A node that exits within this time `maxEarlyExits` times in a row is not restarted.
+    /// If a node exits within this time `maxEarlyExits` times in a row, the cluster is stopped.
     private static let earlyExitThreshold = Duration.seconds(10)
     private static let maxEarlyExits = 3
     private static let restartDelay = Duration.seconds(3)

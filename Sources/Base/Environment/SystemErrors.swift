@@ -42,7 +42,6 @@ private let systemErrors: [Int32: (name: String, text: String)] = [
     110: ("ETIMEDOUT", "the operation timed out"),
     111: ("ECONNREFUSED", "the connection was refused: nothing is listening at this address"),
     112: ("EHOSTDOWN", "the host is down"), 113: ("EHOSTUNREACH", "the host cannot be reached"),
-    116: ("ESTALE", "stale file handle"),
-    117: ("EUCLEAN", "the file system is corrupt"),
+    116: ("ESTALE", "stale file handle"), 117: ("EUCLEAN", "the file system is corrupt"),
     122: ("EDQUOT", "disk quota exceeded"),
 ]

@@ -37,8 +37,7 @@ extension ClusterClient {
     package func topic(_ name: String, deadline: Instant, completion: @escaping ResultHandler<TopicInfo>) {
         topic(
             name, deadline: deadline, propagationDeadline: loop.now + settings.metadataPropagationTime,
-            isBeingCreated: false,
-            completion: completion)
+            isBeingCreated: false, completion: completion)
     }
 
     /// Waits for a topic that is being created.
@@ -76,8 +75,7 @@ extension ClusterClient {
                 _ = self.loop.schedule(at: self.loop.now + .milliseconds(100)) {
                     self.topic(
                         name, deadline: deadline, propagationDeadline: propagationDeadline,
-                        isBeingCreated: isBeingCreated,
-                        completion: completion)
+                        isBeingCreated: isBeingCreated, completion: completion)
                 }
             }
         }

@@ -79,7 +79,8 @@ package struct CoordinatorResult<Record: Sendable>: Sendable {
     @usableFromInline
     package var records: [Record] = []
     /// The end index in `records` of each atomic part. A part's records share a batch, so all or none of them are
-    /// written. A part can reach the log without the parts after it.
+    /// written, unless the part exceeds `PartitionCoordinator.maxPartBytes`. A part can reach the log without the parts
+    /// after it.
     @usableFromInline
     package var partEnds: [Int] = []
     /// Transactional records and markers get a batch of their own.
@@ -87,7 +88,8 @@ package struct CoordinatorResult<Record: Sendable>: Sendable {
     package var kind = CoordinatorBatchKind.plain
     @usableFromInline
     package var replies: [AddressedReply] = []
-    /// Whether the responses depend on no uncommitted record, and are sent immediately.
+    /// Whether the responses are sent immediately, without waiting for any record to commit. Used for reads of
+    /// committed state and for diagnostics.
     @usableFromInline
     package var isImmediate = false
 
@@ -157,7 +159,7 @@ package protocol CoordinatorCore: Sendable {
     mutating func cancelReply(_ request: RequestNumber)
     /// Returns the effects queued since the last call. They must depend only on committed records.
     mutating func takeEffects() -> [Effect]
-    /// Called when the core is unloaded. The core must revoke its heartbeat leases.
+    /// Called when the core is unloaded. The group coordinator then revokes its heartbeat leases.
     mutating func abandoned()
 }
 

@@ -88,7 +88,7 @@ package struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
     }
 
     /// Whether a deadline has passed. If only postponed entries appeared due, rebuilds the heap so that `earliest` is
-    /// exact.
+    /// exact. Removes no deadline.
     @inlinable
     package mutating func isDue(_ now: Instant) -> Bool {
         guard let earliest, earliest <= now else { return false }

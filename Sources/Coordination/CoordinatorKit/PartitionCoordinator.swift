@@ -5,6 +5,9 @@
 // those records, unless the core marks the result as immediate. All records between two `takeBatches` calls share a
 // batch (group commit), size permitting. Each atomic part of a result stays in one batch, up to `maxPartBytes`. Batches
 // are appended and committed in order. See `CoordinatorCore` for failed appends.
+//
+// A decision is one step of the core: it turns a request or timeout into records and responses. This type does no I/O;
+// `CoordinatorDriver` appends the batches, reports their commits and sends the responses.
 
 public import Basics
 public import Records
@@ -230,7 +233,8 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
         openNumber += 1
     }
 
-    /// Adds one part. If it does not fit, it begins the next batch, whatever its size.
+    /// Adds one atomic part. If it does not fit, it begins the next batch, which may then exceed `maxBatchBytes`. Sizes
+    /// are estimates that allow 80 bytes of framing per record.
     @inlinable
     mutating func add(_ part: ArraySlice<Core.Record>) {
         var start = openRecords.count

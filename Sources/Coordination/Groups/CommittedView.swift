@@ -4,6 +4,8 @@
 // The coordinator's live state includes uncommitted records. This view saves the state from before each uncommitted
 // batch and drops it when the batch commits. A read therefore costs time proportional to the group's uncommitted
 // changes, and many members joining at once cost one copy of the group.
+//
+// In this file, "committed" means replicated in `__consumer_offsets`. It does not refer to transactions.
 
 import Basics
 import CoordinatorKit

@@ -1,12 +1,14 @@
-// The input of every decision about a group: the time, the cluster, the settings, and the client.
+// The inputs that the group coordinator passes to a group with each request or timeout: the clocks, the cluster
+// metadata, the settings and the client. Groups never read these themselves, which keeps them deterministic.
 
 package import Acl
 package import Basics
 package import ClusterImage
 package import CoordinatorKit
 
-/// The metadata image and the settings, which all decisions share until they change.
-package final class SharedGroupContext: Sendable {
+/// The metadata image and settings behind a `GroupContext`, for groups of all types. The coordinator reuses one
+/// instance until either changes, so that creating a context is cheap.
+package final class GroupContextStorage: Sendable {
     package let image: ClusterImage
     package let settings: GroupSettings
 
@@ -16,24 +18,24 @@ package final class SharedGroupContext: Sendable {
     }
 }
 
-/// The time, the metadata image and the settings for one decision.
+/// The monotonic and wall-clock time (`moment`), the metadata image and the settings for one request or timeout.
 package struct GroupContext: Sendable {
     package let moment: Moment
-    private let shared: SharedGroupContext
+    private let storage: GroupContextStorage
 
-    package init(_ shared: SharedGroupContext, moment: Moment) {
+    package init(_ storage: GroupContextStorage, moment: Moment) {
         self.moment = moment
-        self.shared = shared
+        self.storage = storage
     }
 
-    package var image: ClusterImage { shared.image }
-    package var settings: GroupSettings { shared.settings }
+    package var image: ClusterImage { storage.image }
+    package var settings: GroupSettings { storage.settings }
 
     /// Returns this context with the group's configuration overrides applied.
     func forGroup(_ groupId: String) -> GroupContext {
         guard !image.configuration(.group, name: groupId).isEmpty else { return self }
         let settings = settings.forGroup(groupId, in: image)
-        return GroupContext(SharedGroupContext(image: image, settings: settings), moment: moment)
+        return GroupContext(GroupContextStorage(image: image, settings: settings), moment: moment)
     }
 }
 
@@ -60,7 +62,8 @@ package struct GroupClient: Hashable, Sendable {
 }
 
 extension Moment {
-    /// Whether the assignment interval has passed since the last target assignment. Always true if `timestamp` is 0.
+    /// Whether `interval` has passed since the last target assignment at `timestamp` (wall-clock milliseconds). Always
+    /// true if `timestamp` is 0 or in the future.
     func mayAssign(after timestamp: Int64, interval: Duration) -> Bool {
         // If the clock moved backward, do not make members wait for it to catch up.
         let (elapsed, didOverflow) = wallClock.milliseconds.subtractingReportingOverflow(timestamp)

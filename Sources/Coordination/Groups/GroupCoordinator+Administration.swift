@@ -1,4 +1,7 @@
-// ListGroups, DescribeGroups and DeleteGroups. The list and describe APIs report only committed state.
+// ListGroups, DescribeGroups and DeleteGroups for the groups of one `__consumer_offsets` partition.
+//
+// The list and describe APIs ignore records that are not replicated yet, so their responses need not wait for
+// replication (`isImmediate`). Only a group without members can be deleted.
 
 import Basics
 import Bytes
@@ -72,11 +75,12 @@ extension GroupCoordinator {
     /// Writes tombstones for the group and its offsets.
     mutating func remove(_ groupId: String, result: inout GroupResult, moment: Moment) {
         for id in offsets.partitions(of: groupId) { removeOffset(groupId, id: id, result: &result, moment: moment) }
-        removeRecord(groupId, result: &result, moment: moment)
+        removeGroupMetadata(groupId, result: &result, moment: moment)
     }
 
-    /// Writes tombstones for a group without members and offsets.
-    mutating func removeRecord(_ groupId: String, result: inout GroupResult, moment: Moment) {
+    /// Writes the tombstones of the group itself. The group must have no members, and its offsets must already be
+    /// deleted.
+    mutating func removeGroupMetadata(_ groupId: String, result: inout GroupResult, moment: Moment) {
         if consumerGroups[groupId] != nil {
             removeEmptyConsumerGroup(groupId, result: &result)
         } else if shareGroups[groupId] != nil {
@@ -130,7 +134,7 @@ extension GroupSnapshot {
             return Described(groupId, code: .groupIdNotFound, message: "Group \(groupId) not found.")
         }
         return Described(
-            groupId, code: .groupIdNotFound, message: GroupError.wrongGroupType(groupId, than: kind).message)
+            groupId, code: .groupIdNotFound, message: GroupError.wrongGroupType(groupId, expected: kind).message)
     }
 }
 

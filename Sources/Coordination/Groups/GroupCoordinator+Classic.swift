@@ -1,4 +1,9 @@
-// Routes JoinGroup, SyncGroup, Heartbeat and LeaveGroup by group type, and rejects requests for unknown groups.
+// Routes JoinGroup, SyncGroup, Heartbeat and LeaveGroup by group type. Consumer groups (KIP-848) also accept them, from
+// members that use the classic protocol.
+//
+// `mutateGroup` saves a group's previous state for readers until the change is replicated. `handleGroupChange`
+// reschedules the group's timer and invalidates the heartbeat responses that connections have cached.
+// `downgradeToClassic` does nothing if it gets no members.
 
 import Basics
 import Bytes
@@ -9,7 +14,8 @@ extension GroupCoordinator {
     /// The maximum number of protocols per member. This bounds protocol selection, which compares all members' lists.
     private static let maxProtocols = 100
 
-    /// Handles a JoinGroup request. The first one creates the group.
+    /// Handles a JoinGroup request. The first one creates the group, replacing any empty consumer or streams group with
+    /// the same ID.
     package mutating func joinGroup(
         _ request: JoinGroupRequest, client: GroupClient, token: ReplyToken<JoinGroupResponse>, moment: Moment
     ) -> GroupResult {
@@ -42,7 +48,7 @@ extension GroupCoordinator {
                 return reject(.inconsistentGroupProtocol)
             }
             guard request.memberId.isEmpty else { return reject(.unknownMemberId) }
-            guard hasCapacity || exists(groupId) else { return reject(.coordinatorNotAvailable) }
+            guard canCreateGroup || exists(groupId) else { return reject(.coordinatorNotAvailable) }
             let history = history(groupId)
             committedView.savePrevious(groupId, group: group(groupId))
             removeEmptyConsumerGroup(groupId, result: &result)

@@ -2,6 +2,9 @@
 //
 // A commit is written atomically in one batch. An offset with oversized metadata fails individually; any other error
 // rejects the whole commit.
+//
+// `CommitPermission` is the result of checking membership and epochs, not ACLs. A negative epoch identifies a
+// non-member, such as an admin client.
 
 import Basics
 import Bytes
@@ -35,7 +38,7 @@ extension GroupCoordinator {
                 producerId: transaction.producerId, epoch: transaction.epoch, permit: transaction.permit)
         }
         if commit.epoch < 0, commit.memberId.isEmpty {
-            recordOffsets(
+            recordOffsetsEvent(
                 commit.groupId, verb: "stored", counts: commit.topics.map(\.partitions.count), by: client,
                 moment: moment)
         }
@@ -69,7 +72,7 @@ extension GroupCoordinator {
         }
         if shareGroups[groupId] != nil { return .rejected(.groupIdNotFound) }
         // A commit without a generation creates the group implicitly.
-        if commit.epoch < 0 { return hasCapacity ? .granted : .rejected(.coordinatorNotAvailable) }
+        if commit.epoch < 0 { return canCreateGroup ? .granted : .rejected(.coordinatorNotAvailable) }
         return .rejected(
             client.version >= GroupCoordinator.firstVersionWithGroupIdNotFound ? .groupIdNotFound : .illegalGeneration)
     }
@@ -84,10 +87,10 @@ extension GroupCoordinator {
             guard records.allSatisfy({ isEpochValid($0, commit: commit) }) else { return code }
         }
         let perRecord = GroupCoordinator.offsetRecordOverhead + commit.groupId.utf8.count
-        let maxSize = commit.topics.reduce(0) { size, topic in
+        let sizeUpperBound = commit.topics.reduce(0) { size, topic in
             topic.partitions.reduce(size) { $0 + perRecord + topic.name.utf8.count + $1.metadata.utf8.count }
         }
-        return settings.fits(records, maxSize: maxSize) ? nil : .invalidCommitOffsetSize
+        return settings.fits(records, sizeUpperBound: sizeUpperBound) ? nil : .invalidCommitOffsetSize
     }
 
     /// Whether the commit's member epoch is still valid for this partition, in a consumer or streams group.
@@ -145,9 +148,10 @@ extension GroupCoordinator {
 }
 
 extension GroupSettings {
-    /// Whether `records` fit in one batch of the offsets topic. `maxSize` is an upper bound on their uncompressed size.
-    func fits(_ records: [GroupRecord], maxSize: Int) -> Bool {
-        if records.isEmpty || maxSize <= maxRecordBytes { return true }
+    /// Whether `records` fit in one batch of the offsets topic, after compression. The second argument is an upper
+    /// bound on their uncompressed size; the batch is built and measured only if that exceeds the limit.
+    func fits(_ records: [GroupRecord], sizeUpperBound: Int) -> Bool {
+        if records.isEmpty || sizeUpperBound <= maxRecordBytes { return true }
         let batch = RecordBatch(
             plain: records.map(\.plain), at: .zero, epoch: .none, timestamp: Timestamp(milliseconds: 0),
             isControl: false)

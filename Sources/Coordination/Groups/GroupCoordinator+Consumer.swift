@@ -3,6 +3,9 @@
 //
 // An empty group changes type when a member of the other protocol joins. A nonempty group is converted through
 // `ClassicMembers`, and its parked requests fail with REBALANCE_IN_PROGRESS.
+//
+// `mutateGroup` saves a group's previous state for readers until the change is replicated. `applyPause` applies an
+// operator's pause setting to the new group. A member epoch of 0 identifies a join.
 
 import Basics
 import Bytes
@@ -81,9 +84,10 @@ extension GroupCoordinator {
             return result.respond(token, reply: error.heartbeatResponse)
         }
         guard shareGroups[groupId] == nil, streamsGroups[groupId] == nil else {
-            return result.respond(token, reply: GroupError.wrongGroupType(groupId, than: "consumer").heartbeatResponse)
+            return result.respond(
+                token, reply: GroupError.wrongGroupType(groupId, expected: "consumer").heartbeatResponse)
         }
-        guard request.memberEpoch == 0, hasCapacity || classicGroups[groupId] != nil else {
+        guard request.memberEpoch == 0, canCreateGroup || classicGroups[groupId] != nil else {
             let response = ConsumerGroupHeartbeatResponse {
                 $0.errorCode = request.memberEpoch == 0 ? .coordinatorNotAvailable : .groupIdNotFound
                 $0.errorMessage = request.memberEpoch == 0 ? nil : "Consumer group \(groupId) not found."
@@ -137,7 +141,7 @@ extension GroupCoordinator {
         applyPause(groupId, context: context, isLoading: true, result: &result)
     }
 
-    /// Deletes an empty consumer group, so that a classic one can replace it.
+    /// Deletes a consumer group if it is empty, but keeps its offsets.
     mutating func removeEmptyConsumerGroup(_ groupId: String, result: inout GroupResult) {
         guard consumerGroups[groupId]?.isEmpty ?? false else { return }
         committedView.savePrevious(groupId, group: group(groupId))
@@ -192,7 +196,7 @@ extension ClassicGroup {
     /// Finishes a downgrade by restoring each member's full protocol list and starting its session timer.
     mutating func completeDowngrade(_ former: ClassicMembers, context: GroupContext, result: inout GroupResult) {
         for member in former.members { setProtocols(member.id, protocols: member.protocols) }
-        for member in sortedMembers { expectHeartbeat(member.id, moment: context.moment) }
+        for member in sortedMembers { restartSessionTimer(member.id, moment: context.moment) }
         if former.needsRebalance { prepareRebalance(context, result: &result) }
     }
 }

@@ -4,6 +4,9 @@
 //
 // Expiry is irreversible, so `Moment.expiryClock` lags for a while after the wall clock jumps forward. Offsets that
 // track dead-letter redrive progress are kept as long as their topic exists.
+//
+// An offset that an open transaction may change (`isPending`) is never deleted here. Share groups do not expire.
+// `endPart` lets the tombstones be split across batches.
 
 import Basics
 import ClusterImage
@@ -20,7 +23,7 @@ extension GroupCoordinator {
             guard expireOffsets(of: groupId, moment: moment, result: &result),
                 isEmpty ?? streamsGroups[groupId]?.isEmpty ?? false
             else { continue }
-            removeRecord(groupId, result: &result, moment: moment)
+            removeGroupMetadata(groupId, result: &result, moment: moment)
             result.endPart()
         }
     }
@@ -70,8 +73,8 @@ extension GroupCoordinator {
         return allExpired
     }
 
-    /// Whether the group's offsets record which dead letters in `topic` have been redriven. If they expired, all would
-    /// be redriven again.
+    /// Whether the group's offsets record which dead letters in `topic` have been redriven (sent back for another
+    /// attempt). If they expired, all would be redriven again.
     private func tracksRedrive(_ groupId: String, of topic: String) -> Bool {
         groupId == RedriveGroup.name(of: topic) && classicGroups[groupId]?.protocolType == nil
             && consumerGroups[groupId] == nil

@@ -1,5 +1,8 @@
 // Grants and revokes heartbeat leases. A `HeartbeatLease` lets a member's connection repeat the last heartbeat response
 // without involving the coordinator.
+//
+// A lease is granted only for a successful heartbeat that changed nothing. Before expiring a session, the coordinator
+// reads the member's last heartbeat time from its lease.
 
 import Basics
 package import CoordinatorKit
@@ -94,6 +97,7 @@ extension GroupCoordinator {
         }
     }
 
+    /// Revokes all leases when this coordinator is unloaded.
     package mutating func abandoned() {
         for lease in leases.values.flatMap(\.values) { _ = lease.revoke() }
         leases = [:]

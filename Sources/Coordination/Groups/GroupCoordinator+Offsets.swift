@@ -1,5 +1,8 @@
 // OffsetFetch and OffsetDelete. The caller translates between topic IDs and names. OffsetCommit is in
 // `GroupCoordinator+Commit`.
+//
+// An offset record is "uncommitted" until it is replicated in `__consumer_offsets`, and "pending" while its transaction
+// is open. `offsets` includes uncommitted records; `committedOffsets` does not.
 
 import Basics
 import ClusterImage
@@ -27,7 +30,7 @@ extension GroupCoordinator {
             result.respond(token, reply: response)
             return result
         }
-        result.isImmediate = !requiresStable || isStable(requested)
+        result.isImmediate = !requiresStable || isReplicated(requested)
         let known = requiresStable ? offsets[requested.groupId] : committedOffsets(of: requested.groupId)
         let topics =
             requested.topics
@@ -69,8 +72,8 @@ extension GroupCoordinator {
         }
     }
 
-    /// Whether none of the requested offsets has an uncommitted change.
-    private func isStable(_ requested: OffsetFetchRequest.OffsetFetchRequestGroup) -> Bool {
+    /// Whether all changes to the requested offsets are replicated. Open transactions are not considered.
+    private func isReplicated(_ requested: OffsetFetchRequest.OffsetFetchRequestGroup) -> Bool {
         let uncommitted = uncommittedPartitions(of: requested.groupId)
         guard !uncommitted.isEmpty, let topics = requested.topics else { return uncommitted.isEmpty }
         return topics.allSatisfy { topic in
@@ -124,7 +127,7 @@ extension GroupCoordinator {
             streamsGroups[request.groupId]?.history.recordDeletion(of: topic.name)
             response.topics.append(topicResponse)
         }
-        recordOffsets(
+        recordOffsetsEvent(
             request.groupId, verb: "deleted", counts: request.topics.map(\.partitions.count), by: client, moment: moment
         )
         result.respond(token, reply: response)

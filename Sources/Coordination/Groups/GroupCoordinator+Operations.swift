@@ -1,4 +1,7 @@
 // Operator features used by `martlet` commands: group history, diagnostics and pausing.
+//
+// The history is an in-memory list of recent events. The members of a paused group (`martlet.paused.until.ms`) stay in
+// it but are assigned no partitions.
 
 import Basics
 import ClusterImage
@@ -20,8 +23,9 @@ extension GroupCoordinator {
         streamsGroups[groupId]?.history.record(kind, reason: reason, moment: moment)
     }
 
-    /// Records that a non-member changed offsets. A group that only stores offsets has no history.
-    mutating func recordOffsets(
+    /// Adds a history event for a non-member that committed or deleted offsets. `counts` has the number of partitions
+    /// per topic. Does nothing for a group that only stores offsets.
+    mutating func recordOffsetsEvent(
         _ groupId: String, verb: String, counts: [Int], by client: GroupClient, moment: Moment
     ) {
         guard

@@ -3,6 +3,9 @@
 //
 // A group is never converted to or from a share group, even when empty. A state change first records its intent, then
 // calls the share coordinator, then records completion, so a new coordinator can resume unfinished changes.
+//
+// This file only writes the records. `ShareStateInitializer` makes the share coordinator calls and reports their
+// results.
 
 package import Basics
 import ClusterImage
@@ -76,12 +79,13 @@ extension GroupCoordinator {
 
     private func checkShareGroup(_ groupId: String, mayBeNew: Bool) throws(GroupError) {
         guard shareGroups[groupId] == nil else { return }
-        guard !exists(groupId) else { throw .wrongGroupType(groupId, than: "share") }
+        guard !exists(groupId) else { throw .wrongGroupType(groupId, expected: "share") }
         guard mayBeNew else { throw GroupError(.groupIdNotFound, message: "Share group \(groupId) not found.") }
-        guard hasCapacity else { throw GroupError(.coordinatorNotAvailable) }
+        guard canCreateGroup else { throw GroupError(.coordinatorNotAvailable) }
     }
 
-    /// Runs `change` on a share group, and saves the previous state if `change` wrote records.
+    /// Runs `change` on a share group, if it exists. If `change` wrote records, saves the previous state for readers
+    /// until they are replicated. Also updates the topic index and the group's deadline.
     mutating func mutateShareGroup(
         _ groupId: String, result: inout GroupResult, change: (inout ShareGroup, inout GroupResult) -> Void
     ) {
@@ -209,7 +213,7 @@ extension GroupCoordinator {
             return group.hasPendingStateChanges(context(moment)) ? .coordinatorLoadInProgress : nil
         }
         guard mayBeNew, !exists(groupId) else { return .groupIdNotFound }
-        return hasCapacity ? nil : .coordinatorNotAvailable
+        return canCreateGroup ? nil : .coordinatorNotAvailable
     }
 
     mutating func removeEmptyShareGroup(_ groupId: String, result: inout GroupResult) {

@@ -23,7 +23,8 @@ extension GroupCoordinator {
 
     // MARK: Heartbeat
 
-    /// Handles a StreamsGroupHeartbeat request, and grants a lease if possible. The first one creates the group.
+    /// Handles a StreamsGroupHeartbeat request. The first one creates the group. If nothing changed, the reply has a
+    /// lease, which lets the connection repeat the response without involving the coordinator.
     package mutating func streamsGroupHeartbeat(
         _ request: StreamsGroupHeartbeatRequest, client: GroupClient, token: ReplyToken<StreamsHeartbeatReply>,
         moment: Moment
@@ -73,14 +74,14 @@ extension GroupCoordinator {
         let groupId = request.groupId
         let isJoining = request.memberEpoch == ConsumerGroupMember.joinEpoch
         guard !exists(groupId) || isJoining && classicGroups[groupId]?.isEmpty == true else {
-            throw .wrongGroupType(groupId, than: "streams")
+            throw .wrongGroupType(groupId, expected: "streams")
         }
         guard isJoining else {
             throw GroupError(
                 .groupIdNotFound,
                 message: "\(request.memberEpoch < 0 ? "Group" : "Streams group") \(groupId) not found.")
         }
-        guard hasCapacity || classicGroups[groupId] != nil else { throw GroupError(.coordinatorNotAvailable) }
+        guard canCreateGroup || classicGroups[groupId] != nil else { throw GroupError(.coordinatorNotAvailable) }
         var group = StreamsGroup(id: groupId)
         var staged = GroupResult()
         group.history = history(groupId)

@@ -19,7 +19,8 @@ package struct OffsetTransaction: Hashable, Sendable {
 }
 
 extension GroupCoordinator {
-    /// Ends a transaction in this partition, applying or discarding its pending offsets.
+    /// Writes a transaction marker to this partition, and applies or discards the transaction's pending offsets.
+    /// `committedView` keeps the previous offsets visible to readers until the marker is replicated.
     package mutating func endTransaction(_ marker: EndTransactionMarker, token: ReplyToken<Void>, moment: Moment)
         -> GroupResult
     {

@@ -23,30 +23,31 @@ package struct GroupCoordinator: CoordinatorCore {
     /// The maximum number of groups per partition.
     static let maxGroups = 1_000_000
 
-    private var shared: SharedGroupContext
+    private var contextStorage: GroupContextStorage
     var classicGroups: [String: ClassicGroup] = [:]
     var consumerGroups: [String: ConsumerGroup] = [:]
     var shareGroups: [String: ShareGroup] = [:]
     var streamsGroups: [String: StreamsGroup] = [:]
-    var sharesByTopic = TopicIndex()
+    var sharesByTopic = ShareGroupTopicIndex()
     var offsets = OffsetStore()
     var committedView = CommittedView()
-    /// Heartbeat leases by group and member.
+    /// Heartbeat leases by group and member. A lease lets a connection repeat an unchanged heartbeat response on its
+    /// own.
     var leases: [String: [String: HeartbeatLease]] = [:]
     private var deadlines = DeadlineQueue<String>()
     private var nextExpiryCheck: Instant?
 
     package init(image: ClusterImage, settings: GroupSettings) {
-        shared = SharedGroupContext(image: image, settings: settings)
+        contextStorage = GroupContextStorage(image: image, settings: settings)
     }
 
-    package var image: ClusterImage { shared.image }
+    package var image: ClusterImage { contextStorage.image }
     package var settings: GroupSettings {
-        get { shared.settings }
-        set { shared = SharedGroupContext(image: image, settings: newValue) }
+        get { contextStorage.settings }
+        set { contextStorage = GroupContextStorage(image: image, settings: newValue) }
     }
 
-    func context(_ moment: Moment) -> GroupContext { GroupContext(shared, moment: moment) }
+    func context(_ moment: Moment) -> GroupContext { GroupContext(contextStorage, moment: moment) }
 
     // MARK: Replay
 
@@ -106,8 +107,7 @@ package struct GroupCoordinator: CoordinatorCore {
             || streamsGroups[groupId] != nil
     }
 
-    /// Whether another group can be created.
-    var hasCapacity: Bool {
+    var canCreateGroup: Bool {
         classicGroups.count + consumerGroups.count + shareGroups.count + streamsGroups.count
             < GroupCoordinator.maxGroups
     }
@@ -193,8 +193,8 @@ package struct GroupCoordinator: CoordinatorCore {
 
     // MARK: Cluster
 
-    /// Applies a new metadata image: deletes the offsets of deleted topics. `settings` replaces the current ones,
-    /// unless it is nil.
+    /// Applies a new metadata image: notifies groups of topic and configuration changes, and deletes the offsets of
+    /// deleted topics. `settings` replaces the current ones, unless it is nil.
     package mutating func applyImage(
         _ image: ClusterImage, changes known: ImageChanges? = nil, settings: GroupSettings? = nil, moment: Moment
     ) -> GroupResult {
@@ -203,7 +203,7 @@ package struct GroupCoordinator: CoordinatorCore {
             known.flatMap { $0.previousEndOffset == before.endOffset ? $0 : nil }
             ?? ImageChanges(from: before, to: image)
         let hasNewSettings = settings.map { $0 != self.settings } ?? false
-        shared = SharedGroupContext(image: image, settings: settings ?? self.settings)
+        contextStorage = GroupContextStorage(image: image, settings: settings ?? self.settings)
         var result = GroupResult()
         if !consumerGroups.isEmpty || !shareGroups.isEmpty || !streamsGroups.isEmpty {
             let changes = TopicChanges(from: before, to: image, changes: all)

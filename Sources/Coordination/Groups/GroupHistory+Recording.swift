@@ -1,5 +1,8 @@
 // Records member events in the history of classic and consumer groups. Reasons are for operators; programs should use
 // the event kind.
+//
+// The history is an in-memory event log for diagnostics. Nothing here changes membership or session timers, or writes
+// to `__consumer_offsets`.
 
 import Basics
 import CoordinatorKit

@@ -72,8 +72,8 @@ package struct GroupHistory: Sendable {
             GroupEvent(number: count, time: moment.wallClock, kind: kind, member: member, reason: reason))
     }
 
-    /// Whether this offset event repeats the previous one. A non-member may commit continuously, so only its first and
-    /// last commits are kept; otherwise they would displace all other events.
+    /// Whether this offset event only updates the time of the previous one: it repeats the last two events, or the last
+    /// one within 10 seconds. A non-member may commit continuously, and would otherwise displace all other events.
     private func repeatsOffsets(_ reason: String, moment: Moment) -> Bool {
         let duplicates = events.suffix(2).reversed().prefix { $0.kind == .offsetsSet && $0.reason == reason }
         guard let last = duplicates.first else { return false }

@@ -15,6 +15,8 @@ extension GroupSettings {
     /// The group setting that holds the end of the pause in wall-clock milliseconds, or -1 for an indefinite pause.
     package static let pauseKey = GroupKeys.pausedUntilMs.name
 
+    /// `pausedUntil` is 0 if the group is not paused. `expiryClock` is the wall clock, but lags for a while after a
+    /// forward jump.
     package func isPaused(_ moment: Moment) -> Bool { pausedUntil < 0 || pausedUntil > moment.expiryClock.milliseconds }
 
     /// Milliseconds until the pause ends.

@@ -14,7 +14,7 @@ package enum GroupRecord: CoordinatorRecord, Equatable {
     /// A classic group with its members.
     case classicGroup(GroupMetadataKey, GroupMetadataValue?)
     case consumerGroup(ConsumerGroupMetadataKey, ConsumerGroupMetadataValue?)
-    /// Written by old versions of Kafka. Only its tombstone is applied.
+    /// Written by old versions of Kafka. Its content is ignored; the group only remembers that it needs a tombstone.
     case partitionMetadata(ConsumerGroupPartitionMetadataKey, ConsumerGroupPartitionMetadataValue?)
     case member(ConsumerGroupMemberMetadataKey, ConsumerGroupMemberMetadataValue?)
     case target(ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue?)

@@ -26,8 +26,9 @@ package struct GroupSample: Sendable {
         return Set(offsets[group].keys).union(activity.topics?.names ?? [])
     }
 
-    /// The last known time at which `group` had members consuming `topic`: `present` if it has some now, nil if it is
-    /// paused.
+    /// The last known time at which `group` had members consuming `topic`: `present` if it has some now, or the time of
+    /// its last event if it is empty. Nil if the group is paused, does not subscribe to the topic, or has no known
+    /// activity.
     package func consumingUntil(_ group: String, topic: String) -> Timestamp? {
         activity[group].flatMap { $0.topics?.contains(topic) ?? true ? $0.until : nil }
     }

@@ -23,9 +23,9 @@ package final class HeartbeatLease: Sendable {
         self.expiresAt = expiresAt
     }
 
-    /// Records a repeated heartbeat. Returns false if the lease is no longer valid, in which case the request must go
-    /// to the coordinator.
-    package func renew(at now: Instant) -> Bool {
+    /// Records a repeated heartbeat, without extending `expiresAt`. Returns false if the lease has expired or was
+    /// revoked, in which case the request must go to the coordinator.
+    package func recordHeartbeat(at now: Instant) -> Bool {
         guard now < expiresAt else { return false }
         var known = heartbeatAt.load(ordering: .relaxed)
         while known != HeartbeatLease.revoked {
@@ -37,7 +37,8 @@ package final class HeartbeatLease: Sendable {
         return false
     }
 
-    /// The time of the last heartbeat; nil if the lease has ended.
+    /// The time of the last heartbeat, or of the grant if there was none. Nil only if the lease was revoked; an expired
+    /// lease still returns the time.
     var lastHeartbeat: Instant? { HeartbeatLease.instant(heartbeatAt.load(ordering: .acquiring)) }
 
     /// Revokes the lease. Returns the time of the last heartbeat, or nil if it was already revoked.

@@ -13,7 +13,8 @@ package struct Transaction: Hashable, Sendable {
     package static let maxEpoch = Int16.max - 1
 
     package var producerId: Int64
-    /// The producer ID before the last change.
+    /// The producer ID before the last state transition; -1 if unknown. Identifies retries after the producer ID has
+    /// changed.
     package var previousProducerId: Int64 = -1
     /// The producer ID after the end of the transaction; -1 if it does not change.
     package var nextProducerId: Int64 = -1

@@ -1,5 +1,5 @@
 // ListTransactions and DescribeTransactions. Operators use them when something is stuck, so the responses do not wait
-// for commits.
+// for replication, and may show state that is not yet committed to `__transaction_state`.
 
 import Basics
 package import CoordinatorKit

@@ -2,6 +2,8 @@
 //
 // In transaction version 2 (KIP-890), EndTxn bumps the epoch and returns the producer ID and epoch for the next
 // transaction. A retry therefore carries the previous epoch, and aborting an empty transaction only bumps the epoch.
+//
+// `isEnding` means PrepareCommit or PrepareAbort. `emit` applies a new state and writes it to `__transaction_state`.
 
 import Basics
 package import CoordinatorKit
@@ -33,8 +35,7 @@ extension TransactionCoordinator {
             guard !needsId || newProducerId != nil else { return .responding(token, reply: .needsProducerId) }
             let next = known.prepared(
                 isCommitted: request.committed, clientVersion: isTransactionV2 ? 2 : 0,
-                newProducerId: needsId ? newProducerId : nil,
-                time: moment.wallClock)
+                newProducerId: needsId ? newProducerId : nil, time: moment.wallClock)
             result.respond(
                 token, reply: .decided(isTransactionV2 ? next.completed(moment.wallClock).response : EndTxnResponse()))
             emit(request.transactionalId, transaction: next, result: &result, moment: moment)
@@ -42,15 +43,15 @@ extension TransactionCoordinator {
         return result
     }
 
-    /// Completes a transaction once markers are written to all its partitions.
+    /// Completes a transaction once markers are written to all its partitions. A report for another producer ID or
+    /// epoch is ignored.
     package mutating func markersWritten(_ markers: TransactionMarkers, token: ReplyToken<Void>, moment: Moment)
         -> TransactionResult
     {
         var result = TransactionResult()
         result.respond(token, reply: ())
         guard let known = transactions[markers.transactionalId], known.state.isEnding,
-            known.producerId == markers.producerId,
-            known.epoch == markers.epoch
+            known.producerId == markers.producerId, known.epoch == markers.epoch
         else { return result }
         emit(markers.transactionalId, transaction: known.completed(moment.wallClock), result: &result, moment: moment)
         return result

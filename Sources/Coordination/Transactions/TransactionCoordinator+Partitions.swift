@@ -8,7 +8,9 @@ package import CoordinatorKit
 package import KafkaProtocol
 
 extension TransactionCoordinator {
-    /// Adds partitions, and begins the transaction with the first ones.
+    /// Adds partitions, and begins the transaction with the first ones. If the previous transaction's markers are still
+    /// being written (`isEnding`), the request waits for up to `markerWait`, and otherwise fails with
+    /// CONCURRENT_TRANSACTIONS.
     package mutating func addPartitions(
         _ partitions: Set<TopicPartition>, to id: String, producer: ProducerIdentity, clientVersion: Int16,
         token: ReplyToken<ErrorCode>, moment: Moment
@@ -70,7 +72,8 @@ extension TransactionCoordinator {
 
     /// Whether the record of the transaction fits into a batch of the log.
     private func fits(_ id: String, transaction: Transaction) -> Bool {
-        // A partition takes at most its topic's name and 12 bytes.
+        // A partition takes at most its topic's name and 12 bytes. 200 bytes cover the fixed fields and the batch
+        // header.
         let upperBound = transaction.partitions.reduce(200 + id.utf8.count) { $0 + $1.topic.utf8.count + 12 }
         guard upperBound > settings.maxRecordBytes else { return true }
         let value = transaction.recordValue(version: settings.logVersion).encodedValue(version: settings.logVersion)

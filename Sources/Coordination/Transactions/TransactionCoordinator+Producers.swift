@@ -1,5 +1,9 @@
 // Handles InitProducerId for a transactional ID. Bumping the epoch fences older producer instances with the same ID.
 // Any transaction they left open is aborted first.
+//
+// A request that starts such an abort gets CONCURRENT_TRANSACTIONS, and the client retries. A request that arrives
+// while markers are being written is parked for up to `markerWait`. The coordinator cannot allocate producer IDs, so it
+// replies `needsProducerId`, and the broker resubmits the request with one.
 
 import Basics
 package import CoordinatorKit
@@ -60,8 +64,7 @@ extension TransactionCoordinator {
             }
             let next = known.initialized(
                 timeoutMs: request.transactionTimeoutMs, expectedEpoch: expected?.epoch,
-                newProducerId: rotatesProducerId ? newProducerId : nil,
-                time: moment.wallClock)
+                newProducerId: rotatesProducerId ? newProducerId : nil, time: moment.wallClock)
             result.respond(
                 token,
                 reply: .decided(

@@ -4,6 +4,9 @@
 // A transaction goes through these steps: partitions are added; the producer commits or aborts; once that prepare
 // record is committed, markers are written to the partitions; finally, the completion record is written. Each step is
 // logged, so a new coordinator can resume it. A decision to commit or abort is final.
+//
+// This is a state machine without I/O. The coordinator runtime appends its records, holds the responses until they are
+// replicated, and performs each `TransactionEffect`. Transactions that exceed their timeout are aborted.
 
 package import Basics
 package import CoordinatorKit

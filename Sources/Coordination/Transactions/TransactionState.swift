@@ -24,6 +24,6 @@ package enum TransactionState: Int8, CaseIterable, Sendable {
 
     /// Whether the outcome is decided but markers may still be outstanding.
     package var isEnding: Bool { self == .prepareCommit || self == .prepareAbort }
-    /// Whether the next transaction may begin.
+    /// Whether no transaction is in progress, so the next one may begin.
     package var hasNoTransaction: Bool { !isEnding && self != .ongoing }
 }

@@ -2,6 +2,9 @@
 // for each queue they use, and the queues that this broker leads. Handles and queue leaders communicate only through
 // `PeerTransport`, even on the same broker.
 //
+// A queue is either topic-backed (one partition, served by its leader) or temporary (in the memory of its `home`
+// broker). A "client" is one AMQP connection.
+//
 // Work is deferred: components call `wake()`, and one `step()` then processes their pending work together.
 //
 // Publishers are blocked while memory or disk is low, or while the broker has no controller session. When a queue's
@@ -30,6 +33,7 @@ final class AmqpEngine {
     private static let roundsPerIteration = 4
     private static let sessionCheckInterval = Duration.milliseconds(100)
 
+    /// Topic-backed queues keep their delivery state in share partitions.
     let groups: LocalShareGroups
     let delays: LoopDelays
     let context: LoopContext
@@ -72,7 +76,7 @@ final class AmqpEngine {
     /// Seeded from the wall clock, so that numbers are not reused after a restart.
     private var lastSerial: Int64
     private var isStepScheduled = false
-    /// `hasSession` is cached as true until this time.
+    /// `hasControllerSession` is cached as true until this time.
     private var sessionCheckedUntil = Instant(nanoseconds: .min)
     private var isAwaitingSession = false
     private(set) var isClosed = false
@@ -94,7 +98,7 @@ final class AmqpEngine {
         updateView()
     }
 
-    /// Returns an increasing positive ID for a consumer, attachment term, batch or request.
+    /// Returns an increasing positive ID for a consumer, attachment epoch, batch or request.
     func nextSerial() -> Int64 {
         lastSerial += 1
         return lastSerial
@@ -108,7 +112,7 @@ final class AmqpEngine {
     /// Returns `prefix` and 22 random characters.
     func makeName(_ prefix: String) -> ShortString { ShortString("\(prefix)\(makeId())".utf8) }
 
-    /// Throws unless the node has memory for a definition, a channel or a consumer.
+    /// Throws unless the node has memory for a definition, a channel or a consumer. Reserves nothing.
     func requireMemory(_ memoryBytes: Int) throws(AmqpError) {
         guard table.memoryBytes + definitionMemory.used + memoryBytes > definitionMemory.max else { return }
         throw AmqpError(
@@ -161,8 +165,9 @@ final class AmqpEngine {
         if hasWork { wake() }
     }
 
+    /// Unblocks publishers once the controller session and disks are healthy and message memory is at most 90% used.
     private func unblockPublishers() {
-        guard hasSession else {
+        guard hasControllerSession else {
             if !exchange(&isAwaitingSession, with: true) {
                 after(AmqpEngine.sessionCheckInterval) { self.isAwaitingSession = false }
             }
@@ -174,12 +179,13 @@ final class AmqpEngine {
 
     private func dispatch(_ peerMessage: PeerMessage, from sender: NodeId) {
         switch peerMessage {
-        case .call(let id, let term, let call): leaders.receive(call, for: id, term: term, from: sender)
-        case .event(let id, let term, let event):
+        case .call(let id, let attachmentEpoch, let call):
+            leaders.receive(call, for: id, attachmentEpoch: attachmentEpoch, from: sender)
+        case .event(let id, let attachmentEpoch, let event):
             if case .deliver(_, let client, let entry) = event {
                 countDelivered(entry.message.memoryBytes, to: client, by: sender)
             }
-            handles[id]?.receive(event, term: term)
+            handles[id]?.receive(event, attachmentEpoch: attachmentEpoch)
         case .reattachRequest(let id, let epoch):
             handles[id]?.attach(to: (sender, epoch))
             leaders.handOver(id, to: sender, in: epoch)
@@ -187,8 +193,8 @@ final class AmqpEngine {
         case .handover(let id, let bounds): leaders.receive(handover: bounds, of: id, from: sender)
         case .reattachResponse(let id, let epoch): leaders.markReattached(sender, at: id, in: epoch)
         case .credit(let client, let count): leaders.credit(count, to: client, of: sender)
-        case .reply(let host, let address, let message):
-            table.hosts[host]?.replyChannels[address]?.deliverReply(message)
+        case .directReply(let host, let address, let message):
+            table.hosts[host]?.replyChannels[address]?.deliverDirectReply(message)
         case .catchUp(let offset): writer.catchUp(to: offset, for: sender)
         case .caughtUp(let offset): writer.markCaughtUp(sender, offset: offset)
         case .query(let number, let query): peerTransport.send(.report(number: number, report(query)), to: sender)
@@ -208,7 +214,7 @@ final class AmqpEngine {
 
     /// Where a queue is served; nil while it has no leader.
     func location(of queue: QueueDefinition) -> QueueLocation? {
-        if let home = queue.home { return (home.node, .none) }
+        if let home = queue.temporaryHome { return (home.node, .none) }
         return context.view.image.topics[queue.id]?.partitions[0].flatMap {
             $0.leader == .none ? nil : ($0.leader, $0.leaderEpoch)
         }
@@ -216,13 +222,14 @@ final class AmqpEngine {
 
     /// Whether this broker is unfenced and has current metadata. Otherwise its bindings may be stale, and it must not
     /// route messages.
-    var hasSession: Bool {
+    var hasControllerSession: Bool {
         guard loop.now >= sessionCheckedUntil else { return true }
         guard context.view.image.isUnfenced(nodeId) else { return false }
         sessionCheckedUntil = min(node.sessionEnd, loop.now + AmqpEngine.sessionCheckInterval)
         return loop.now < sessionCheckedUntil
     }
 
+    /// Queue operations that are not making progress, for monitoring.
     var stalls: [QueueStall] { leaders.stalls + handles.values.compactMap(\.stall) }
 
     /// Other brokers treat the connections of a fenced broker as closed. Clients restore their queues and consumers
@@ -241,7 +248,7 @@ final class AmqpEngine {
         let changes = table.apply(context.view)
         sessionCheckedUntil = loop.now
         // A broker that catches up from a snapshot sees only the effects of its fencing.
-        if wasFenced || !changes.queues.isEmpty && !hasSession, !node.isStopping {
+        if wasFenced || !changes.queues.isEmpty && !hasControllerSession, !node.isStopping {
             closeConnectionsWithLostState(wasFenced: wasFenced, changed: changes.queues)
         }
         peerTransport.updateView()
@@ -251,7 +258,8 @@ final class AmqpEngine {
             } else {
                 handles[id]?.updateLeader()
             }
-            if let queue = table.queues[id], queue.home?.node == nodeId, let owner = queue.home?.owner {
+            if let queue = table.queues[id], queue.temporaryHome?.node == nodeId, let owner = queue.temporaryHome?.owner
+            {
                 adopt(queue, by: owner)
             }
         }
@@ -312,6 +320,7 @@ final class AmqpEngine {
         blockedClients.removeAll { $0 === client }
     }
 
+    /// Flushes the connection's output at the end of the next step.
     func markDirty(_ client: AmqpConnectionState) {
         clientsToFlush.append(client)
         wake()
@@ -326,7 +335,7 @@ final class AmqpEngine {
     var alarm: ShortString? {
         if messageMemory.isExceeded { return "low on memory" }
         if !diskAlarms.isEmpty { return "low on disk" }
-        return hasSession ? nil : "out of contact with the cluster"
+        return hasControllerSession ? nil : "out of contact with the cluster"
     }
 
     func block(_ client: AmqpConnectionState) {
@@ -353,7 +362,8 @@ final class AmqpEngine {
         sizes.sizeSum += size
     }
 
-    func handle(of queue: QueueDefinition) -> QueueHandle {
+    /// Returns the queue's handle, creating it on first use. A deleted queue gets a handle that is marked as deleted.
+    func queueHandle(of queue: QueueDefinition) -> QueueHandle {
         if let existing = handles[queue.id] { return existing }
         let created = QueueHandle(queue, engine: self)
         if table.queues[queue.id] === queue { handles[queue.id] = created } else { created.handleQueueDeleted() }
@@ -365,19 +375,20 @@ final class AmqpEngine {
         wake()
     }
 
-    /// Publishes to the queues and reports the worst outcome (failed, rejected, stored). May call back synchronously.
+    /// Publishes to the queues and reports the worst outcome (failed, rejected, stored), or stored if there are no
+    /// queues. `mayLinger` allows a short batching delay. May call back synchronously.
     func publish(
         _ message: Message, to queues: [QueueDefinition], mayLinger: Bool = false,
         completion: @escaping (PublishOutcome) -> Void
     ) {
         guard !queues.isEmpty else { return completion(.stored) }
         guard queues.count > 1 else {
-            return handle(of: queues[0]).publish(message, mayLinger: mayLinger, completion: completion)
+            return queueHandle(of: queues[0]).publish(message, mayLinger: mayLinger, completion: completion)
         }
         var remaining = queues.count
         var worst = PublishOutcome.stored
         for queue in queues {
-            handle(of: queue).publish(message, mayLinger: mayLinger) { outcome in
+            queueHandle(of: queue).publish(message, mayLinger: mayLinger) { outcome in
                 remaining -= 1
                 worst = max(worst, outcome)
                 if remaining == 0 { completion(worst) }
@@ -408,7 +419,8 @@ final class AmqpEngine {
         queue.traffic(at: loop.now).deadLetterCount += 1
     }
 
-    /// Builds and routes a dead letter. Returns nil if the queue has no dead-letter exchange.
+    /// Builds and routes a dead letter, omitting queues that would form a cycle. Returns nil if the queue has no
+    /// dead-letter exchange or the message's properties cannot be decoded.
     func deadLetter(of message: Message, in queue: QueueDefinition, reason: DeadLetter.Reason) -> (Message, Route)? {
         guard let exchange = queue.settings.deadLetterExchange,
             let (deadLetter, properties) = DeadLetter(

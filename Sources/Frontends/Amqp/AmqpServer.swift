@@ -18,6 +18,7 @@ package import ShareGroups
 /// Thread-safe.
 package final class AmqpServer: Sendable {
     let replicas: ReplicaService
+    /// The share groups of the queue loop, the one event loop that runs all AMQP queues. They hold the engine.
     private let queues: Confined<LocalShareGroups>
 
     package init(_ replicas: ReplicaService, queues: Confined<LocalShareGroups>) {
@@ -34,7 +35,8 @@ package final class AmqpServer: Sendable {
         return { (groups.queueFrontend as? LazyAmqpEngine)?.receive(peerMessages: $0) ?? .empty }
     }
 
-    /// Opens the listeners of `martlet.amqp.listeners`.
+    /// Opens the listeners of `martlet.amqp.listeners`. A failure is fatal only if that setting is explicit; otherwise
+    /// the listener is skipped.
     package static func start(_ replicas: ReplicaService, listeners: Listeners, queues: Confined<LocalShareGroups>)
         throws(StartFailure)
     {

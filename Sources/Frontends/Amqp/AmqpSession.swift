@@ -72,6 +72,7 @@ final class AmqpSession: Session {
 
     // MARK: Receiving
 
+    /// While request memory is exhausted, new commands are read through a small buffer. Nil selects the default buffer.
     func receiveTarget() -> ReceiveTarget? {
         connection.memory.hasCapacity || expectedBytes > 0 ? nil : connection.smallReceiveTarget()
     }
@@ -235,6 +236,7 @@ final class AmqpSession: Session {
         resume()
     }
 
+    /// Pauses or resumes socket reads according to the current backpressure.
     func resume() {
         connection.admitPartial()
         let limit =
@@ -268,6 +270,7 @@ final class AmqpSession: Session {
         transport.send(chunks)
     }
 
+    /// Called when the socket has written output. Reports the bytes to the engine, whose flow control depends on them.
     func sent() {
         let count = unreportedBytes - transport.unsentBytes
         guard count >= AmqpSession.sentReportBytes, case .open = state else { return }
@@ -310,6 +313,8 @@ final class AmqpSession: Session {
             atMostEvery: .seconds(10))
     }
 
+    /// Sends connection.close if the client can handle it at this stage, and waits for close-ok if `awaitsResponse`.
+    /// Otherwise closes the socket once its output is sent.
     private func fail(_ error: AmqpError, awaitsResponse: Bool = true) {
         if case .closing = state { return closeAfterSending() }
         guard readsFrames else { return }
@@ -337,6 +342,7 @@ final class AmqpSession: Session {
         }
     }
 
+    /// Closes the connection for a broker shutdown, without waiting for close-ok.
     func drain() {
         if case .open = state {
             send([

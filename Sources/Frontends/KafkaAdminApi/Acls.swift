@@ -1,4 +1,5 @@
-// DescribeAcls: lists the ACLs that match a filter. The controller handles CreateAcls and DeleteAcls.
+// DescribeAcls: lists the ACLs that match a filter, from this node's copy of the cluster metadata. A node without an
+// authorizer (`node.access` is nil) responds with SECURITY_DISABLED. The controller handles CreateAcls and DeleteAcls.
 
 import Acl
 import Basics

@@ -21,6 +21,8 @@ enum AlterReplicaLogDirsHandler {
         }
     }
 
+    /// Registers each move with `replicas.futures`, which manages future replicas: the copies being built in their
+    /// destination directories. Runs on the thread pool.
     private static func startMoves(
         _ request: AlterReplicaLogDirsRequest, replicas: LocalReplicas, image: ClusterImage
     ) -> AlterReplicaLogDirsResponse {

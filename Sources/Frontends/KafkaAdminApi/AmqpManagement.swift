@@ -1,6 +1,10 @@
-// Exposes the AMQP management API to the CLI and console as a Martlet-specific config resource (Docs/decisions/0006).
+// Tunnels the RabbitMQ-style HTTP management API through the Kafka protocol for the CLI and console, as a
+// Martlet-specific config resource (Docs/decisions/0006). DescribeConfigs carries GET requests, and
+// IncrementalAlterConfigs carries changes.
+//
 // The resource name is the HTTP method and target. The response is the status, a space and the body. Bodies are split
-// into chunks, one per entry.
+// into chunks, one per entry. Kafka ACLs authorize the requests: changes need ALTER_CONFIGS on the cluster, unless the
+// node has no authorizer (`call.access` is nil).
 
 import Amqp
 import Authorization
@@ -14,7 +18,8 @@ import KafkaProtocol
 import MetadataService
 
 enum AmqpManagement {
-    /// Serves GET requests. The caller has already checked DESCRIBE_CONFIGS on the cluster.
+    /// Serves GET requests. The caller has already checked DESCRIBE_CONFIGS on the cluster. `mayManageAmqp` only
+    /// determines whether the client may also make changes; `isListing` keeps that check out of the audit log.
     static func query(_ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void) {
         // Serve only the first resource, to bound the work per request.
         guard let name = names.first, name.hasPrefix("GET ") else { return completion([]) }
@@ -24,8 +29,9 @@ enum AmqpManagement {
         }
     }
 
-    /// Serves a modifying request, or returns false if the request is for another resource type. Clients cannot write
-    /// the stored AMQP definitions directly.
+    /// Serves a modifying request. Returns false, without responding, unless the request arrived on a broker listener,
+    /// has exactly one AMQP resource and is not validate-only. Clients cannot write the stored AMQP definitions
+    /// directly.
     static func handleAlter(_ request: IncrementalAlterConfigsRequest, call: Call) -> Bool {
         guard call.context.origin.kind == .broker, let command = DiagnosticRpc.amqp.command(in: request) else {
             return false

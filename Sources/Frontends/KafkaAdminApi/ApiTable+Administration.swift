@@ -1,4 +1,6 @@
-// The dispatch table entries for Kafka's admin APIs.
+// The dispatch table entries for Kafka's admin APIs. Each `Api` maps a request type to its handler. `kind` is the
+// metrics category, `length` is the request size limit, and `remark` is a note for the generated protocol
+// documentation.
 
 import ClusterImage
 package import KafkaApi
@@ -79,7 +81,10 @@ extension ApiTable {
         forController(ExpireDelegationTokenRequest.self),
     ]
 
-    /// An API that is forwarded to the active controller, except for the parts the broker handles locally.
+    /// An API that is forwarded to the active controller. The receiving node first intercepts the
+    /// IncrementalAlterConfigs requests that it handles itself (closing connections, log levels, AMQP management,
+    /// canceling delayed records), rejects ineligible delegation token requests, and validates changes to client
+    /// metrics subscriptions and certificates.
     private static func forController<Request: ControllerRequest>(_ type: Request.Type, remark: String = "") -> Api {
         Api(type, forwardedAs: type, remark: remark) { request, call in
             if let request = request as? IncrementalAlterConfigsRequest,

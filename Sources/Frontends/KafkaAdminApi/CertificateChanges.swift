@@ -31,7 +31,8 @@ struct AlterFailure {
 }
 
 enum CertificateChanges {
-    /// Forwards the request without its invalid certificate changes, and adds their errors to the response.
+    /// Forwards the request to the controller without its invalid certificate changes, and adds their errors to the
+    /// response. A change to another broker's certificates is invalid, because only that broker can read the files.
     static func forward<Request: AlterRequest>(
         _ request: Request, for call: Call, completion: @escaping (Request.Response) -> Void
     ) {

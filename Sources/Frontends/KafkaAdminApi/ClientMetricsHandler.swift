@@ -1,5 +1,6 @@
 // GetTelemetrySubscriptions and PushTelemetry (KIP-714): clients ask which metrics to report, then push them.
-// `TelemetryTable` holds the state and validates the requests.
+// `TelemetryTable` validates the requests and keeps each client's latest push in memory. A client is removed from it
+// when the connection that carried the push closes.
 
 import Authorization
 import Basics

@@ -1,4 +1,6 @@
-// Builds the DescribeConfigs entries for a resource: each setting's effective value, its source and its synonyms.
+// Builds the DescribeConfigs entries for a resource: each setting's effective value, its source and its synonyms. A
+// layer is one source of values. In order of precedence, the layers are the resource's overrides, the dynamic broker
+// settings, the dynamic cluster defaults, the node's static configuration and the built-in defaults.
 
 import ClusterImage
 import Configuration
@@ -13,8 +15,9 @@ struct ConfigurationDescription {
     let includesSynonyms: Bool
     let includesDocumentation: Bool
 
-    /// Returns all settings in table order. For the empty broker name (the cluster-wide default), returns only the
-    /// dynamically configured values. `LoggerLevels` describes broker loggers.
+    /// Returns the settings in table order. Internal broker settings, Martlet-specific group settings (`isExtension`)
+    /// and some topic settings are listed only if set. For the empty broker name (the cluster-wide default), returns
+    /// only the dynamically configured values. `LoggerLevels` describes broker loggers.
     func entries(_ kind: ConfigurationResource.Kind, name: String) -> [Entry] {
         let overrides = image.configuration(kind, name: name)
         switch kind {
@@ -86,7 +89,7 @@ struct ConfigurationDescription {
     }
 
     /// Returns the listener-prefixed and plugin settings. Earlier `layers` take precedence. Plugin values are hidden,
-    /// because any of them could be a secret.
+    /// because any of them could be a secret. Tiered storage bookkeeping under `writerPrefix` is omitted.
     private func customEntries(_ layers: [([String: String], TopicLayers.Source)]) -> [Entry] {
         let names = Set(layers.flatMap(\.0.keys)).filter {
             KeyTable.broker[$0] == nil && !$0.hasPrefix(TieringConfiguration.writerPrefix)

@@ -1,4 +1,6 @@
-// Lets operators list and close this node's client connections.
+// Lets operators list and close this node's client connections, through DescribeConfigs and IncrementalAlterConfigs on
+// a Martlet-specific resource type. Each event loop keeps its connections in its own `Shard`, so both operations visit
+// all loops.
 
 import Authorization
 import Basics
@@ -51,7 +53,8 @@ extension OpenConnection {
     }
 }
 
-/// Closes the connections whose entries an IncrementalAlterConfigs request deletes.
+/// Closes the connections whose entries an IncrementalAlterConfigs request deletes. If one of them is already gone, the
+/// others are still closed, but the response is INVALID_REQUEST.
 enum ConnectionChanges {
     /// Handles a request for the connections resource type. Returns false for any other request.
     static func handle(_ request: IncrementalAlterConfigsRequest, call: Call) -> Bool {

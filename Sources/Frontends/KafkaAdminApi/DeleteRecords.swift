@@ -90,6 +90,8 @@ final class DeleteRecordsOperation {
 
     // MARK: Local deletion
 
+    /// Syncs each log, advances its start offset and writes the checkpoints on the thread pool. Then notifies the
+    /// topics' share groups of the deletion (`onQueueChange`) and waits for the followers.
     private func deleteLocally() {
         let replicas = call.shard.replicas
         let deletions = pending
@@ -141,8 +143,9 @@ final class DeleteRecordsOperation {
 
     // MARK: Waiting for followers
 
-    /// Responds if all live replicas have deleted the records or the request has timed out. Otherwise parks the
-    /// request.
+    /// Responds if all live (unfenced) replicas have deleted the records or the request has timed out. Otherwise parks
+    /// the request until a low watermark changes. A partition that this node no longer leads has no low watermark, and
+    /// fails. An error at this stage does not undo the local deletion.
     private func respondOrPark(isFinalAttempt: Bool = false) {
         guard !isComplete else { return }
         stopWatching()

@@ -1,5 +1,9 @@
-// Handles DeleteTopics. The leaders of tiered topics first upload their remaining records, so that a restore can undo
-// the deletion. The wait is bounded, because a topic must be deletable while the bucket is unreachable.
+// Handles DeleteTopics. Before a broker forwards the request to the controller, it asks the leaders of tiered topics to
+// upload their remaining records, so that a restore from the bucket can undo the deletion.
+//
+// The upload is best effort, because a topic must be deletable while the bucket is unreachable: the broker waits for at
+// most 10 seconds or a third of the request timeout, whichever is less. The deletion is dropped if the client
+// disconnects meanwhile. Requests on a controller listener skip the upload.
 
 import Authorization
 import Basics
@@ -18,11 +22,11 @@ enum DeleteTopicsHandler {
     private static let pollInterval = Duration.milliseconds(100)
 
     static func handle(_ request: DeleteTopicsRequest, call: Call) {
-        let partitions = call.context.origin.isForControllers ? [] : tieredPartitions(in: request, call: call)
+        let partitions = call.context.origin.isControllerListener ? [] : tieredPartitions(in: request, call: call)
         let wait = min(maxWait, .milliseconds(Int64(request.timeoutMs)) / 3)
         guard !partitions.isEmpty, wait > .zero else { return ControllerHandler.handle(request, call: call) }
-        call.markWaiting()
-        flush(partitions, until: call.loop.now + wait, call: call) {
+        call.startRemoteTime()
+        uploadRemainingRecords(partitions, until: call.loop.now + wait, call: call) {
             // A client that has disconnected may already have created a new topic with the same name.
             if call.isDisconnected {
                 call.respond(request.errorResponse(.requestTimedOut))
@@ -32,10 +36,15 @@ enum DeleteTopicsHandler {
         }
     }
 
+    /// Returns the partitions to upload first: those of the requested topics that have uploads enabled and that the
+    /// client may delete. Returns none if there is no bucket, or if the cluster's bucket ownership setting says that it
+    /// only reads the bucket.
     private static func tieredPartitions(in request: DeleteTopicsRequest, call: Call) -> [TopicPartition] {
         let view = call.shard.view
-        let owners = splitList(view.image.configuration(.broker, name: "")[TieringConfiguration.ownerKey] ?? "")
-        guard call.shard.node.configuration.hasBucket, !owners.contains(TieringConfiguration.readOnlyOwner) else {
+        let bucketOwnerTokens = splitList(
+            view.image.configuration(.broker, name: "")[TieringConfiguration.ownerKey] ?? "")
+        guard call.shard.node.configuration.hasBucket, !bucketOwnerTokens.contains(TieringConfiguration.readOnlyOwner)
+        else {
             return []
         }
         let names = request.topicNames + request.topics.compactMap { $0.name ?? view.topic($0.topicId)?.name }
@@ -44,12 +53,17 @@ enum DeleteTopicsHandler {
         }.flatMap { topic in topic.image.partitions.keys.map { TopicPartition(topic.name, $0) } }.sorted()
     }
 
-    private static func flush(
+    /// Starts the uploads and polls until they finish, or logs a warning and gives up shortly before `deadline`.
+    ///
+    /// `.flushToBucket` is a Martlet-specific ListOffsets query. The `offset` field of its result is not an offset, but
+    /// the number of records still to be uploaded. A partition whose leader is missing or does not respond is not
+    /// waited for, and causes no warning.
+    private static func uploadRemainingRecords(
         _ partitions: [TopicPartition], until deadline: Instant, call: Call, completion: @escaping () -> Void
     ) {
         call.shard.context.peers.listOffsets(.flushToBucket, of: partitions, timeout: deadline - call.loop.now) {
-            remaining in
-            let pending = partitions.filter { remaining[$0]?.offset ?? .zero > .zero }
+            pendingRecordCounts in
+            let pending = partitions.filter { pendingRecordCounts[$0]?.offset ?? .zero > .zero }
             guard let first = pending.first else { return completion() }
             guard call.loop.now + pollInterval * 2 < deadline else {
                 call.shard.logger.warning(
@@ -62,7 +76,7 @@ enum DeleteTopicsHandler {
                 return completion()
             }
             _ = call.loop.schedule(at: call.loop.now + pollInterval) {
-                flush(pending, until: deadline, call: call, completion: completion)
+                uploadRemainingRecords(pending, until: deadline, call: call, completion: completion)
             }
         }
     }

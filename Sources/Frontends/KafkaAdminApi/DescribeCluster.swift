@@ -65,6 +65,9 @@ enum DescribeClusterHandler {
         }
     }
 
+    /// Lists the brokers that have an endpoint for the request's listener. The reported controller is a live broker,
+    /// normally this one, because every broker forwards to the active controller. `includeSoftware` and `isMartlet` are
+    /// protocol extensions that let a client tell Martlet from Apache Kafka.
     private static func response(_ request: DescribeClusterRequest, call: Call) -> DescribeClusterResponse {
         let view = call.shard.view
         let brokers = view.image.brokers.values.filter { !$0.isFenced || request.includeFencedBrokers }

@@ -1,4 +1,5 @@
-// DescribeProducers (KIP-664): lists a partition's active producers and their open transactions.
+// DescribeProducers (KIP-664): lists a partition's active producers and their open transactions. Any replica can
+// respond, not only the leader.
 
 import Basics
 import DataPath

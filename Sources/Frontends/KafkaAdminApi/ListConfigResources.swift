@@ -31,6 +31,8 @@ enum ListConfigResourcesHandler {
             })
     }
 
+    /// Groups and subscriptions are listed only if they have dynamic settings. Reserved names are hidden: Martlet
+    /// stores internal state, such as AMQP definitions, as the settings of pseudo-groups.
     private static func names(_ kind: Kind, image: ClusterImage) -> [String] {
         switch kind {
         case .topic: image.topicIds.keys.sorted()

@@ -1,5 +1,6 @@
-// Validates AlterConfigs changes to client metrics subscriptions (KIP-714). The broker checks their match patterns,
-// because the controller does not evaluate regular expressions.
+// Validates changes to client metrics subscriptions (KIP-714) in AlterConfigs and IncrementalAlterConfigs. The broker
+// checks their match patterns, because the controller does not evaluate regular expressions. The rest of the request
+// goes to `CertificateChanges`, the next validation step, which forwards it to the controller.
 
 import Authorization
 import ClientTelemetry

@@ -1,5 +1,12 @@
 // The API table entries for records, groups, transactions and inter-node requests. The `KafkaAdminApi` module adds the
 // admin APIs.
+//
+// Each `Api` maps a request type to its handler. `kind` is the metrics category (`.node` means inter-node),
+// `concurrentWith` says which requests on the same connection may overlap with it, `length` is the request size limit,
+// and `remark` is a note for the generated protocol documentation.
+//
+// WriteShareGroupState also tunnels Martlet's private inter-broker requests (`PeerRpc`) for AMQP queues and delayed
+// delivery.
 
 import Bytes
 import CoordinatorRuntime
@@ -21,7 +28,7 @@ extension ApiTable {
             fastPath: FetchHandler.handleSingle
         ) {
             request, call in
-            if call.context.origin.isForControllers {
+            if call.context.origin.isControllerListener {
                 QuorumHandler.handle(request, call: call)
             } else {
                 FetchHandler.handle(request, call: call)
@@ -91,7 +98,7 @@ extension ApiTable {
             handler: EndTransactionHandler.handle),
         Api(TxnOffsetCommitRequest.self, kind: .commit, length: .long, handler: TransactionalOffsetsHandler.handle),
         Api(WriteTxnMarkersRequest.self, kind: .node) { request, call in
-            call.markWaiting()
+            call.startRemoteTime()
             call.shard.transactions.markerWriter.write(request) { call.respond($0) }
         },
         Api(ListTransactionsRequest.self, handler: ListTransactionsHandler.handle),
@@ -128,7 +135,7 @@ extension ApiTable {
             guard let rpc = PeerRpc(request, respond: { call.respond($0) }) else {
                 return submitToShareCoordinators(request, call: call)
             }
-            call.markWaiting()
+            call.startRemoteTime()
             switch rpc {
             case .amqp(let payload, let reply):
                 call.shard.server.deliverAmqpMessages(payload, from: call.loop, reply: reply)
@@ -142,7 +149,7 @@ extension ApiTable {
     ]
 
     private static func submitToShareCoordinators(_ request: some ShareStateRequest, call: Call) {
-        call.markWaiting()
+        call.startRemoteTime()
         call.shard.shares.coordinators.handle(request) { call.respond($0) }
     }
 }

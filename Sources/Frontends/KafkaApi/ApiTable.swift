@@ -67,8 +67,8 @@ package final class Api: Sendable {
     /// run alone.
     ///
     /// With `forwardedAs`, a broker forwards the request and the active controller authorizes it. `fastPath` handles
-    /// the most common form of the request without fully decoding it; for other forms it must return false without side
-    /// effects.
+    /// the most common form of the request without fully decoding it, and must check permissions itself; for other
+    /// forms it must return false without side effects.
     package init<Request: AuthorizableRequest>(
         _ type: Request.Type, kind: RequestKind = .administration, concurrentWith: Concurrency? = nil,
         length: Length? = nil, upTo latest: Int16? = nil, minAdvertisedVersion: Int16? = nil,
@@ -88,7 +88,7 @@ package final class Api: Sendable {
         handle = { (reader, call) throws(DecodeError) in
             if let fastPath, fastPath(reader, call) { return }
             let request = try Request(checking: &reader, version: call.version)
-            guard let access = call.access, !isForwarded || call.context.origin.isForControllers else {
+            guard let access = call.access, !isForwarded || call.context.origin.isControllerListener else {
                 return handler(request, call)
             }
             call.restrict(request, to: access, handler: handler)
@@ -132,17 +132,20 @@ package final class ApiTable: Sendable {
     /// The client request types that brokers forward to the active controller.
     package var forwarded: [any ControllerRequest.Type] { all.compactMap(\.forwardedType) }
 
-    /// Decodes a request and runs its handler. `reader` is positioned after the request header.
+    /// Decodes and authorizes a request, then runs its handler. `reader` is positioned after the request header. An
+    /// unsupported, oversized or malformed request closes the connection without a response, except for an unsupported
+    /// version of ApiVersions.
     func handle(_ reader: inout ByteReader, call: Call) {
         let key = call.context.apiKey
         let version = call.version
         guard let api = self[key], key.listeners.contains(call.context.origin.kind) else {
-            return call.fail("the listener does not serve \(key)")
+            return call.closeConnection("the listener does not serve \(key)")
         }
         guard api.versions.contains(version) else {
             // Only ApiVersions has a response that every client can read (KIP-511).
             return key == .apiVersions
-                ? ApiVersionsHandler.rejectVersion(call) : call.fail("unsupported version \(version) of \(key)")
+                ? ApiVersionsHandler.rejectVersion(call)
+                : call.closeConnection("unsupported version \(version) of \(key)")
         }
         guard reader.remaining <= api.maxBytes else {
             return rejectOversized(
@@ -158,12 +161,12 @@ package final class ApiTable: Sendable {
             guard error.reason != .tooManyElements else {
                 return rejectOversized(call, size: "more than \(api.maxElements) array elements")
             }
-            call.fail("malformed request: \(key) version \(version): \(error)")
+            call.closeConnection("malformed request: \(key) version \(version): \(error)")
         }
     }
 
     private func rejectOversized(_ call: Call, size: String) {
-        call.fail(
+        call.closeConnection(
             """
             \(call.context.apiKey) request is too large (\(size)); include fewer topics, partitions or other \
             items per request

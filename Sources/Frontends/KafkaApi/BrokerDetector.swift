@@ -1,5 +1,6 @@
 // Recognizes a connection from another node by the client ID in its first request. Clients and brokers often share a
-// listener, and the peer type must be known before that request is charged to a memory budget.
+// listener, and the peer type must be known before that request is charged to a memory budget. The result is only a
+// hint: `KafkaSession` also checks the listener and the peer's permissions.
 
 import Bytes
 

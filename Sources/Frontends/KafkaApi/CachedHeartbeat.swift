@@ -1,4 +1,6 @@
-// The response to a heartbeat, which the connection repeats as long as the coordinator's `HeartbeatLease` is valid.
+// A cached response to a group member's heartbeat, which lets `KafkaSession` answer identical heartbeats without
+// involving the group coordinator. The coordinator allows this through a `HeartbeatLease`. Renewing the lease keeps the
+// member's session alive, and fails once the lease is no longer valid.
 
 import Basics
 import Bytes
@@ -38,7 +40,7 @@ final class CachedHeartbeat {
         guard frame.count == requestByteCount else { return nil }
         let id = frame.load(Int32.self, at: CachedHeartbeat.correlationIdOffset)
         requestAndResponse.patch(id, at: CachedHeartbeat.correlationIdOffset)
-        guard frame == requestAndResponse.prefix(requestByteCount), lease.renew(at: now) else { return nil }
+        guard frame == requestAndResponse.prefix(requestByteCount), lease.recordHeartbeat(at: now) else { return nil }
         requestAndResponse.patch(id, at: requestByteCount + CachedHeartbeat.correlationIdOffset)
         return response
     }

@@ -1,4 +1,7 @@
-// Helpers that submit requests from the group API handlers to a group coordinator.
+// Helpers that submit an in-flight request (`Call`) to a group coordinator on this node. The coordinator is a state
+// machine that may run on another event loop. A `decide` closure runs there, and receives the coordinator, a token to
+// reply to and the current time. `postDelay` is not a timeout, but how long the handoff between loops may be deferred
+// for batching.
 
 import Authorization
 import Basics

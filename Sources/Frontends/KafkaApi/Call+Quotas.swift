@@ -1,5 +1,6 @@
-// Charges requests to client quotas. The response is sent immediately with the throttle time, and the connection is
-// muted for that long (KIP-219), because not every client backs off by itself.
+// Charges an in-flight request (`Call`) to its client's produce, fetch and request-time quotas. These methods only
+// compute the throttle time. The response is sent immediately with that time, and the connection is muted for that long
+// (KIP-219), because not every client backs off by itself.
 //
 // Inter-node requests are exempt, because muting a connection between brokers would delay other clients.
 
@@ -17,8 +18,11 @@ extension Call {
     }
 
     /// Whether this request's processing time is charged to the request quota.
-    var isTimed: Bool { shard.activeQuotas.request && kind != .node && kind != .replication && !addsPartitionsForNode }
+    var hasRequestQuota: Bool {
+        shard.activeQuotas.request && kind != .node && kind != .replication && !addsPartitionsForNode
+    }
 
+    /// Whether this is an inter-broker AddPartitionsToTxn request.
     private var addsPartitionsForNode: Bool {
         context.apiKey == .addPartitionsToTxn && version >= AddPartitionsHandler.firstInterBrokerVersion
     }
@@ -35,7 +39,8 @@ extension Call {
         return shard.server.quotas.fetch.recordOrRefuse(Double(count), of: client, at: loop.now)
     }
 
-    /// Charges `count` fetched bytes that cannot be withheld, and returns the throttle time.
+    /// Charges `count` fetched bytes that cannot be withheld, such as records that a share consumer has already
+    /// acquired, and returns the throttle time.
     package func recordDelivery(_ count: Int) -> Duration {
         guard shard.activeQuotas.fetch else { return .zero }
         return shard.server.quotas.fetch.record(Double(count), of: client, at: loop.now)

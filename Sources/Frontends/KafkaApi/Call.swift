@@ -1,5 +1,6 @@
 // An in-flight Kafka request: its sender, its header, and the path by which its response returns to the connection.
-// Extended in `Call+Access`, `Call+Quotas` and `Call+Groups`.
+// `KafkaSession` creates one per request and passes it to the API's handler. Extended in `Call+Access`, `Call+Quotas`
+// and `Call+Groups`.
 
 package import Authorization
 package import Basics
@@ -32,7 +33,8 @@ package final class Origin: Sendable {
     package let listener: String
     /// Whether the listener is for clients or for controllers.
     package let kind: ListenerKinds
-    package let isForControllers: Bool
+    /// Whether the connection arrived on a controller listener.
+    package let isControllerListener: Bool
     package let principal: Principal
     /// Whether the client authenticated with a delegation token.
     package let hasDelegationToken: Bool
@@ -44,7 +46,7 @@ package final class Origin: Sendable {
     init(_ transport: any Transport, listener: String, kind: ListenerKinds) {
         self.listener = listener
         self.kind = kind
-        isForControllers = kind == .controller
+        isControllerListener = kind == .controller
         principal = transport.principal
         hasDelegationToken = transport.hasDelegationToken
         remoteAddress = transport.remoteAddress
@@ -55,9 +57,11 @@ package final class Origin: Sendable {
 
 /// An in-flight request. Owner: the connection's event loop.
 ///
-/// `respond`, `completeWithoutResponse` or `fail` completes the call. Only the first completion takes effect.
+/// `respond`, `completeWithoutResponse` or `closeConnection` completes the call. Only the first completion takes
+/// effect.
 package final class Call: Caller {
     package let context: RequestContext
+    /// The broker state of the connection's event loop.
     package let shard: Shard
     /// The request's frame size, charged to the memory budget until the call completes.
     let frameByteCount: Int
@@ -73,8 +77,8 @@ package final class Call: Caller {
     private var waitingSince: Instant?
     /// When the handler completed the call; nil until then.
     private var completedAt: Instant?
-    /// A `ResponseCompletion` that adds authorization errors to the response of a partly authorized request.
-    var responseCompletion: AnyObject?
+    /// A `ResponseFilter` that adds authorization errors to the response of a partly authorized request.
+    var responseFilter: AnyObject?
     /// Set if authorization failed for a request that has no response (acks=0), so only a disconnect can signal the
     /// error.
     var closesWithoutResponse = false
@@ -91,7 +95,7 @@ package final class Call: Caller {
         self.arrivedAt = arrivedAt
         self.startedAt = startedAt
         let traits = shard.server.apis.traits(of: context.apiKey)
-        kind = context.origin.isForControllers ? .node : traits.kind
+        kind = context.origin.isControllerListener ? .node : traits.kind
         concurrency = traits.concurrency
         self.context = context
         self.shard = shard
@@ -101,6 +105,8 @@ package final class Call: Caller {
     }
 
     package var version: Int16 { context.version }
+    /// How long a handoff to another event loop may be deferred for batching. Zero unless the client sends only
+    /// heartbeats.
     var postDelay: Duration { session.postDelay }
     package var isDisconnected: Bool { session.isClosed }
     /// The connection's SASL layer; nil if the listener does not use SASL.
@@ -133,13 +139,14 @@ package final class Call: Caller {
     /// Sends `response` after the responses to all earlier requests on the connection.
     package func respond(_ response: some ResponseMessage) { respond(response, version: context.version) }
 
-    /// Sends `response` in a version other than the request's. Only ApiVersions needs this.
+    /// Sends `response` encoded in `version`, which differs from the request's only for ApiVersions. Charges the
+    /// request quota, and mutes the connection if the client is throttled.
     func respond(_ response: some ResponseMessage, version: Int16) {
         guard complete() else { return }
-        if response.throttleTimeMs <= 0, !isTimed {
+        if response.throttleTimeMs <= 0, !hasRequestQuota {
             return session.complete(self, with: frame(response, version: version))
         }
-        let delay = max(.milliseconds(Int64(response.throttleTimeMs)), isTimed ? recordTime(stopWork()) : .zero)
+        let delay = max(.milliseconds(Int64(response.throttleTimeMs)), hasRequestQuota ? recordTime(stopWork()) : .zero)
         guard delay > .zero else { return session.complete(self, with: frame(response, version: version)) }
         var response = response
         response.throttleTimeMs = Int32(clamping: delay.wholeMilliseconds)
@@ -147,7 +154,7 @@ package final class Call: Caller {
         mute(for: delay)
     }
 
-    /// Fast path for a fetch response without errors or throttling. Requires that `isTimed` is false.
+    /// Fast path for a fetch response without errors or throttling. Requires that `hasRequestQuota` is false.
     func respond(_ response: SingleFetchResponse) {
         guard complete() else { return }
         session.complete(
@@ -155,7 +162,7 @@ package final class Call: Caller {
             with: response.frame(version: version, correlationId: context.correlationId, spare: &shard.spareBuffer))
     }
 
-    /// Fast path for a produce response without errors or throttling. Requires that `isTimed` is false.
+    /// Fast path for a produce response without errors or throttling. Requires that `hasRequestQuota` is false.
     func respond(_ response: SingleProduceResponse) {
         guard complete() else { return }
         session.complete(
@@ -179,7 +186,7 @@ package final class Call: Caller {
     /// Sends a heartbeat response. The connection reuses it for identical heartbeats while `lease` is valid.
     func respond(_ response: some ResponseMessage, cachedUnder lease: HeartbeatLease?) {
         // Do not cache under a request quota, because every heartbeat must be charged.
-        guard let lease, !isTimed else { return respond(response) }
+        guard let lease, !hasRequestQuota else { return respond(response) }
         guard complete() else { return }
         let frame = frame(response, version: context.version)
         session.cacheHeartbeatResponse(lease, chunks: frame, of: self)
@@ -187,8 +194,8 @@ package final class Call: Caller {
     }
 
     private func addingAuthorizationErrors<Response: ResponseMessage>(_ response: Response) -> Response {
-        guard let responseCompletion else { return response }
-        guard let completion = responseCompletion as? ResponseCompletion<Response> else {
+        guard let responseFilter else { return response }
+        guard let completion = responseFilter as? ResponseFilter<Response> else {
             preconditionFailure("unexpected response type for \(context.apiKey); cannot add authorization errors")
         }
         var response = response
@@ -199,14 +206,14 @@ package final class Call: Caller {
     /// Completes a request that has no response: a Produce with acks=0.
     func completeWithoutResponse() {
         guard !closesWithoutResponse else {
-            return fail("topic authorization failed for a produce request with acks=0")
+            return closeConnection("topic authorization failed for a produce request with acks=0")
         }
         guard complete() else { return }
         session.complete(self, with: [])
     }
 
     /// Closes the connection, as Kafka does when no response can express the error.
-    package func fail(_ reason: String) {
+    package func closeConnection(_ reason: String) {
         guard complete() else { return }
         recordTimes()
         session.connection.close(reason)
@@ -251,13 +258,14 @@ package final class Call: Caller {
             send: now - completedAt)
     }
 
-    /// Marks the start of the request's remote time: waiting for replicas, records or other clients.
-    package func markWaiting() { waitingSince = waitingSince ?? shard.loop.now }
+    /// Marks the start of the request's remote time: waiting for replicas, records or other clients. This affects only
+    /// latency metrics.
+    package func startRemoteTime() { waitingSince = waitingSince ?? shard.loop.now }
 
     // MARK: Processing time
 
     /// Starts measuring processing time for the request quota.
-    func startWork() { if isTimed, workStart == nil { workStart = shard.node.environment.clock.now } }
+    func startWork() { if hasRequestQuota, workStart == nil { workStart = shard.node.environment.clock.now } }
 
     /// Stops measuring and returns the accumulated processing time.
     @discardableResult
@@ -267,6 +275,7 @@ package final class Call: Caller {
         return workTime
     }
 
+    /// Runs `work` now and adds its duration to the processing time.
     package func resumeWork(_ work: () -> Void) {
         startWork()
         work()
@@ -295,7 +304,7 @@ package final class Call: Caller {
         _ work: @escaping @Sendable () -> Result, completion: @escaping (Result) -> Void
     ) {
         let loop = loop
-        let clock = isTimed ? shard.node.environment.clock : nil
+        let clock = hasRequestQuota ? shard.node.environment.clock : nil
         let confinedCompletion = Confined(
             { (result: Result, time: Duration) in
                 self.workTime += time
@@ -311,11 +320,12 @@ package final class Call: Caller {
 
     // MARK: Parking
 
-    /// Parks the request until its handler completes it. `onWake` runs if the connection closes or the node stops
-    /// before that.
+    /// Parks the request until its handler completes it; the handler is responsible for any timeout. `onWake` runs if,
+    /// before that, the connection closes, the node stops, or a broker's next request interrupts its fetch. Does
+    /// nothing if the call is already parked or complete.
     package func park(_ onWake: @escaping (WakeReason) -> Void) {
         guard completedAt == nil, self.onWake == nil else { return }
-        markWaiting()
+        startRemoteTime()
         self.onWake = onWake
         session.parked(self)
     }

@@ -25,6 +25,9 @@ final class KafkaSession: Session {
     private static let maxCloseHandlers = 100
     private static let retainedResponseCapacity = 16
 
+    /// The protocol-independent part of the connection: muting, draining and the request memory budget. `expect` and
+    /// `admitPartial` reserve memory for a partly received request, and `hold` charges a complete one until it is
+    /// released.
     let connection: Connection
     let transport: any Transport
     private let shard: Shard
@@ -127,6 +130,8 @@ final class KafkaSession: Session {
     }
 
     @inline(never)
+    /// Moves the connection to the brokers' memory budget if its client ID, listener and permissions all identify
+    /// another node.
     private func detectBroker(_ bytes: ByteSlice) {
         guard let isBroker = brokerDetector?.isBroker(after: bytes) else { return }
         brokerDetector = nil
@@ -137,7 +142,8 @@ final class KafkaSession: Session {
         connection.markAsFromBroker()
     }
 
-    /// Closes a connection that sent an invalid Kafka frame.
+    /// Closes a connection that sent an invalid Kafka frame. If its first bytes belong to another protocol, such as TLS
+    /// or HTTP, logs that and replies in that protocol where possible.
     private func reject(_ failure: FrameAssembler.Failure) {
         let isFirst = firstSlot == 0 && responses.isEmpty && !requests.hasWaiting
         guard isFirst, case .tooLong(let length) = failure, let foreign = ForeignProtocol(length: length) else {
@@ -272,7 +278,8 @@ final class KafkaSession: Session {
     /// How long each hop between event loops may be deferred. Zero unless the client sends only heartbeats.
     var postDelay: Duration { consecutiveHeartbeats >= 2 ? .milliseconds(50) : .zero }
 
-    /// Defers the events of a client that sends only heartbeats.
+    /// After two consecutive heartbeats, lets the event loop briefly delay this connection's reads and batch them with
+    /// others. Any other request ends the deferral.
     private func trackHeartbeats(_ key: ApiKey) {
         switch key {
         case .heartbeat, .consumerGroupHeartbeat, .streamsGroupHeartbeat:

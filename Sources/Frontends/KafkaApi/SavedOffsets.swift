@@ -1,6 +1,9 @@
-// Exports the group offsets of this node's coordinators as JSON for the tiered storage bucket. There is one object per
-// partition of `__consumer_offsets` and `__share_group_state`, with [group, topic, partition, offset] entries.
-// Additional [topic, ID] entries distinguish a topic from a deleted one with the same name.
+// Exports the committed consumer offsets and share group start offsets of this node's coordinators as JSON.
+// `BucketService` uploads the documents to the tiered storage bucket for disaster recovery.
+//
+// There is one object, even if empty, per locally coordinated partition of `__consumer_offsets` and
+// `__share_group_state`, with [group, topic, partition, offset] entries. Additional [topic, ID] entries distinguish a
+// topic from a deleted one with the same name; a tiered topic uses its storage ID there.
 
 import Basics
 import Bytes

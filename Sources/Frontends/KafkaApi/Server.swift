@@ -1,4 +1,5 @@
-// A node's Kafka protocol server: its listeners, client quotas, and one `Shard` per event loop.
+// A node's Kafka protocol server: its listeners, client quotas, and one `Shard` of broker state per event loop. The
+// last event loop is also the queue loop, which runs all AMQP queues.
 
 package import Basics
 package import Bytes
@@ -24,6 +25,7 @@ import Transactions
 package final class Server: Sendable {
     package let node: NodeContext
     package let replicas: ReplicaService
+    /// The object store for tiered storage.
     package let bucket: any Bucket
     let apis: ApiTable
     /// The SASL configuration by listener name.
@@ -87,7 +89,8 @@ package final class Server: Sendable {
     /// The share groups on the queue loop.
     package var queueGroups: Confined<LocalShareGroups> { shareLoops.onQueueLoop }
 
-    /// Passes another broker's AMQP peer messages to the queue loop, and reports the receipt on `loop`.
+    /// Passes another broker's AMQP peer messages to the queue loop, then calls `reply` on `loop` with the encoded
+    /// response for that broker.
     func deliverAmqpMessages(_ payload: ByteSlice, from loop: any EventLoop, reply: @escaping (ByteSlice) -> Void) {
         let owner = shards[node.environment.loops.count - 1]
         guard !owner.confinement.isInside else { return reply(owner.value.receiveAmqpMessages(payload)) }

@@ -48,10 +48,12 @@ package final class Shard {
     let groups: GroupCoordinators
     let transactions: TransactionCoordinators
     package let shares: LocalShareGroups
+    /// This loop's part of delayed delivery.
     package let delays: LoopDelays
-    /// Handles AMQP peer messages and returns the receipt. Set only on the queue loop.
+    /// Handles AMQP messages from another broker and returns the encoded response. Set only on the loop that runs the
+    /// AMQP queues.
     var receiveAmqpMessages: (ByteSlice) -> ByteSlice = { _ in .empty }
-    /// Set only on a broker's first loop.
+    /// Runs tiered storage. Set only on a broker's first loop.
     private let tiering: BucketService?
     /// Fetchers for the replicas that follow leaders on other brokers.
     private let fetchers: ReplicaFetchers
@@ -91,6 +93,7 @@ package final class Shard {
     package var node: NodeContext { server.node }
     package var replicas: ReplicaService { server.replicas }
     package var logger: Logger { context.logger }
+    /// This loop's snapshot of the cluster metadata and the local replicas.
     package var view: ClusterView { context.view }
 
     /// Propagates a new cluster view to this loop's components.

@@ -1,11 +1,13 @@
-// Decodes client metrics from an OpenTelemetry (OTLP) `MetricsData` message, keeping only names, labels and numeric
-// values.
+// Decodes the metrics that clients push (KIP-714) from an OpenTelemetry (OTLP) `MetricsData` message, keeping only
+// names, labels and numeric values. The integer literals are protobuf field numbers.
 
 package import Bytes
 
 /// One data point from a client.
 package struct ClientMetric: Hashable, Sendable {
+    /// Longer strings are truncated.
     private static let maxTextBytes = 200
+    /// Further labels of a data point are dropped.
     private static let maxLabels = 8
 
     package var name: String
@@ -15,7 +17,7 @@ package struct ClientMetric: Hashable, Sendable {
 }
 
 extension ClientMetric {
-    /// Parses the whole message and returns its first `maxCount` data points.
+    /// Returns at most `maxCount` data points, in message order. Points without a value are skipped.
     package static func decodeAll(in bytes: ByteSlice, maxCount: Int) throws(DecodeError) -> [ClientMetric] {
         var found: [ClientMetric] = []
         // MetricsData.resource_metrics, ResourceMetrics.scope_metrics, ScopeMetrics.metrics
@@ -37,7 +39,8 @@ extension ClientMetric {
         try ProtobufFields.each(of: metric) { (number, bytes) throws(DecodeError) in
             switch number {
             case 1: name = text(bytes)
-            // gauge, sum; histogram, exponential_histogram, summary
+            // Numbers: gauge 5, sum 7. Distributions: histogram 9, exponential_histogram 10, summary 11. Each has its
+            // data points in field 1.
             case 5, 7, 9, 10, 11:
                 try ProtobufFields.each(of: bytes) { (field, point) throws(DecodeError) in
                     if field == 1, found.count + points.count < maxCount { points.append((number < 9, point)) }

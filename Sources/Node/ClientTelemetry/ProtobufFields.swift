@@ -17,7 +17,9 @@ struct ProtobufFields {
 
     init(_ bytes: ByteSlice) { reader = ByteReader(bytes) }
 
-    /// The next field; nil at the end.
+    /// Returns the next field, or nil at the end. A field's key holds the wire type in its low three bits and the field
+    /// number above them. Fixed-width values are byte-swapped, because protobuf is little-endian and `ByteReader` is
+    /// big-endian.
     mutating func next() throws(DecodeError) -> (number: UInt64, value: Value)? {
         guard reader.remaining > 0 else { return nil }
         let key = try reader.readUnsignedVarlong("field")

@@ -9,7 +9,7 @@ extension TelemetryTable.Push {
     /// The maximum number of data points shown per client.
     private static let maxValues = 500
 
-    /// Decodes the metrics.
+    /// Returns at most `maxValues` data points. Further points are dropped without an error.
     package func metrics(maxDecompressedBytes: Int) throws -> [ClientMetric] {
         try ClientMetric.decodeAll(
             in: try compression.decompress(bytes, limit: maxDecompressedBytes), maxCount: TelemetryTable.Push.maxValues)

@@ -14,13 +14,14 @@ package struct TelemetrySubscriptions: Sendable {
         var matches: [ClientMatch]
     }
 
+    /// In milliseconds. Also the longest push interval that a client is given.
     private static let defaultInterval: Int32 = 300_000
     private static let wildcard = "*"
 
     private var subscriptions: [Subscription] = []
     /// The compiled regexes of all subscriptions, by source text. Invalid ones are omitted.
     private var patterns: [String: NamePattern] = [:]
-    /// The last image's configurations, shared copy-on-write.
+    /// The last image's configurations, kept to detect changes cheaply.
     private var configurations = SharedDictionary<ConfigurationResource, [String: String]>()
 
     package init() {}
@@ -66,7 +67,8 @@ package struct TelemetrySubscriptions: Sendable {
         return nil
     }
 
-    /// The combined subscription of `client`.
+    /// Combines the subscriptions that match `client`: the union of their metrics, and the shortest of their intervals
+    /// and `defaultInterval`.
     func subscription(for client: TelemetryClient) -> ClientSubscription {
         // An invalid regex matches no client.
         let matching = subscriptions.filter { subscription in

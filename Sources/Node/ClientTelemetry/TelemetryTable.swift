@@ -10,8 +10,8 @@ package import KafkaProtocol
 package import Records
 
 package struct TelemetryTable: Sendable {
-    /// When there are too many clients, the least recently active one is evicted. When the stored pushes are too large,
-    /// that client's push is dropped.
+    /// When there are too many clients, the least recently active one is evicted. When the stored pushes are too large
+    /// in total, those of the least recently active clients are dropped.
     package struct Limits: Sendable {
         package var clients = 16_384
         /// The total size of all stored pushes.
@@ -123,7 +123,8 @@ package struct TelemetryTable: Sendable {
         }
     }
 
-    /// Validates a push before its metrics are decoded.
+    /// Validates a PushTelemetry request before its metrics are decoded, and updates the client's rate limiting state.
+    /// The two reserved UUIDs are not valid client instance IDs.
     package mutating func admit(
         _ request: PushTelemetryRequest, of client: TelemetryClient, image: ClusterImage, maxBytes: Int32,
         at now: Instant
@@ -172,7 +173,8 @@ package struct TelemetryTable: Sendable {
         if subscriptions.update(image) { revision += 1 }
     }
 
-    /// Returns the client's entry. A subscription change resets everything except the stored push.
+    /// Returns a copy of the client's entry, or a new one; `upsert` stores it. A subscription change resets everything
+    /// except the stored push.
     private func entry(_ client: TelemetryClient, at now: Instant) -> Entry {
         let known = entries[client.instance]
         if let known, known.revision == revision { return known }
@@ -192,6 +194,7 @@ package struct TelemetryTable: Sendable {
         entries[entry.client.instance]?.usedAt = now
     }
 
+    /// Removes expired clients, at most once per `sweepInterval`.
     private mutating func sweep(at now: Instant) {
         if let sweptAt, now - sweptAt < TelemetryTable.sweepInterval { return }
         sweptAt = now

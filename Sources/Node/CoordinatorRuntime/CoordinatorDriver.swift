@@ -2,9 +2,12 @@
 // partition of the internal topic that this node leads and whose index, modulo the loop count, is the loop's index.
 // Other loops post their requests here. Records are appended with acks=all.
 //
+// The core is the coordinator's state machine, which does no I/O. A request is a `decide` closure that updates the core
+// and returns records and replies. `PartitionCoordinator` wraps the core and holds replies back until their records are
+// committed. A reply that waits longer than the commit timeout fails with COORDINATOR_NOT_AVAILABLE.
+//
 // Owner: the event loop. A coordinator lives for one leader epoch. In each new epoch, and after a failed append, a new
-// coordinator reloads the log (`CoordinatorLoader`). Records from one loop iteration share a batch.
-// `PartitionCoordinator` determines when replies are sent.
+// coordinator reloads the log (`CoordinatorLoader`). Records from one loop iteration are batched together.
 
 import Basics
 package import CoordinatorKit
@@ -33,9 +36,10 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
         let epoch: LeaderEpoch
         var coordinator: PartitionCoordinator<Core>
         var completions: [RequestNumber: Completion] = [:]
-        /// Queued batches. Only one is written at a time, to preserve their order.
+        /// Queued batches. To preserve their order, each is submitted only when the previous one is in the local log.
+        /// It does not wait for the previous one to be replicated.
         var batches: [CoordinatorBatch] = []
-        /// The number of the batch being written.
+        /// The number of the batch being written to the local log.
         var batchInFlight: UInt64?
         /// Whether loading is deferred until the writes of the partition's previous coordinators finish.
         var waitsForWrites = false
@@ -60,10 +64,11 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
     private let loop: any EventLoop
     private let replicas: ReplicaService
     private let kind: CoordinatorKind<Core>
-    /// Every event loop's driver for this coordinator kind.
+    /// Every event loop's driver for this coordinator kind. The subscript wraps around, so a partition index selects
+    /// the driver that owns the partition.
     private let drivers: PerLoop<CoordinatorDriver>
     /// Performs a coordinator's side effects.
-    package var effectHandler: (Core.Effect, CoordinatorTerm) -> Void = { _, _ in }
+    package var effectHandler: (Core.Effect, CoordinatorLeadership) -> Void = { _, _ in }
     private var contexts: [Int32: CoordinatorContext] = [:]
     private var lastRequest: UInt64 = 0
     /// Partitions whose coordinators have records for the next `flush`.
@@ -97,7 +102,9 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
     private var loopCount: Int { replicas.node.environment.loops.count }
 
     /// Whether the node still leads the partition in the same epoch.
-    func leads(_ term: CoordinatorTerm) -> Bool { contexts[term.partition]?.epoch == term.epoch }
+    func leads(_ leadership: CoordinatorLeadership) -> Bool {
+        contexts[leadership.partition]?.epoch == leadership.epoch
+    }
 
     /// The log of a partition whose coordinator is active here.
     func activeLog(_ partition: Int32) throws(CoordinatorError) -> PartitionLog {
@@ -106,9 +113,12 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
         return context.replica.log
     }
 
-    /// The term's replica, if this node still leads it in that epoch and its coordinator has finished loading.
-    package func replica(_ term: CoordinatorTerm) -> Partition? {
-        contexts[term.partition].flatMap { $0.epoch == term.epoch && $0.coordinator.isActive ? $0.replica : nil }
+    /// Returns the partition's replica, if this node still leads it in the given epoch and its coordinator has finished
+    /// loading.
+    package func replica(_ leadership: CoordinatorLeadership) -> Partition? {
+        contexts[leadership.partition].flatMap {
+            $0.epoch == leadership.epoch && $0.coordinator.isActive ? $0.replica : nil
+        }
     }
 
     // MARK: Metadata updates
@@ -244,8 +254,9 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
 
     // MARK: Requests
 
-    /// Submits a request to the coordinator of `key`, which must be on this node. Each hop between loops may be
-    /// deferred by up to `delay`. `registerCancellation` receives a function that cancels the request.
+    /// Submits a request to the coordinator of `key`, such as a group ID. Fails with `.notCoordinator` if that
+    /// coordinator is not on this node. Each hop between loops may be deferred by up to `delay`, which is not a
+    /// timeout. `registerCancellation` receives a function that drops the reply; it does not undo the request.
     package func submit(
         _ key: String, operation: CoordinatorOperation<Core>, within delay: Duration = .zero,
         registerCancellation: ((@escaping () -> Void) -> Void)? = nil
@@ -277,8 +288,8 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
         }
     }
 
-    /// Submits a request to all of this node's coordinators. Completes with their replies, or with an error if a local
-    /// coordinator cannot reply.
+    /// Submits a request to all of this node's coordinators. Completes with their replies, or with an error if one is
+    /// loading or unavailable. Partitions that this node only follows are skipped.
     func submitToAll<Reply>(
         _ decide: @escaping CoordinatorOperation<Core>.Decide<Reply>,
         completion: @escaping (Result<[Reply], CoordinatorError>) -> Void
@@ -356,9 +367,9 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
     private func performEffects(_ context: CoordinatorContext) {
         let effects = context.coordinator.core.takeEffects()
         guard !effects.isEmpty else { return }
-        let term = CoordinatorTerm(partition: context.partition, epoch: context.epoch)
+        let leadership = CoordinatorLeadership(partition: context.partition, epoch: context.epoch)
         // Deferred, because an effect may re-enter the coordinator.
-        for effect in effects { loop.runNext { [weak self] in self?.effectHandler(effect, term) } }
+        for effect in effects { loop.runNext { [weak self] in self?.effectHandler(effect, leadership) } }
     }
 
     private func flush() {
@@ -397,6 +408,7 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
         return bytes.flatMap { RecordBatch($0) } ?? plain
     }
 
+    /// Handles append progress. `.parked` means that the batch is in the local log and awaits replication or a sync.
     private func handleProgress(_ progress: AppendProgress, number: UInt64, context: CoordinatorContext) {
         if context.batchInFlight == number {
             context.batchInFlight = nil

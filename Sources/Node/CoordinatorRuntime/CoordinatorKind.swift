@@ -12,6 +12,8 @@ package import Peers
 package import Records
 package import ReplicaManagement
 
+/// `Core` is the coordinator's state machine. `CoordinatorDriver` runs one for each partition of `topic` that this node
+/// leads.
 package struct CoordinatorKind<Core: CoordinatorCore>: Sendable {
     let topic: CoordinatorTopic
     /// Compression of the batches in the log.
@@ -38,8 +40,9 @@ package struct CoordinatorKind<Core: CoordinatorCore>: Sendable {
     }
 }
 
-/// Identifies one leader epoch of a coordinator partition.
-package struct CoordinatorTerm: Hashable, Sendable {
+/// A coordinator partition and the leader epoch in which this node leads it. Asynchronous work carries this value to
+/// detect that leadership has changed.
+package struct CoordinatorLeadership: Hashable, Sendable {
     var partition: Int32
     var epoch: LeaderEpoch
 }

@@ -12,7 +12,7 @@ import Environment
 import Log
 import Records
 
-/// A record or transaction marker read from the log.
+/// A record or transaction marker read from the log. `transaction` is the transaction's producer ID.
 enum LoadedRecord<Record: CoordinatorRecord>: Sendable {
     case record(Record, at: Offset, transaction: Int64?)
     case end(transaction: Int64, isCommitted: Bool)
@@ -28,7 +28,8 @@ struct CoordinatorLoader<Record: CoordinatorRecord>: Sendable {
     private let log: PartitionLog
     private let topic: String
     private let view: PartitionLog.ReadView
-    private var segment = 0
+    private var segmentIndex = 0
+    /// The byte position in the current segment.
     private var position = 0
     private var nextOffset: Offset
     /// The log end offset when loading began. Only this coordinator appends to the log.
@@ -42,15 +43,16 @@ struct CoordinatorLoader<Record: CoordinatorRecord>: Sendable {
         nextOffset = view.segments[0].base
     }
 
-    var isAtEnd: Bool { segment >= view.segments.count }
+    var isAtEnd: Bool { segmentIndex >= view.segments.count }
 
     /// Reads the next chunk. May block.
     mutating func next(_ logger: Logger) throws(StorageError) -> [LoadedRecord<Record>] {
         var chunk: [LoadedRecord<Record>] = []
         var bytes = 0
         while bytes < CoordinatorLoader.chunkBytes, !isAtEnd {
-            let file = try view.segments[segment].file()
-            var scanner = SegmentScanner(file, from: position, offset: nextOffset, fileSize: view.size(of: segment))
+            let file = try view.segments[segmentIndex].file()
+            var scanner = SegmentScanner(
+                file, from: position, offset: nextOffset, fileSize: view.size(of: segmentIndex))
             while bytes < CoordinatorLoader.chunkBytes, let batch = try scanner.next() {
                 bytes += batch.bytes.count
                 nextOffset = batch.header.nextOffset
@@ -60,8 +62,8 @@ struct CoordinatorLoader<Record: CoordinatorRecord>: Sendable {
             if let cause = scanner.cause {
                 throw .corrupt(path: file.path, position: scanner.position, reason: cause.description)
             }
-            if position >= view.size(of: segment) {
-                segment += 1
+            if position >= view.size(of: segmentIndex) {
+                segmentIndex += 1
                 position = 0
             }
         }

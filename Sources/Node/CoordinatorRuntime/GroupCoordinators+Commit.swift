@@ -8,7 +8,8 @@ package import KafkaProtocol
 package import ReplicaManagement
 
 extension GroupCoordinators {
-    /// Commits offsets and completes on this loop. With `transaction`, they take effect only when it commits.
+    /// Commits offsets and completes on this loop. With `transaction`, they take effect only when it commits. `delay`
+    /// is not a timeout: it is how long each hop to and from the coordinator's event loop may be deferred.
     package func commit(
         _ resolved: ResolvedOffsetCommit, in transaction: OffsetTransaction? = nil, by client: GroupClient,
         within delay: Duration, completion: @escaping ([OffsetCommit.Topic]) -> Void

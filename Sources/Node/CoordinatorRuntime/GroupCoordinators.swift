@@ -1,4 +1,6 @@
-// One event loop's access to this node's group coordinators, and their configuration.
+// One event loop's access to this node's group coordinators, and their configuration. The node has a coordinator for
+// each `__consumer_offsets` partition that it leads, and `CoordinatorDriver` routes each request to the loop that owns
+// it.
 
 import Basics
 import ClusterImage
@@ -33,8 +35,8 @@ package final class GroupCoordinators {
 
     package func close() { driver.close() }
 
-    /// Runs `decide` on the coordinator of a group, then `completion` on this loop. `CoordinatorDriver.submit` explains
-    /// the other parameters.
+    /// Runs `decide` on the state machine of a group's coordinator, then `completion` on this loop. Each hop between
+    /// loops may be deferred by up to `delay`. `registerCancellation` receives a function that drops the reply.
     package func submit<Reply>(
         _ groupId: String, within delay: Duration = .zero,
         registerCancellation: ((@escaping () -> Void) -> Void)? = nil,

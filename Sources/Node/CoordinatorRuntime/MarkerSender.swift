@@ -1,9 +1,13 @@
 // Sends transaction markers to partition leaders. Markers of many transactions are batched, with one request in flight
 // per broker.
 //
-// A marker is retried until it is written or its partition is deleted. A coordinator in a new epoch resends all
-// markers. A coordinator that reloads within the same epoch sends only the remaining ones, because a duplicate marker
-// could arrive after the producer has begun its next transaction and end that one too.
+// A marker is retried until it is written, its partition is deleted, the partition rejects it as fenced, or this node
+// loses the coordinator's leader epoch. When all markers are written, the transaction coordinator is told to complete
+// the transaction.
+//
+// A coordinator in a new epoch resends all markers. A coordinator that reloads within the same epoch sends only the
+// remaining ones, because a duplicate marker could arrive after the producer has begun its next transaction and end
+// that one too.
 //
 // Owner: the coordinator's event loop.
 
@@ -21,12 +25,13 @@ import Transactions
 /// A transaction whose markers are being written.
 final class PendingMarkers {
     let markers: TransactionMarkers
-    let term: CoordinatorTerm
+    /// The `__transaction_state` partition and the leader epoch of the coordinator that sends the markers.
+    let leadership: CoordinatorLeadership
     var remaining: Set<TopicPartition>
 
-    init(_ markers: TransactionMarkers, term: CoordinatorTerm) {
+    init(_ markers: TransactionMarkers, leadership: CoordinatorLeadership) {
         self.markers = markers
-        self.term = term
+        self.leadership = leadership
         remaining = Set(markers.partitions)
     }
 }
@@ -45,6 +50,7 @@ final class MarkerSender {
 
     private let context: LoopContext
     private let transactions: CoordinatorDriver<TransactionCoordinator>
+    /// Writes the markers directly if this node is the partition leader.
     private let writer: MarkerWriter
     private var queues: [NodeId: [Entry]] = [:]
     /// Brokers with a request in flight.
@@ -58,10 +64,10 @@ final class MarkerSender {
         self.writer = writer
     }
 
-    /// Starts sending a transaction's markers, unless they are already being sent in this term.
-    func begin(_ markers: TransactionMarkers, term: CoordinatorTerm) {
-        if let known = unfinished[markers.transactionalId], known.term == term { return }
-        let transaction = PendingMarkers(markers, term: term)
+    /// Starts sending a transaction's markers, unless they are already being sent in this leader epoch.
+    func begin(_ markers: TransactionMarkers, leadership: CoordinatorLeadership) {
+        if let known = unfinished[markers.transactionalId], known.leadership == leadership { return }
+        let transaction = PendingMarkers(markers, leadership: leadership)
         unfinished[markers.transactionalId] = transaction
         route(transaction, partitions: transaction.remaining)
     }
@@ -74,7 +80,7 @@ final class MarkerSender {
 
     /// Queues markers for the current leaders of `partitions`.
     private func route(_ transaction: PendingMarkers, partitions: Set<TopicPartition>) {
-        guard transactions.leads(transaction.term) else { return untrack(transaction) }
+        guard transactions.leads(transaction.leadership) else { return untrack(transaction) }
         var leaders: Set<NodeId> = []
         var leaderless: Set<TopicPartition> = []
         for partition in partitions.sorted() {
@@ -104,12 +110,12 @@ final class MarkerSender {
 
     private func finishIfComplete(_ transaction: PendingMarkers) {
         // If the epoch has changed, the new coordinator is sending its own markers.
-        guard transaction.remaining.isEmpty, transactions.leads(transaction.term) else { return }
+        guard transaction.remaining.isEmpty, transactions.leads(transaction.leadership) else { return }
         untrack(transaction)
         let markers = transaction.markers
         let operation = CoordinatorOperation<TransactionCoordinator>(
             { $0.markersWritten(markers, token: $1, moment: $2) }, onReply: { _ in })
-        transactions.submit(partition: transaction.term.partition, operation: operation)
+        transactions.submit(partition: transaction.leadership.partition, operation: operation)
     }
 
     /// Sends the next request to `leader`, unless one is in flight.
@@ -119,7 +125,7 @@ final class MarkerSender {
             queues[leader] = Array(waiting[MarkerSender.maxPartitionsPerRequest...])
         }
         let entries = waiting.prefix(MarkerSender.maxPartitionsPerRequest).filter {
-            transactions.leads($0.transaction.term)
+            transactions.leads($0.transaction.leadership)
         }
         guard !entries.isEmpty else { return sendMarkers(to: leader) }
         brokersInFlight.insert(leader)
@@ -187,7 +193,7 @@ extension WriteTxnMarkersRequest {
                 $0.producerId = transaction.markers.producerId
                 $0.producerEpoch = transaction.markers.epoch
                 $0.transactionResult = transaction.markers.isCommitted
-                $0.coordinatorEpoch = transaction.term.epoch.rawValue
+                $0.coordinatorEpoch = transaction.leadership.epoch.rawValue
                 $0.transactionVersion = Int8(clamping: transaction.markers.version)
                 $0.topics = Set(entries.map(\.partition)).byTopic.map { topic, partitions in
                     WritableTxnMarkerTopic {

@@ -30,6 +30,7 @@ private final class MarkerResults {
         remaining += request.markers.lazy.flatMap(\.topics).reduce(0) { $0 + $1.partitionIndexes.count }
     }
 
+    /// Records a result. `marker`, `topic` and `partition` are positions in the response's arrays.
     func set(_ marker: Int, topic: Int, partition: Int, code: ErrorCode) {
         guard remaining > 0 else { return }
         response.markers[marker].topics[topic].partitions[partition].errorCode = code
@@ -60,8 +61,8 @@ package struct MarkerWriter {
     private var loop: any EventLoop { context.loop }
     private var node: NodeContext { context.node }
 
-    /// Writes markers to partitions that this node leads. Partitions that take too long have REQUEST_TIMED_OUT in the
-    /// response.
+    /// Handles a WriteTxnMarkers request. Partitions whose marker is not committed within `request.timeout.ms` get
+    /// REQUEST_TIMED_OUT, although the marker may still be written.
     package func write(_ request: WriteTxnMarkersRequest, completion: @escaping (WriteTxnMarkersResponse) -> Void) {
         let results = MarkerResults(request, completion: completion)
         let timer = loop.schedule(at: loop.now + .milliseconds(node.configuration[BrokerKeys.requestTimeoutMs])) {

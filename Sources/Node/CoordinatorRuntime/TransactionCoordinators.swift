@@ -1,4 +1,6 @@
-// Configures the transaction coordinators and routes requests to them, on this node or another.
+// One event loop's access to the transaction coordinators. It configures this node's coordinators, submits requests to
+// them, and performs their side effects: sending markers and aborting timed-out transactions. Only `addOrVerify` also
+// reaches coordinators on other nodes.
 
 package import Basics
 import ClusterImage
@@ -32,9 +34,9 @@ package final class TransactionCoordinators {
         producerIds = ProducerIdManager(context.node, on: context.loop)
         markerWriter = MarkerWriter(context: context, groups: groups.driver)
         let markers = MarkerSender(context, transactions: driver, writer: markerWriter)
-        driver.effectHandler = { [unowned self] effect, term in
+        driver.effectHandler = { [unowned self] effect, leadership in
             switch effect {
-            case .writeMarkers(let end): markers.begin(end, term: term)
+            case .writeMarkers(let end): markers.begin(end, leadership: leadership)
             case .abort(let id, let start):
                 submitWithProducerId(id) { core, freshId, token, moment in
                     core.abortTimedOut(id, start: start, newProducerId: freshId, token: token, moment: moment)
@@ -113,12 +115,11 @@ package final class TransactionCoordinators {
             ?? configuration[key]
     }
 
-    /// Asks the coordinator of a transaction whether partitions belong to it, or adds them. `completion` receives the
-    /// result of each partition.
+    /// With transaction protocol v2 (KIP-890), adds `partitions` to the transaction. Otherwise only verifies that they
+    /// belong to it. The coordinator may be on another node. `completion` receives the result of each partition.
     package func addOrVerify(
         _ partitions: Set<TopicPartition>, in transactionalId: String, producer: ProducerIdentity,
-        isTransactionV2: Bool,
-        completion: @escaping ([TopicPartition: ErrorCode]) -> Void
+        isTransactionV2: Bool, completion: @escaping ([TopicPartition: ErrorCode]) -> Void
     ) {
         let completeAll = { (code: ErrorCode) in
             completion(Dictionary(partitions.map { ($0, code) }) { first, _ in first })
@@ -162,12 +163,10 @@ package final class TransactionCoordinators {
         }
     }
 
-    /// Asks a coordinator on this node whether partitions belong to a transaction, or adds them. `completion` receives
-    /// the result of each partition.
+    /// Like `addOrVerify`, for a coordinator on this node.
     package func addOrVerifyLocally(
         _ partitions: Set<TopicPartition>, in transactionalId: String, producer: ProducerIdentity,
-        isTransactionV2: Bool,
-        completion: @escaping ([TopicPartition: ErrorCode]) -> Void
+        isTransactionV2: Bool, completion: @escaping ([TopicPartition: ErrorCode]) -> Void
     ) {
         let completeAll = { (code: ErrorCode) in
             completion(Dictionary(partitions.map { ($0, code) }) { first, _ in first })

@@ -1,5 +1,9 @@
 // The protocol-independent part of a produce request: validates one record batch per partition and queues it for
-// appending. The operation finishes when every partition has a result or the timeout expires.
+// appending. The operation finishes when every partition has a result. The timeout runs only from the call to
+// `startWaiting`, and does not undo an append.
+//
+// Records that request delayed delivery are first moved to a delay log, an internal partition that holds them until
+// they are due (`DelayedAppend`).
 
 import Basics
 package import Bytes
@@ -51,7 +55,8 @@ package final class AppendOperation {
     /// The number of partitions without a result, including those not yet added.
     private var remaining: Int
     private var timer: TimerToken?
-    /// Headers of the batches whose delayed records have been stored, by index in `parts`.
+    /// Headers of the batches whose delayed records have been stored, by index in `parts`. A full queue or disk must no
+    /// longer reject these batches.
     private var admitted: [Int: BatchHeader]?
     /// Bytes that this operation may still decompress on the event loop.
     private var inlineDecompressionBudget = ProduceBatchValidator.maxInlineBytes
@@ -125,10 +130,11 @@ package final class AppendOperation {
         fail(parts.count - 1, failure: .refused(reason))
     }
 
-    /// Marks the request as waiting and starts its timeout.
+    /// Marks the request as waiting and starts its timeout, unless it is already running. Called at the latest when a
+    /// batch has been written and must wait for replication or a sync (`.parked`).
     package func startWaiting() {
         guard remaining > 0, timer == nil else { return }
-        caller.markWaiting()
+        caller.startRemoteTime()
         timer = context.loop.schedule(at: context.loop.now + .milliseconds(Int64(max(0, timeoutMs)))) { [weak self] in
             guard let self else { return }
             timer = nil
@@ -188,6 +194,7 @@ package final class AppendOperation {
         delayed.start(batch, configuration: topic.configuration)
     }
 
+    /// Makes the partition reject the producer's later batches with a retriable error until this batch is retried.
     private func awaitRetry(of header: BatchHeader, part: Int) {
         parts[part].topic?.replicas[parts[part].partition]?.awaitRetry(of: header, at: context.loop.now)
     }

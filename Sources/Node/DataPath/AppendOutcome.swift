@@ -26,9 +26,9 @@ package enum AppendFailure {
     case batch(InvalidBatchError, logStart: Offset)
     case log(AppendError)
     case timedOut
-    /// The delay log did not store the delayed records in time. If this was an idempotent producer's first batch, the
-    /// log would accept a later batch and then reject this one forever, so the connection stays paused and must be
-    /// closed.
+    /// The delayed records could not be stored in their delay log for now, for example after a timeout or for lack of
+    /// memory, and the client should retry. If this was an idempotent producer's first batch, the partition would
+    /// accept a later batch and then reject this one forever, so the connection stays paused and must be closed.
     case notDelayed(wasFirst: Bool)
     /// A protocol-specific error.
     case refused(any Error)

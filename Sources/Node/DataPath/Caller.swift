@@ -14,9 +14,10 @@ package enum WakeReason {
 package protocol Caller: AnyObject {
     /// Whether the request is still pending and its client can receive a response.
     var canRespond: Bool { get }
-    /// Marks the start of the time spent waiting for replicas, records or other clients.
-    func markWaiting()
-    /// Parks the request. `onWake` runs if the wait is cut short; see `WakeReason`.
+    /// For latency metrics, marks the start of the time spent waiting for replicas, records or other clients.
+    func startRemoteTime()
+    /// Parks the request, like a delayed operation in Kafka's purgatory. Returns immediately. `onWake` runs only if the
+    /// wait is cut short; see `WakeReason`.
     func park(_ onWake: @escaping (WakeReason) -> Void)
     /// Runs `work` now for a resumed request, and charges the time to the client's quota.
     func resumeWork(_ work: () -> Void)
@@ -38,7 +39,7 @@ package final class InternalCaller: Caller {
     package init(_ context: LoopContext) { self.context = context }
 
     package var canRespond: Bool { true }
-    package func markWaiting() {}
+    package func startRemoteTime() {}
     package func park(_ onWake: @escaping (WakeReason) -> Void) {}
     package func resumeWork(_ work: () -> Void) { work() }
     package func pauseConnection() {}

@@ -1,5 +1,6 @@
-// Extracts the delayed records from a validated batch. The rest is appended with gaps, as after compaction, so the
-// producer's offsets and sequence numbers stay valid.
+// Extracts from a validated batch the records whose headers request delayed delivery. `DelayedAppend` runs this on the
+// thread pool and stores them in delay logs, which are internal partitions grouped by due day (UTC). The rest of the
+// batch keeps offset gaps, as after compaction, so the producer's offsets and sequence numbers stay valid.
 
 import Basics
 import Bytes
@@ -19,7 +20,7 @@ struct DelaySplit: Sendable {
 
     struct Parts: Sendable {
         var rest: RecordBatch
-        /// One batch per due day.
+        /// One uncompressed batch per due day. The record timestamps are the due times.
         var delayed: [RecordBatch]
         var sentAt: Timestamp
         var reservation: DelayedBatchReservation
@@ -37,7 +38,8 @@ struct DelaySplit: Sendable {
         }
     }
 
-    /// Splits the batch. Succeeds with nil if the memory budget for delayed records is currently exhausted.
+    /// Splits the batch. One invalid delay fails the whole batch. Succeeds with nil if the memory budget for delayed
+    /// records is currently exhausted. The `selectRecords` closure returns true for the records that stay in the batch.
     @Sendable func run() -> Result<Parts?, InvalidBatchError> {
         var days: [DueDay: DayBatchBuilder] = [:]
         var byteCount = 0
@@ -90,7 +92,8 @@ struct DelaySplit: Sendable {
                 """)
     }
 
-    /// The record's due time, or nil if it is not delayed.
+    /// Returns the record's due time, or nil if it requests no delay or is overdue by at least `DueDay.maxOverdueMs`.
+    /// Throws if the delay is malformed or not allowed.
     private func dueTime(of record: Record, sent: Timestamp) throws(InvalidBatchError) -> Timestamp? {
         func invalid(_ message: String) -> InvalidBatchError { InvalidBatchError(kind: .invalid, message: message) }
         let requested: Timestamp?

@@ -1,6 +1,6 @@
-// Handles a produced batch that contains delayed records: splits them off and commits them to their delay logs. The
-// rest of the batch is appended only afterwards, so a retry that is reported as a duplicate has lost nothing. The
-// client's later batches wait meanwhile.
+// Handles a produced batch that contains delayed records: splits them off and commits them to their delay logs, the
+// internal partitions that hold them until they are due. `AppendOperation` appends the rest of the batch only
+// afterward, so a retry that is reported as a duplicate has lost nothing. The client's later batches wait meanwhile.
 //
 // Owner: the event loop of the client's connection.
 
@@ -30,6 +30,7 @@ struct DelayedAppend {
     let timeoutMs: Int32
     let completion: (Outcome) -> Void
 
+    /// Splits the batch on the thread pool. A nil result means that the memory budget for delayed records is exhausted.
     func start(_ batch: RecordBatch, configuration: TopicConfiguration) {
         let split = DelaySplit(
             batch: batch, configuration: configuration, now: context.node.wallClock,
@@ -47,7 +48,11 @@ struct DelayedAppend {
         }
     }
 
-    /// Dry-run the append, so a rejected or duplicate batch schedules no delayed records.
+    /// Dry-runs the append, so that a rejected or duplicate batch schedules no delayed records. A nil result means that
+    /// the batch would be accepted.
+    ///
+    /// Delayed delivery needs support on all nodes. The batch is rejected if a node is known to lack it, and must be
+    /// retried while that is unknown.
     private func dryRun(_ parts: DelaySplit.Parts) {
         if let gap = context.node.blockedFeatures[.delaysAndIds] {
             guard gap.isConfirmed else { return requestRetry(of: parts.rest.header) }
@@ -77,7 +82,7 @@ struct DelayedAppend {
         let timeout = Duration.milliseconds(min(max(timeoutMs, 1000), 30_000))
         if parts.rest.header.recordCount == 0 { replica.hasEmptyBatches.store(true, ordering: .relaxed) }
         caller.pauseConnection()
-        caller.markWaiting()
+        caller.startRemoteTime()
         gather(parts.delayed) { records, done in
             let batch = DelayedBatch(records, for: target, metadataOffset: context.view.endOffset, sentAt: parts.sentAt)
             context.storeDelayed(batch, timeout, done)
@@ -91,7 +96,9 @@ struct DelayedAppend {
         }
     }
 
-    /// Fails the batch with a retriable error, and keeps the producer's later batches from overtaking the retry.
+    /// Fails the batch with a retriable error, and keeps the producer's later batches from overtaking the retry. After
+    /// an idempotent producer's first batch, the connection deliberately stays paused and must be closed; see
+    /// `AppendFailure.notDelayed`.
     private func requestRetry(of header: BatchHeader) {
         replica.awaitRetry(of: header, at: context.loop.now)
         let wasFirst = header.hasProducerId && header.baseSequence == 0

@@ -1,4 +1,5 @@
-// A batch of delayed records on its way to a delay log, with its target and due day.
+// A batch of delayed records on its way to a delay log, with its target and due day. A delay log is a partition of an
+// internal topic that holds records until they are due.
 
 package import Basics
 import Configuration

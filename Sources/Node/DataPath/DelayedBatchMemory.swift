@@ -1,4 +1,5 @@
-// Limits the memory that one event loop uses for uncompressed delayed records until they reach their delay logs.
+// Limits the memory that one event loop uses for records with delayed delivery, from their decompression in
+// `DelaySplit` until they are stored. A producer whose batch exceeds the limit gets a retriable error.
 
 import Synchronization
 
@@ -7,7 +8,8 @@ final class DelayedBatchMemory: Sendable {
 
     private let usedBytes = Atomic(0)
 
-    /// Returns whether usage is within the limit. The bytes count until `release` either way.
+    /// Adds `count` bytes and returns whether usage is still within the limit. The caller must `release` them even if
+    /// it is not.
     func reserve(_ count: Int) -> Bool {
         usedBytes.add(count, ordering: .relaxed).newValue <= DelayedBatchMemory.maxBytes
     }

@@ -13,8 +13,8 @@ package struct ImmediateRead {
     package let logStart: Offset
     package let region: FileRegion
 
-    /// Returns nil if the read needs a `ReadOperation`: to wait, read from disk, or report errors or aborted
-    /// transactions.
+    /// Returns nil if the read needs a `ReadOperation`: to serve a follower (limit `.logEnd`), wait for records, read
+    /// from disk, or report errors, log divergence or aborted transactions.
     package static func from(
         _ source: PartitionReader.Source, limit: PartitionReader.Limit, maxBytes: Int, context: LoopContext
     ) -> ImmediateRead? {

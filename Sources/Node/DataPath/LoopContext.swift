@@ -28,7 +28,8 @@ package final class LoopContext {
     /// Called when a topic's share groups have work without a member request: the first record with a TTL arrived, or
     /// records were deleted.
     package var onQueueChange: (Uuid) -> Void = { _ in }
-    /// Stores a batch in its delay log within a timeout, and reports whether it committed.
+    /// Stores delayed records in their delay log, the internal partition that holds them until they are due. Reports
+    /// whether they were committed within the timeout. Always fails until a handler is installed.
     package var storeDelayed: (DelayedBatch, Duration, @escaping (Bool) -> Void) -> Void = { $2(false) }
     /// A scratch buffer for reading batch headers.
     let headerScratch = Memory(capacity: BatchHeader.size)
@@ -76,8 +77,9 @@ package final class LoopContext {
         }
     }
 
-    /// Finds the first record at or after `time`, on the thread pool. Waits for remote storage while `isWanted` returns
-    /// true.
+    /// Finds the first record below `limit` with a timestamp at or after `time`, on the thread pool. Polls while
+    /// records are being downloaded from tiered storage. If `isWanted` returns false, the search ends without calling
+    /// `completion`.
     package func findOffset(
         at time: Timestamp, in replica: Partition, limit: Offset, while isWanted: @escaping () -> Bool,
         completion: @escaping (Result<Offset?, StorageError>) -> Void

@@ -24,10 +24,12 @@ package struct OffsetSearch: Sendable {
         case maxTimestamp
         /// The last contiguously uploaded offset (KIP-1005), and the one after it (KIP-1023).
         case lastUploaded, firstPending
-        /// Starts the upload of all records. The result is not an offset, but the number of records that remain.
+        /// Requests an upload to tiered storage of the records below the last stable offset. The result is not an
+        /// offset, but the number of records that remain. A request repeated within 30 seconds reports on the earlier
+        /// one.
         case flushToBucket
-        /// Where a follower restarts when its next records exist only in remote storage: the first segment, or the one
-        /// with `firstPending`.
+        /// The offset and log state from which a follower restarts when its next records exist only in tiered storage:
+        /// those of the first local segment or, with `skipsUploaded`, of the segment that contains `firstPending`.
         case initialState(skipsUploaded: Bool)
         /// Only checks the partition for errors.
         case validateOnly
@@ -85,8 +87,8 @@ package struct OffsetSearch: Sendable {
             })
     }
 
-    /// Completes with one result per partition, in the order added. Searches that are waiting for remote storage are
-    /// retried until `deadline`.
+    /// Completes with one result per partition, in the order added. Searches that need a download from tiered storage
+    /// are retried until `deadline`, and then fail with `.bucketIsLate`.
     package func run(
         for caller: any Caller, on loop: any EventLoop, until deadline: Instant,
         completion: @escaping ([Result<FoundOffset, PartitionError>]) -> Void

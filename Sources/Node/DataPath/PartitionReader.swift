@@ -51,7 +51,7 @@ package struct PartitionRead: Sendable {
     /// Bytes that count toward the fetch's minimum; see `LogRead`.
     var availableBytes = 0
     var readAhead: ReadAhead?
-    /// The offset being fetched from remote storage.
+    /// The offset being downloaded from tiered storage, or `.none`.
     var pendingRemoteOffset = Offset.none
     /// Whether the records come from remote storage, even if they are not downloaded yet.
     var isFromBucket = false
@@ -88,7 +88,8 @@ package struct PartitionRead: Sendable {
 
 /// Performs one read attempt on a list of partitions.
 package struct PartitionReader: Sendable {
-    /// The most bytes that one thread pool job reads from disk, because other jobs wait behind it.
+    /// The byte limit of a read that may block on the disk, because other thread pool jobs wait behind it. The first
+    /// batch may exceed it.
     static let maxColdBytes = 8 << 20
 
     package enum Source: Sendable {

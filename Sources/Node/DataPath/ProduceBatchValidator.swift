@@ -88,7 +88,8 @@ package struct ProduceBatchValidator {
     private let index: Int32
     private let allowsZstd: Bool
     private let now: Timestamp
-    /// The records come from a delay log. They were accepted when produced, so no limit applies now.
+    /// Whether these are delayed records that have become due. They were accepted when produced, so the topic's size,
+    /// key and timestamp limits are not checked again.
     var isFromDelayLog = false
 
     package init(_ topic: TopicView, partition: Int32, allowsZstd: Bool, now: Timestamp) {
@@ -187,7 +188,8 @@ package struct ProduceBatchValidator {
 
     // MARK: Format
 
-    /// Parses a partition's records, which must be exactly one batch.
+    /// Parses a partition's records, which must be exactly one v2 batch. In every message format, the length is at byte
+    /// 8 and the magic at byte 16.
     private func singleBatch(_ records: ByteSlice?) throws(InvalidBatchError) -> RecordBatch {
         guard let bytes = records, bytes.count >= BatchHeader.logOverhead else {
             throw InvalidBatchError(kind: .invalid)

@@ -145,13 +145,13 @@ package final class ReadOperation {
 
     /// Parks the read until a partition advances beyond `results` or the deadline passes.
     private func park(_ results: [PartitionRead], watchesBucket: Bool) {
-        let awaitsRecords = !sendsHighWatermark && results.indices.contains { results[$0].awaitsHighWatermark }
-        watch(results, awaitsRecords: awaitsRecords, watchesBucket: watchesBucket)
+        let defersHighWatermark = !sendsHighWatermark && results.indices.contains { results[$0].awaitsHighWatermark }
+        watch(results, defersHighWatermark: defersHighWatermark, watchesBucket: watchesBucket)
         caller.park { reason in
             if reason == .disconnected { self.stop() } else { self.read(isFinalAttempt: true) }
         }
         let loop = context.loop
-        if awaitsRecords, highWatermarkTimer == nil {
+        if defersHighWatermark, highWatermarkTimer == nil {
             highWatermarkTimer = loop.schedule(at: loop.now + ReadOperation.highWatermarkDelay) {
                 self.highWatermarkTimer = nil
                 self.sendsHighWatermark = true
@@ -165,7 +165,10 @@ package final class ReadOperation {
         }
     }
 
-    private func watch(_ results: [PartitionRead], awaitsRecords: Bool, watchesBucket: Bool) {
+    /// Registers for a wakeup when a partition advances. With `defersHighWatermark`, a new high watermark alone does
+    /// not wake a follower's fetch. Without `watchesBucket`, partitions that are read from tiered storage are not
+    /// watched.
+    private func watch(_ results: [PartitionRead], defersHighWatermark: Bool, watchesBucket: Bool) {
         stopWatching()
         let operation = Confined(self, to: context.loop)
         let wake: @Sendable () -> Void = {
@@ -180,7 +183,7 @@ package final class ReadOperation {
             let token =
                 results[index].followerState.map { follower in
                     replica.watchForReplica(
-                        at: follower.logEnd, knowing: awaitsRecords ? nil : follower.highWatermark, notify: wake)
+                        at: follower.logEnd, knowing: defersHighWatermark ? nil : follower.highWatermark, notify: wake)
                 } ?? replica.watch(above: results[index].highWatermark, notify: wake)
             if let token { watches.append((replica, token)) }
             guard token != nil, awaited == .none || !replica.log.isLocallyAvailable(awaited) else {

@@ -62,6 +62,7 @@ package final class SingleAppend: Sendable {
         self.caller = Confined(caller, to: loop)
     }
 
+    /// `.parked` means that the batch is written and awaits replication or a sync; only then does the timeout start.
     /// May be called from any thread, so `.done` can arrive before `.parked`.
     private func handle(_ progress: AppendProgress) {
         guard loop.isInside else { return loop.post { self.handle(progress) } }
@@ -73,7 +74,7 @@ package final class SingleAppend: Sendable {
 
     private func startWaiting() {
         guard case .queued = stage.withLock({ $0 }) else { return }
-        caller.value.markWaiting()
+        caller.value.startRemoteTime()
         let timer = loop.schedule(at: loop.now + .milliseconds(Int64(max(0, timeoutMs)))) {
             self.finish(.failed(.timedOut))
         }

@@ -30,7 +30,7 @@ package final class Connection {
     /// Unsent bytes at which a session should stop producing output. Slightly above the 1 MiB that consumers request by
     /// default.
     package static var maxUnsentBytes: Int { (1 << 20) + (64 << 10) }
-    /// Larger messages are read only while request memory is available.
+    /// Larger messages are read only while request memory is available. Smaller ones may exceed the budget.
     private static let maxSmallMessageBytes = 64 << 10
     /// The read size while request memory is exhausted. It fits most messages, yet buffers little of a large one that
     /// must wait.
@@ -68,6 +68,7 @@ package final class Connection {
     package let listener: ListenerDescriptor
     /// Unique since the node started, and increasing within an event loop.
     package let number: UInt64
+    /// The connection manager of this connection's event loop.
     package let owner: LoopConnections
     package private(set) var memory: RequestMemory
     private(set) var state = State.reading
@@ -125,7 +126,8 @@ package final class Connection {
     /// Records activity when the peer has read output.
     package func recordActivity(at now: Instant) { traffic.advance(to: now) }
 
-    /// Announces a partly received message of `byteCount` bytes. Returns false if memory is already reserved for it.
+    /// Announces a partially received message of `byteCount` bytes, and reserves its memory if possible. Returns false
+    /// if the memory was already reserved. True does not mean that the reservation succeeded.
     package func expect(_ byteCount: Int) -> Bool {
         if case .arriving = partial { return false }
         partial = .awaitingCapacity(byteCount: byteCount)
@@ -142,7 +144,7 @@ package final class Connection {
     /// Reserves memory for the partial message if it is small or fits the budget.
     package func admitPartial() {
         guard case .awaitingCapacity(let byteCount) = partial, state != .closed, state != .draining else { return }
-        guard byteCount <= Connection.maxSmallMessageBytes || memory.admits(byteCount) else { return }
+        guard byteCount <= Connection.maxSmallMessageBytes || memory.tryAdmit(byteCount) else { return }
         memory.heldBytes += byteCount
         partial = .arriving(byteCount: byteCount, deadline: arrivalDeadline(byteCount))
     }

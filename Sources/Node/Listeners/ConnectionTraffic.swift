@@ -43,7 +43,8 @@ struct ConnectionTraffic {
         windowStart = now
     }
 
-    /// Bytes per second over the last five to ten seconds, or since the connection opened.
+    /// Approximate bytes per second over the current and the previous window, or since the connection opened. Zero once
+    /// the current window is ten seconds old.
     func rates(at now: Instant, openedAt: Instant) -> (received: Int, sent: Int) {
         let elapsed = now.nanoseconds - windowStart.nanoseconds
         guard elapsed < ConnectionTraffic.windowNanoseconds * 2 else { return (0, 0) }

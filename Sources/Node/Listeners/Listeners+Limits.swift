@@ -1,4 +1,6 @@
-// Applies the configured connection limits and per-address quotas to new connections, using `ConnectionGate`.
+// Applies the configured connection limits and per-address quotas to new connections. Each event loop's
+// `LoopConnections` calls these methods. `ConnectionGate` holds the node-wide counts and rates, and `replicas` serves
+// only as the source of dynamic settings and cluster metadata.
 
 import Basics
 import ClusterImage
@@ -69,7 +71,8 @@ extension Listeners {
         connectionGate.withLock { $0.release(host: host, listener: listener.name) }
     }
 
-    /// Closes the longest-idle client connection on the first event loop, starting at `index`, that has one.
+    /// Frees a slot for an inter-node connection that was admitted above `max.connections`. Closes the longest-idle
+    /// client connection on the first event loop, starting at `index`, that has one.
     func evictIdleConnection(from index: Int, loopsLeft: Int? = nil) {
         let all = loops.all
         let loopsLeft = loopsLeft ?? all.count

@@ -128,13 +128,14 @@ package final class Listeners: Sendable {
         for loop in loops.all { loop.confinement.post { loop.value.closeIdle() } }
     }
 
-    /// Closes the listening sockets.
+    /// Closes the listening sockets. Accepted connections stay open.
     package func close() {
         for socket in state.withLock({ $0.sockets }) { socket.close() }
     }
 
-    /// Claims the node's slot for reading an oversized message. Returns false if it is taken;
-    /// `LoopConnections.admitWaiting` is called when it is released.
+    /// Claims the slot for reading a message larger than an event loop's memory budget. The node has one slot for
+    /// clients and one for brokers. Returns false if it is taken; `LoopConnections.admitWaiting` is called when it is
+    /// released.
     func beginOversizedMessage(from sender: RequestMemory.Sender) -> Bool {
         oversizedMessageSenders.withLock { $0.insert(sender).inserted }
     }

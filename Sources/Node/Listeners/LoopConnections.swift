@@ -28,12 +28,13 @@ package final class LoopConnections {
     /// Open connections by listener.
     package private(set) var counts: [String: Int] = [:]
     package private(set) var acceptedCount = 0
-    /// Connections delayed by a creation rate limit.
+    /// Connections delayed by a creation rate limit, since startup.
     package private(set) var delayedCount = 0
     /// Rejected connections, by the limit that they exceeded.
     package private(set) var refusedCounts: [String: Int] = [:]
 
-    /// Must be called on `loop`.
+    /// Must be called on `loop`. Clients get this loop's share of `queued.max.request.bytes`, or of a quarter of the
+    /// memory if that is not set. Brokers get an additional budget of a quarter of that share.
     package init(_ loop: any EventLoop, listeners: Listeners) {
         let node = listeners.node
         self.loop = loop
@@ -95,7 +96,8 @@ package final class LoopConnections {
         }
     }
 
-    /// Starts reading from an admitted connection.
+    /// Starts reading from an admitted connection. Its number has the loop index in the top 16 bits, which makes it
+    /// unique on the node.
     private func open(_ transport: any Transport, host: String, listener: ListenerDescriptor) {
         guard !isDraining else {
             listeners.releaseConnection(from: host, on: listener)
@@ -165,7 +167,8 @@ package final class LoopConnections {
         return matching.count
     }
 
-    /// Lets all sessions finish their pending requests, closes all connections, then calls `completion`.
+    /// Lets all sessions finish their pending requests, and calls `completion` once all connections are closed.
+    /// Connections still open after `drainTimeout` are closed forcibly.
     package func drain(_ completion: @escaping () -> Void) {
         isDraining = true
         onDrained = completion

@@ -1,5 +1,6 @@
-// Per-address connection limits from `max.connections.per.ip.overrides`. Host names are resolved in the background when
-// the setting changes and then once a minute, so that no connection waits for DNS.
+// Per-address connection limits from `max.connections.per.ip.overrides`. Host names are resolved in the background, so
+// no connection waits for DNS, and an override by name applies only once it is resolved. There is no timer: a new
+// connection triggers the lookup if the setting has changed or the last lookup is a minute old.
 
 import Basics
 import Configuration

@@ -30,11 +30,13 @@ package final class RequestMemory {
         maxHeldBytes = max(maxBytes, 1)
     }
 
+    /// Whether any of the budget is left. The limit is soft: the last admitted message may exceed it.
     package var hasCapacity: Bool { heldBytes < maxHeldBytes }
 
-    /// Whether a message of `count` bytes may be read now; if so, the caller must account for it. Messages larger than
-    /// a whole budget are read one at a time per node, separately for clients and brokers.
-    func admits(_ count: Int) -> Bool {
+    /// Returns whether a message of `count` bytes may be read now; if so, the caller must add it to `heldBytes`. A
+    /// message larger than the whole budget also claims a node-wide slot, of which clients and brokers each have one.
+    /// `release` frees the slot.
+    func tryAdmit(_ count: Int) -> Bool {
         guard hasCapacity else { return false }
         // Exempt smaller messages, which can arrive in one read and bypass this check anyway.
         guard count > max(maxHeldBytes, RequestMemory.minOversizedBytes) else { return true }
@@ -52,6 +54,7 @@ package final class RequestMemory {
         admitWaiting()
     }
 
+    /// Wakes all waiting connections if memory is available. Each then tries to reserve it.
     func admitWaiting() {
         guard !waiters.isEmpty, hasCapacity else { return }
         for resume in exchange(&waiters, with: []) { resume() }

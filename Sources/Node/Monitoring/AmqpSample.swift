@@ -30,15 +30,15 @@ package struct AmqpSample: Hashable, Sendable {
     }
 
     package struct Queue: Hashable, Sendable {
-        package var host: String
+        package var vhost: String
         package var name: String
         package var ready = 0
         package var unacknowledged = 0
         package var consumers = 0
         package var deadLetters = 0
 
-        package init(host: String, name: String) {
-            self.host = host
+        package init(vhost: String, name: String) {
+            self.vhost = vhost
             self.name = name
         }
     }
@@ -47,6 +47,7 @@ package struct AmqpSample: Hashable, Sendable {
     package static let sizeBounds = [100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000]
 
     package var events: [Event: Int] = [:]
+    /// The number of message bodies in each bucket of `sizeBounds`; not cumulative.
     package var sizes = AmqpSample.sizeBounds.map { _ in 0 }
     package var sizeSum = 0
     package var connections = 0
@@ -70,10 +71,10 @@ package struct AmqpSample: Hashable, Sendable {
     /// One value for each of the longest queues, plus an unnamed total for the rest.
     func perQueue(_ value: (Queue) -> Int) -> [LabeledValue<Int>] {
         let sorted = queues.sorted {
-            ($1.ready + $1.unacknowledged, $0.host, $0.name) < ($0.ready + $0.unacknowledged, $1.host, $1.name)
+            ($1.ready + $1.unacknowledged, $0.vhost, $0.name) < ($0.ready + $0.unacknowledged, $1.vhost, $1.name)
         }
         let others = sorted.dropFirst(AmqpSample.maxLabeledQueues)
-        return sorted.prefix(AmqpSample.maxLabeledQueues).map { LabeledValue($0.host, $0.name, value: value($0)) }
+        return sorted.prefix(AmqpSample.maxLabeledQueues).map { LabeledValue($0.vhost, $0.name, value: value($0)) }
             + (others.isEmpty ? [] : [LabeledValue("", "", value: others.reduce(0) { $0 + value($1) })])
     }
 }

@@ -1,5 +1,6 @@
 // Computes consumer lag for the groups that this node coordinates, in records and as the age of the oldest uncommitted
-// record. `RemoteLogEnds` supplies end offsets for partitions with no local replica.
+// record. Here, "remote" means a partition with no replica on this node, not tiered storage. `PeerLogOffsets` gets its
+// offsets from its leader, and a record's age is estimated from the first sample that saw it.
 
 import Basics
 import ClusterImage
@@ -62,10 +63,10 @@ package final class GroupLagCache: Sendable {
         for sample in groups {
             for group in sample.groups {
                 let committed = sample.offsets[group]
-                let whole = sample.topics(of: group)
-                for topic in whole.union(committed.keys).sorted() {
+                let fullyConsumedTopics = sample.topics(of: group)
+                for topic in fullyConsumedTopics.union(committed.keys).sorted() {
                     let offsets = committed[topic] ?? [:]
-                    let all = whole.contains(topic) ? image.topic(named: topic)?.partitions.keys : nil
+                    let all = fullyConsumedTopics.contains(topic) ? image.topic(named: topic)?.partitions.keys : nil
                     let until = sample.consumingUntil(group, topic: topic)
                     let since = offsets.isEmpty ? sample.consumingSince(group) : nil
                     for index in (all.map { Set($0).union(offsets.keys) } ?? Set(offsets.keys)).sorted() {
@@ -83,7 +84,7 @@ package final class GroupLagCache: Sendable {
     }
 
     func lags(
-        of consumedPartitions: [ConsumedPartition], view: ClusterView, remote: [TopicPartition: RemoteLogEnds.Bounds],
+        of consumedPartitions: [ConsumedPartition], view: ClusterView, remote: [TopicPartition: PeerLogOffsets.Bounds],
         now: Instant, wallClock: Timestamp
     ) -> [GroupLag] {
         // Logs are read without holding the lock, so another sample may run concurrently.
@@ -149,7 +150,7 @@ extension GroupLag {
 extension GroupLagCache.State {
     /// `remote` omits partitions whose leaders timed out; their history is kept.
     fileprivate mutating func observe(
-        _ remote: [TopicPartition: RemoteLogEnds.Bounds], among partitions: Set<TopicPartition>, at now: Instant
+        _ remote: [TopicPartition: PeerLogOffsets.Bounds], among partitions: Set<TopicPartition>, at now: Instant
     ) {
         ends = ends.filter { partitions.contains($0.key) }
         for (partition, bounds) in remote where bounds.end > ends[partition]?.last?.end ?? .none {

@@ -1,4 +1,5 @@
-// Metadata quorum metrics under their Kafka names.
+// KRaft metadata quorum metrics under their Kafka names. Each closure reads a `NodeSample`, whose `quorum` is nil until
+// the node has joined the quorum, and whose `recent` values cover the time since the previous sample.
 
 import Basics
 import KafkaConnection

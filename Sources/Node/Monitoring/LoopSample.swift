@@ -15,6 +15,7 @@ package struct LoopCounters: Sendable {
     package var refusedConnections: [String: Int] = [:]
     /// The number of throttled requests and their total throttle time, by API.
     package private(set) var throttled: [ApiKey: (count: Int, time: Duration)] = [:]
+    /// Request latency histograms.
     package var times = RequestTimes()
     /// Time that the loop spent working rather than waiting for events.
     package var busyNanoseconds: Int64 = 0
@@ -95,8 +96,9 @@ package struct LoopSample: Sendable {
     package var groups: [GroupSample]
     /// The number of transactional IDs in each state.
     package var transactions: [String: Int]
-    /// The share groups whose partitions the node leads.
+    /// Metrics of the share partitions on this loop, and of AMQP.
     package var shares: LoopShares
+    /// Delayed delivery metrics.
     package var delays: DelaySample
     /// Tiered storage metrics. Set only for the first loop, and only if the broker has a bucket or topics that need
     /// one.

@@ -15,7 +15,10 @@ package struct Metric: Sendable {
     package let labels: [String]
     let read: @Sendable (NodeSample) -> [MetricSample]
 
-    init(_ name: String, kind: Kind, labels: [String] = [], help: String, read: @escaping @Sendable (NodeSample) -> [MetricSample]) {
+    init(
+        _ name: String, kind: Kind, labels: [String] = [], help: String,
+        read: @escaping @Sendable (NodeSample) -> [MetricSample]
+    ) {
         self.name = name
         self.kind = kind
         self.help = help
@@ -23,7 +26,7 @@ package struct Metric: Sendable {
         self.read = read
     }
 
-    /// A monotonic counter. Its name ends in `_total`.
+    /// A monotonic counter. Nil values are omitted.
     static func counter<Value: MetricValue>(
         _ name: String, help: String, read: @escaping @Sendable (NodeSample) -> Value?
     ) -> Metric {
@@ -70,7 +73,9 @@ package struct Metric: Sendable {
     static func histogram(
         _ name: String, by labels: String..., help: String, read: @escaping @Sendable (NodeSample) -> [LabeledHistogram]
     ) -> Metric {
-        Metric(name, kind: .histogram, labels: labels, help: help) { sample in read(sample).flatMap { $0.samples(labels) } }
+        Metric(name, kind: .histogram, labels: labels, help: help) { sample in
+            read(sample).flatMap { $0.samples(labels) }
+        }
     }
 
     static func histogram(_ name: String, help: String, read: @escaping @Sendable (NodeSample) -> Histogram?) -> Metric
@@ -91,6 +96,7 @@ struct LabeledHistogram {
         self.value = value
     }
 
+    /// Returns the cumulative buckets, the sum converted from nanoseconds to seconds, and the count.
     fileprivate func samples(_ names: [String]) -> [MetricSample] {
         let text = MetricSample.text(names, values: labels)
         let prefix = text.isEmpty ? "" : text + ","

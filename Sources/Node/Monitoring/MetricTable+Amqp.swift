@@ -1,4 +1,5 @@
-// AMQP metrics. Each broker reports its own clients and the queues that it leads.
+// AMQP metrics. Each broker reports its own clients and the queues that it leads, and nothing until it has had AMQP
+// activity. `perQueue` gives the longest queues their own series, and sums the rest into one with empty labels.
 
 extension MetricTable {
     static let amqp: [Metric] = [

@@ -1,5 +1,5 @@
-// Balancer metrics. The active controller reports them unless `martlet.balance` is off; each broker reports the bytes
-// it has copied.
+// Metrics of the balancer, which moves replicas and leaders between brokers. The active controller reports them unless
+// `martlet.balance` is off, so the first state, `off`, has no series. Each broker reports the bytes that it has copied.
 
 import Balance
 import Basics

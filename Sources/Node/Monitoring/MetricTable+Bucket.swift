@@ -1,4 +1,4 @@
-// Tiered storage metrics, under both Martlet and Kafka names.
+// Tiered storage metrics, under both Martlet and Kafka names. "Bucket" means the object store's bucket.
 
 package import Environment
 
@@ -21,8 +21,8 @@ package struct BucketSample: Sendable {
         package var pendingBytes = 0
         package var pendingSegments = 0
         /// Objects awaiting deletion.
-        package var deletedBytes = 0
-        package var deletedObjects = 0
+        package var pendingDeletionBytes = 0
+        package var pendingDeletionObjects = 0
         /// The number of offsets that are neither on disk nor in the bucket.
         package var missing = 0
         /// The number of offsets not uploaded because the leader's copy is damaged.
@@ -35,11 +35,14 @@ package struct BucketSample: Sendable {
         package init() {}
     }
 
+    /// By topic. Cluster-wide requests use the empty name.
     package var traffic: [String: Traffic] = [:]
+    /// By topic.
     package var sizes: [String: Sizes] = [:]
     package var problems: [(cause: String, remedy: String, age: Duration)] = []
     package var cacheBytes = 0
     package var waitingReads = 0
+    /// Topics in the bucket that the cluster metadata lists neither as existing nor as deleted.
     package var unknownTopics = 0
 
     package init() {}
@@ -135,8 +138,8 @@ extension KafkaMetricTable {
         counter("deleteerrors", operation: .delete, help: "Failed tiered storage delete requests.") { $0.errors },
         gauge("copylagbytes", help: "Bytes in sealed segments awaiting upload.") { $0.pendingBytes },
         gauge("copylagsegments", help: "Sealed segments awaiting upload.") { $0.pendingSegments },
-        gauge("deletelagbytes", help: "Bytes in objects awaiting deletion.") { $0.deletedBytes },
-        gauge("deletelagsegments", help: "Objects awaiting deletion.") { $0.deletedObjects },
+        gauge("deletelagbytes", help: "Bytes in objects awaiting deletion.") { $0.pendingDeletionBytes },
+        gauge("deletelagsegments", help: "Objects awaiting deletion.") { $0.pendingDeletionObjects },
         gauge("logsizebytes", help: "Bytes in tiered storage.") { $0.bytes },
         gauge("logmetadatacount", help: "Data objects in tiered storage.") { $0.objects },
     ]

@@ -1,4 +1,6 @@
-// Metrics of replication, the metadata quorum, groups and the process.
+// Metrics of replication, the metadata quorum, groups and the process. Each closure reads a `NodeSample`, in which
+// `partitions` covers this node's replicas and `cluster` covers the whole cluster's metadata. A nil value omits the
+// metric.
 
 import Basics
 import ClusterImage
@@ -45,7 +47,7 @@ extension MetricTable {
             help: "Out-of-sync replicas per broker, as seen by this node."
         ) { sample in
             sample.replicas.image.brokers.keys.sorted().map {
-                LabeledValue("\($0)", value: sample.cluster.missingReplicas[$0] ?? 0)
+                LabeledValue("\($0)", value: sample.cluster.outOfSyncReplicas[$0] ?? 0)
             }
         },
         .gauge("martlet_brokers", by: "state", help: "Registered brokers by state, as seen by this node.") {

@@ -1,11 +1,12 @@
-// Metrics for delayed delivery, reported by delay log leaders, and for deduplication.
+// Metrics for delayed delivery and for deduplication by the `martlet-id` header. Delayed records wait in delay logs,
+// which are partitions of internal topics, and each node reports those that it leads.
 
 import Partitions
 
-/// A snapshot of the delay logs that a node leads.
+/// A snapshot of the delay logs that one event loop leads.
 package struct DelaySample: Sendable {
     package var waitingCount = 0
-    /// Records released since startup.
+    /// Records delivered to their topics or exchanges since startup.
     package var releasedCount = 0
     /// How long the earliest undelivered record has been overdue.
     package var lateness = Duration.zero

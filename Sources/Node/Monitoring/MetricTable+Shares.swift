@@ -1,4 +1,4 @@
-// Share group metrics, reported by the partition leaders.
+// Share group (KIP-932) metrics, reported by the partition leaders. The stall metric also covers AMQP queues.
 
 import Basics
 
@@ -89,6 +89,7 @@ extension NodeSample {
     /// The maximum group-topic pairs with their own series. Bounds label cardinality, since clients choose group names.
     fileprivate static let maxShares = 200
 
+    /// The first `maxShares` samples by group and topic, and one labeled "other" that aggregates the rest.
     var shares: [ShareSample] {
         let all = loops.flatMap(\.shares.samples).sorted { ($0.group, $0.topic) < ($1.group, $1.topic) }
         guard all.count > NodeSample.maxShares else { return all }

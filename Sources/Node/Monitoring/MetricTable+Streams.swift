@@ -1,4 +1,4 @@
-// Streams group metrics, reported by the group coordinator.
+// Metrics of Kafka Streams groups (KIP-1071), reported by the group coordinator.
 
 import Basics
 import Groups

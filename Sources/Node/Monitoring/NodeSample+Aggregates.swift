@@ -1,4 +1,5 @@
-// Aggregated views of a `NodeSample`, shared by `MetricTable` and `KafkaMetricTable`.
+// Aggregated views of a `NodeSample`, the snapshot from which `MetricTable` and `KafkaMetricTable` read their values.
+// `loops` has one sample per event loop, and `counters` is their sum. Values from `node` and `replicas` are read live.
 
 import Acl
 import Authorization

@@ -1,4 +1,5 @@
-// A snapshot of node state from which metrics are read. Built on the thread pool to avoid blocking event loops.
+// A snapshot of node state from which metrics are read. Built on the thread pool to avoid blocking event loops. `node`
+// and `replicas` are live references, not copies.
 
 import Basics
 import ClusterImage
@@ -21,6 +22,7 @@ package struct NodeSample: Sendable {
     let quorum: QuorumStatus?
     var partitions: PartitionTotals
     let cluster: ClusterTotals
+    /// Consumer lag of the groups that this node coordinates.
     let lags: [GroupLag]
     let now: Instant
     let openFiles: OpenFiles?
@@ -29,6 +31,10 @@ package struct NodeSample: Sendable {
     let recent: RecentChanges
 
     /// Builds a node sample from the loop samples, and calls `completion` on the thread pool.
+    ///
+    /// Consumer lag needs the offsets of partitions that have no replica on this node, so `PeerLogOffsets` first
+    /// queries the brokers that lead them. If a leader does not respond within two seconds, its partitions are omitted
+    /// from `lags`.
     package static func make(
         _ replicas: ReplicaService, loops: [LoopSample], quorum: QuorumStatus?, history: SampleHistory,
         completion: @escaping @Sendable (NodeSample) -> Void
@@ -37,9 +43,9 @@ package struct NodeSample: Sendable {
         pool.run {
             let view = replicas.view
             let consumedPartitions = GroupLagCache.consumedPartitions(loops.flatMap(\.groups), image: view.image)
-            let remote = Set(
+            let nonLocalPartitions = Set(
                 consumedPartitions.map(\.partition).filter { view.topic($0.topic)?.replicas[$0.partition] == nil })
-            RemoteLogEnds.fetch(remote, replicas: replicas) { bounds in
+            PeerLogOffsets.fetch(nonLocalPartitions, replicas: replicas) { bounds in
                 pool.run {
                     completion(
                         NodeSample(
@@ -52,7 +58,7 @@ package struct NodeSample: Sendable {
 
     private init(
         _ replicas: ReplicaService, loops: [LoopSample], quorum: QuorumStatus?, history: SampleHistory,
-        consumedPartitions: [ConsumedPartition], bounds: [TopicPartition: RemoteLogEnds.Bounds]
+        consumedPartitions: [ConsumedPartition], bounds: [TopicPartition: PeerLogOffsets.Bounds]
     ) {
         self.replicas = replicas
         self.loops = loops
@@ -64,7 +70,8 @@ package struct NodeSample: Sendable {
         let view = replicas.view
         let clock = node.environment.clock
         now = clock.now
-        // A transaction can outlive this timeout only if its coordinator does not know about it.
+        // A transaction can outlive this timeout only if its coordinator does not know about it. It is reported as late
+        // (hanging) after a further five minutes.
         let maxTimeout = Duration.milliseconds(node.configuration[BrokerKeys.transactionMaxTimeoutMs])
         partitions = PartitionTotals(view, now: clock.wallClock, lateAfter: maxTimeout + .seconds(300))
         cluster = ClusterTotals(view.image)
@@ -79,8 +86,9 @@ package struct NodeSample: Sendable {
 /// Cluster-wide totals derived from the metadata image.
 struct ClusterTotals: Sendable {
     private(set) var partitionsWithoutLeader = 0
-    /// The number of out-of-sync replicas, by broker.
-    private(set) var missingReplicas: [NodeId: Int] = [:]
+    /// The number of out-of-sync replicas of under-replicated partitions, by broker. Leaderless partitions are not
+    /// included.
+    private(set) var outOfSyncReplicas: [NodeId: Int] = [:]
     private(set) var brokers = ["active": 0, "fenced": 0, "stopping": 0]
 
     init(_ image: ClusterImage) {
@@ -93,7 +101,7 @@ struct ClusterTotals: Sendable {
                 for node in Basics.missingReplicas(
                     partition.replicas, inSync: partition.inSync, adding: partition.adding)
                 {
-                    missingReplicas[node, default: 0] += 1
+                    outOfSyncReplicas[node, default: 0] += 1
                 }
             }
         }

@@ -1,4 +1,5 @@
-// Snapshots of a node's replicas, and their totals.
+// Snapshots of a node's replicas and their totals, for metrics. The ISR and lag totals cover only the partitions that
+// the node leads.
 
 import Basics
 import ClusterImage

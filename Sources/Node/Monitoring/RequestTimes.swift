@@ -24,7 +24,8 @@ package enum RequestPhase: Int, CaseIterable, Sendable {
 
 /// One event loop's request latencies.
 package struct RequestTimes: Sendable {
-    /// Per `RequestKind`, the number of requests completed in the iteration in which they arrived.
+    /// Per `RequestKind`, the number of requests completed in the iteration in which they arrived. They are reported
+    /// with zero latency, unless `iterationEnded` moves them to `histograms`.
     private var immediateCounts = InlineArray<8, Int>(repeating: 0)
     /// The value of `immediateCounts` at `iterationStart`.
     private var previousImmediateCounts = InlineArray<8, Int>(repeating: 0)

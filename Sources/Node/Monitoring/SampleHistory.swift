@@ -24,6 +24,8 @@ package final class SampleHistory: Sendable {
 
     package init() {}
 
+    /// Returns the changes since the previous sample, whichever client requested it, and makes this sample the new
+    /// baseline.
     func changes(_ counters: LoopCounters, loopCount: Int, quorum: QuorumStatus?, at now: Instant) -> RecentChanges {
         last.withLock { last in
             if let last, now - last.at < SampleHistory.minInterval { return last.changes }
@@ -56,5 +58,6 @@ struct RecentChanges: Sendable {
     var metadataRate = 0.0
     /// The metadata log's average commit latency.
     var commitMilliseconds = 0.0
+    /// Latencies of the requests since the previous sample, or since startup for the first one.
     var times: RequestTimes
 }

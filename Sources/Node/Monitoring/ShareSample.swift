@@ -1,4 +1,4 @@
-// Metric snapshots reported by share partition leaders.
+// Metric snapshots of share groups (KIP-932), reported by the partition leaders.
 
 /// A share group's unfinished records for one topic, in the partitions that this node leads.
 package struct ShareSample: Hashable, Sendable {
@@ -77,8 +77,8 @@ package struct LoopShares: Hashable, Sendable {
     package var samples: [ShareSample]
     package var counters: ShareCounters
     package var sessionCount: Int
-    /// Records that exceeded the delivery limit and were not dead-lettered, by group and topic. Reported for an hour
-    /// after the most recent one.
+    /// Records that exceeded the delivery limit and were not dead-lettered, keyed by `[group, topic]`. Reported for an
+    /// hour after the most recent one.
     package var failures: [[String]: Int] = [:]
     package var stalls: [QueueStall] = []
     package var amqp: AmqpSample?

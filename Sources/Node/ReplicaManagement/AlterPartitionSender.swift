@@ -147,7 +147,8 @@ extension AlterPartitionRequest.PartitionData {
 }
 
 extension ReplicaService {
-    /// Proposes an ISR shrink or expansion for `partition` if one is needed. May be called from any thread.
+    /// Proposes an ISR shrink or expansion for `partition` if one is needed. `eligible` has the epochs of the brokers
+    /// that are neither fenced nor shutting down. May be called from any thread.
     package func proposeInSyncChange(_ partition: Partition, eligible: [NodeId: Int64]) {
         guard
             let proposal = partition.proposal(at: node.environment.clock.now, maxLag: maxReplicaLag, eligible: eligible)
@@ -176,8 +177,8 @@ extension ReplicaService {
     }
 }
 
-/// Counts ISR shrinks and expansions for the partitions that this node leads. Neither happens in a healthy cluster.
-/// Thread-safe.
+/// Counts the ISR changes that shrank or expanded the ISR of a partition that this node leads. A change counts once,
+/// however many replicas it affects. Thread-safe.
 package final class IsrChangeCounters: Sendable {
     private let shrinks = Atomic(0)
     private let expansions = Atomic(0)

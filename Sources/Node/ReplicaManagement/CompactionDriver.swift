@@ -2,8 +2,9 @@
 // thread pool, and delays the steps so that the total I/O stays within `log.cleaner.io.max.bytes.per.second`. Up to
 // `log.cleaner.threads` logs are compacted concurrently.
 //
-// Owner: the controller loop. A compaction is aborted between steps if the node shuts down, the topic is deleted, or
-// its cleanup policy changes. Segments that were already replaced stay in the log.
+// Owner: the controller loop, which is event loop 0 on every node. A compaction is aborted between steps if the node
+// shuts down, the topic is deleted, or its cleanup policy no longer includes `compact`. Segments that were already
+// replaced stay in the log.
 
 import Basics
 import Configuration
@@ -48,13 +49,13 @@ final class CompactionDriver {
         let threads = threads
         guard !isStopping, !isSearching, replicas.compactions.count < threads else { return }
         isSearching = true
-        let table = CompactionRun.OffsetMapOptions(
+        let offsetMap = CompactionRun.OffsetMapOptions(
             bytes: service.setting(BrokerKeys.logCleanerDedupeBufferSize) / threads,
             loadFactor: service.setting(BrokerKeys.logCleanerIoBufferLoadFactor),
             seed: (service.node.environment.random.next(), service.node.environment.random.next()))
         let confinedSelf = Confined(self, to: loop)
         service.node.environment.pool.run { [replicas, loop] in
-            let run = replicas.beginCompaction(table)
+            let run = replicas.beginCompaction(offsetMap)
             loop.post { confinedSelf.value.handleSearchResult(run) }
         }
     }
@@ -101,7 +102,7 @@ enum CompactionStepResult: Sendable {
 
 extension LocalReplicas {
     /// Starts compacting the dirtiest log. Returns nil if no log is dirty enough. Runs on the thread pool.
-    func beginCompaction(_ table: CompactionRun.OffsetMapOptions) -> CompactionRun? {
+    func beginCompaction(_ offsetMap: CompactionRun.OffsetMapOptions) -> CompactionRun? {
         let busy = compactions.map(\.log.partition)
         let now = maintenance.time()
         var candidates: [(partition: Partition, range: CleanableRange)] = []
@@ -122,7 +123,7 @@ extension LocalReplicas {
             // Write the checkpoints first: compaction leaves offset gaps, which recovery accepts only below the
             // recovery point.
             try self.writeCheckpoints()
-            run = try CompactionRun(partition.log, range: range, offsetMap: table, now: now)
+            run = try CompactionRun(partition.log, range: range, offsetMap: offsetMap, now: now)
         }
         if let run { state.withLock { $0.compactions.append(run) } }
         return run
@@ -131,7 +132,8 @@ extension LocalReplicas {
     /// The compactions in progress.
     var compactions: [CompactionRun] { state.withLock { $0.compactions } }
 
-    /// Aborts a compaction and deletes any output segments not yet swapped into the log. Runs on the thread pool.
+    /// Ends a compaction and deletes any output segments not yet swapped into the log. Also cleans up after a
+    /// successful run. Runs on the thread pool.
     func abortCompaction(_ run: CompactionRun) {
         run.abort()
         state.withLock { $0.compactions.removeAll { $0 === run } }
@@ -143,7 +145,8 @@ extension LocalReplicas {
         handlingCompactionErrors(run.log) { () throws(StorageError) in
             let files = run.log.fileSystem
             let step = try run.step()
-            self.maintenance.remove(files: step.removed, through: files, after: run.log.configuration.fileDeleteDelay)
+            self.maintenance.scheduleRemoval(
+                files: step.removed, through: files, after: run.log.configuration.fileDeleteDelay)
             guard let cleaned = step.cleaned else {
                 progress = .inProgress(step.bytes)
                 return

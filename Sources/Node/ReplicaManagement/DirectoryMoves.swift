@@ -7,11 +7,11 @@
 // - `accepted`: The controller has recorded the new directory. The logs are swapped as soon as the future replica
 //   catches up again.
 //
-// If a move is abandoned after the new directory was reported, the current directory is reported again. `LocalReplicas`
-// performs the disk operations.
+// If a move is abandoned after the new directory was reported, the current directory is reported again.
+// `FutureReplicas` performs the disk operations.
 //
-// Owner: the controller loop. Chunks are copied on the thread pool, by default as many at a time as there are log
-// directories.
+// Owner: the controller loop, which is event loop 0 on every node. Chunks are copied on the thread pool, by default as
+// many at a time as there are log directories.
 
 import Basics
 import Configuration
@@ -99,9 +99,9 @@ final class DirectoryMoves {
         stepsInFlight -= 1
         switch step {
         case _ where future(of: id) == nil: abandonMove(id)
-        case .copied(let bytes, let isWhole):
+        case .copied(let bytes, let isCaughtUp):
             if bytes > 0 { service.quotas.moves.record(bytes, at: loop.now) }
-            if isWhole { handleCaughtUp(id) } else { ready.append(id) }
+            if isCaughtUp { handleCaughtUp(id) } else { ready.append(id) }
         case .canceled: abandonMove(id)
         case .failed(let error) where error.isTransient: retry(id, after: DirectoryMoves.retryDelay)
         case .failed(let error): fail(id, error: error)
@@ -197,6 +197,8 @@ final class DirectoryMoves {
         }
     }
 
+    /// Handles the result of a swap. False means that the logs were not swapped, for example because the copy had
+    /// fallen behind.
     private func handleSwap(_ id: TopicPartition, result: Result<Bool, StorageError>) {
         stepsInFlight -= 1
         switch result {

@@ -30,15 +30,18 @@ package struct FutureReplica: Sendable {
 
 /// Result of one step of a copy.
 enum CopyStep: Sendable {
-    /// `keepsAll` is true if the copy has reached the source's end offset as of the start of the step. Under steady
-    /// appends, the source has always grown further by then.
-    case copied(bytes: Int, isWhole: Bool)
+    /// `isWhole` means that the copy has caught up: it has reached the source's end offset as of the start of the step.
+    /// Under steady appends, the source has always grown further by then.
+    case copied(bytes: Int, isCaughtUp: Bool)
     /// The move was cancelled, or the replica was deleted.
     case canceled
     case failed(StorageError)
 }
 
 /// The storage operations of log directory moves. All methods may block.
+///
+/// A replica is in service while its log is open and not quarantined after a storage error. Retiring a log permanently
+/// stops its maintenance and syncs, so that it no longer touches its directory.
 package struct FutureReplicas: Sendable {
     /// Guarded by the lock of `LocalReplicas.state`, because a swap must update both atomically.
     struct State {
@@ -56,7 +59,8 @@ package struct FutureReplicas: Sendable {
     /// Maximum number of preferred directories remembered for replicas that this node does not host yet.
     private static let maxPreferredDirectories = 10_000
 
-    /// Begins the move of a replica to the log directory `path`; returns the error code for AlterReplicaLogDirs.
+    /// Creates the future replica in the log directory `path`, and returns the error code for AlterReplicaLogDirs.
+    /// Cancels a running move to a different directory. The source log's compaction is paused during the move.
     package func beginMove(of id: TopicPartition, to path: String) -> ErrorCode {
         local.moveLock.withLock { _ in
             do throws(StorageError) {
@@ -78,10 +82,10 @@ package struct FutureReplicas: Sendable {
         guard let logDirectory = local.directories.first(where: { $0.path == path }) else {
             return local.unopenedDirectories.contains(path) ? .kafkaStorageError : .logDirNotFound
         }
-        let (existing, future, isFailed) = local.state.withLock {
+        let (existing, future, isQuarantined) = local.state.withLock {
             ($0.replicas[id], $0.futures.byPartition[id], $0.quarantined[id] != nil)
         }
-        guard !logDirectory.health.isOffline, !isFailed else { return .kafkaStorageError }
+        guard !logDirectory.health.isOffline, !isQuarantined else { return .kafkaStorageError }
         guard !local.isCordoned(logDirectory) || existing?.directory === logDirectory else {
             return .invalidReplicaAssignment
         }
@@ -170,7 +174,7 @@ package struct FutureReplicas: Sendable {
         guard !logDirectory.health.isOffline else { return }
         do throws(StorageError) {
             var random = RandomSourceGenerator(local.environment.random)
-            local.maintenance.remove(
+            local.maintenance.scheduleRemoval(
                 directory: try logDirectory.renameForDeletion(directory, of: id, id: Uuid.random(using: &random)),
                 after: .zero)
         } catch {
@@ -208,6 +212,8 @@ package struct FutureReplicas: Sendable {
         }
     }
 
+    /// Copies up to `stepBytes`. `reconcileFutureReplica` first truncates or resets a copy that no longer matches the
+    /// source, and returns true if it did.
     private func copyNextChunk(_ future: FutureReplica) throws(StorageError) -> CopyStep {
         let source = future.replica.log
         let target = future.log
@@ -219,16 +225,16 @@ package struct FutureReplicas: Sendable {
             batches = try source.batches(from: target.endOffset, maxBytes: FutureReplicas.stepBytes)
         } catch .notDownloaded {
             // The records now exist only in tiered storage. The next step restarts the copy.
-            return .copied(bytes: 0, isWhole: false)
+            return .copied(bytes: 0, isCaughtUp: false)
         }
         guard let first = batches.first else {
             target.advanceStart(to: source.startOffset)
-            return .copied(bytes: 0, isWhole: true)
+            return .copied(bytes: 0, isCaughtUp: true)
         }
         // The source may have been truncated since the read, so realign the copy before appending.
         if try future.replica.reconcileFutureReplica(target) {
             try local.writeCheckpoints(of: future.logDirectory)
-            return .copied(bytes: 0, isWhole: false)
+            return .copied(bytes: 0, isCaughtUp: false)
         }
         let bytes = batches.reduce(0) { $0 + $1.header.byteCount }
         guard future.logDirectory.health.reserveSpace(bytes) else {
@@ -241,7 +247,7 @@ package struct FutureReplicas: Sendable {
         }
         try append(batches, to: target)
         target.advanceStart(to: source.startOffset)
-        return .copied(bytes: bytes, isWhole: target.endOffset >= end)
+        return .copied(bytes: bytes, isCaughtUp: target.endOffset >= end)
     }
 
     private func append(_ batches: [RecordBatch], to log: PartitionLog) throws(StorageError) {
@@ -262,8 +268,10 @@ package struct FutureReplicas: Sendable {
     /// Syncs the copy ahead of the swap, to shorten the time for which appends are blocked.
     func prepareSwap(of id: TopicPartition) throws(StorageError) { try activeFuture(id)?.log.sync() }
 
-    /// Replaces the replica's log with `copy`. Returns the health of the new log directory, or nil if the copy is too
-    /// far behind. The caller must hold the replica's append lane, which blocks other appends.
+    /// Replaces the replica's log with `copy`, and returns the health of the new log directory. Returns nil without
+    /// swapping if the move has ended, the copy is too far behind or has diverged, or the source must still be checked
+    /// against tiered storage (`needsBucketCheck`). The caller must hold the replica's append lane, which blocks other
+    /// appends.
     func swapLog(of id: TopicPartition, with copy: PartitionLog) throws(StorageError) -> DirectoryHealth? {
         try local.moveLock.withLock { _ throws(StorageError) in try swapLogLocked(id, copy: copy) }
     }
@@ -288,16 +296,16 @@ package struct FutureReplicas: Sendable {
         try copy.close()
         try local.writeCheckpoints(of: future.logDirectory)
         try future.logDirectory.markComplete(copy.directory)
-        var retired = ""
+        var renamedSource = ""
         do throws(StorageError) {
-            try swapDirectories(id, from: previous, to: future, retired: &retired)
+            try swapDirectories(id, from: previous, to: future, renamedSource: &renamedSource)
         } catch {
             // If the source log directory has failed, keep the completion marker so that the next startup finishes the
             // swap.
             if !previous.health.isOffline { try future.logDirectory.clearCompleteMarker(copy.directory) }
             throw error
         }
-        local.maintenance.remove(directory: retired, after: log.configuration.fileDeleteDelay)
+        local.maintenance.scheduleRemoval(directory: renamedSource, after: log.configuration.fileDeleteDelay)
         local.pruneCheckpoints()
         local.logger.info(
             "log", message: "moved a replica to another log directory",
@@ -305,13 +313,13 @@ package struct FutureReplicas: Sendable {
         return future.logDirectory.health
     }
 
-    /// Swaps the directories, and sets `retired` to the path that the source directory was renamed to.
+    /// Swaps the directories, and sets `renamedSource` to the path that the source directory was renamed to.
     private func swapDirectories(
-        _ id: TopicPartition, from previous: LogDirectory, to future: FutureReplica, retired: inout String
+        _ id: TopicPartition, from previous: LogDirectory, to future: FutureReplica, renamedSource: inout String
     ) throws(StorageError) {
         try future.replica.log.move { () throws(StorageError) in
-            retired = try self.rename(id, from: previous, to: future)
-            let moved = try self.reopenMovedLog(id, future: future, previous: previous, retired: retired)
+            renamedSource = try self.rename(id, from: previous, to: future)
+            let moved = try self.reopenMovedLog(id, future: future, previous: previous, renamedSource: renamedSource)
             // The reopened log replaces this one.
             future.log.retire()
             // Update the state while still holding the log's maintenance lock, so that `closeLogs` finds each log in
@@ -330,18 +338,18 @@ package struct FutureReplicas: Sendable {
         _ id: TopicPartition, from previous: LogDirectory, to future: FutureReplica
     ) throws(StorageError) -> String {
         var random = RandomSourceGenerator(local.environment.random)
-        let retired = try previous.renameForDeletion(id, id: Uuid.random(using: &random))
+        let renamedSource = try previous.renameForDeletion(id, id: Uuid.random(using: &random))
         do throws(StorageError) {
             try future.logDirectory.rename(future.log.directory, to: future.logDirectory.directory(of: id))
         } catch {
-            try restoreDirectory(id, previous: previous, retired: retired)
+            try restoreDirectory(id, previous: previous, renamedSource: renamedSource)
             throw error
         }
-        return retired
+        return renamedSource
     }
 
     private func reopenMovedLog(
-        _ id: TopicPartition, future: FutureReplica, previous: LogDirectory, retired: String
+        _ id: TopicPartition, future: FutureReplica, previous: LogDirectory, renamedSource: String
     ) throws(StorageError) -> PartitionLog {
         let directory = future.logDirectory.directory(of: id)
         var loader = LogLoader(
@@ -365,20 +373,22 @@ package struct FutureReplicas: Sendable {
             try takingOfflineOnError(previous) { () throws(StorageError) in
                 try future.logDirectory.rename(directory, to: future.log.directory)
             }
-            try restoreDirectory(id, previous: previous, retired: retired)
+            try restoreDirectory(id, previous: previous, renamedSource: renamedSource)
             throw error
         }
     }
 
     /// Renames the source directory back to the partition's name.
-    private func restoreDirectory(_ id: TopicPartition, previous: LogDirectory, retired: String) throws(StorageError) {
+    private func restoreDirectory(_ id: TopicPartition, previous: LogDirectory, renamedSource: String)
+        throws(StorageError)
+    {
         try takingOfflineOnError(previous) { () throws(StorageError) in
-            try previous.rename(retired, to: previous.directory(of: id))
+            try previous.rename(renamedSource, to: previous.directory(of: id))
         }
     }
 
-    /// Runs a rollback step, and takes the source log directory offline if it fails. The partition's name then belongs
-    /// to the copy, so nothing more may be appended to the source log.
+    /// Runs a rollback step, and takes the source log directory offline if it fails. The source log is then still
+    /// renamed for deletion, so nothing more may be appended to it.
     private func takingOfflineOnError(_ previous: LogDirectory, body: () throws(StorageError) -> Void)
         throws(StorageError)
     {
@@ -392,8 +402,9 @@ package struct FutureReplicas: Sendable {
 
     // MARK: Startup
 
-    /// Resumes the moves that were in progress at the last shutdown, finishes interrupted swaps, and deletes unusable
-    /// copies.
+    /// Resumes the moves that were in progress at the last shutdown, finishes interrupted swaps, and deletes damaged or
+    /// redundant copies. A copy of a replica that is not assigned to this node, or an incomplete copy without a source
+    /// log, is logged and left on disk.
     func resumeMoves(_ image: ClusterImage) throws(StorageError) {
         for logDirectory in local.directories {
             try local.takingOfflineOnStartupError(logDirectory) { () throws(StorageError) in

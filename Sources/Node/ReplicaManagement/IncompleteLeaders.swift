@@ -1,7 +1,12 @@
 // Handles local replicas that were elected leader although their logs have lost records. Before such a replica leads,
 // this node queries the log end offsets of the other replicas, using ListOffsets with replica ID -2 so that followers
-// respond too. If another replica has the records, it is added to the ISR and takes over leadership. Otherwise the
-// local replica leads without them.
+// respond too. The partition is unavailable meanwhile.
+//
+// A replica that has all the records is added to the ISR and takes over leadership. Otherwise this node waits until all
+// replicas have responded or `waitTimeout` has passed. The most up-to-date replica with some of the records then takes
+// over. If there is none, the local replica leads without them, even though an unreachable replica may have them.
+//
+// Owner: event loop 0.
 
 import Basics
 import ClusterImage
@@ -104,7 +109,8 @@ final class IncompleteLeaders {
         if service.local.hasTopicsToRetry { service.reapplyImage() }
     }
 
-    /// Transfers leadership by adding `other` to the ISR and then reporting the local log as lost.
+    /// Transfers leadership by adding `other` to the ISR and then reporting the local log as lost (KIP-858), which
+    /// makes the controller elect another leader. After a failure, the next check tries again.
     private func transferLeadership(
         _ partition: Partition, state: PartitionImage, to other: NodeId, image: ClusterImage
     ) {

@@ -1,5 +1,6 @@
 // Writes each log directory's checkpoint files: recovery points, high watermarks, log start offsets and cleaner
-// offsets.
+// offsets. Quarantined logs, which are out of service after a storage error, keep their previous entries. Future
+// replicas, the copies made by log directory moves, have entries in their target directory.
 
 import Basics
 import Environment
@@ -8,7 +9,8 @@ import Partitions
 import Synchronization
 
 extension LocalReplicas {
-    /// Writes the checkpoints of all log directories that are online.
+    /// Writes the checkpoints, except the cleaner's, of all online log directories. While a wall clock jump is being
+    /// ignored, the time without the jump is saved too. Does nothing once the logs are closed.
     package func writeCheckpoints() throws(StorageError) {
         guard state.withLock({ !$0.isClosed }) else { return }
         let trustedTime = maintenance.timeIfJumpSuspected()

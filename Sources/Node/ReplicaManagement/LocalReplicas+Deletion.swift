@@ -1,4 +1,8 @@
-// Deletes the logs of deleted topics, and of replicas that have moved to other brokers.
+// Deletes the logs of deleted topics, and of replicas that have moved to other brokers. Called on the thread pool while
+// a metadata image is applied.
+//
+// A quarantined log is out of service after a storage error. Retiring a log stops its maintenance and syncs, but
+// deletes no files.
 
 import Basics
 import ClusterImage
@@ -80,6 +84,8 @@ extension LocalReplicas {
         }
     }
 
+    /// Deletes a quarantined log. A misplaced one, whose directory holds another partition's records, is renamed and
+    /// kept instead.
     private func deleteQuarantined(_ id: TopicPartition, quarantined: QuarantinedLog) throws(StorageError) {
         let directory = quarantined.logDirectory
         guard try directory.fileSystem.storage.attributes(directory.directory(of: id)) != nil else { return }
@@ -99,7 +105,7 @@ extension LocalReplicas {
     /// Renames a partition's directory and deletes it after `delay`, because fetches may still be reading from it.
     func scheduleDeletion(_ id: TopicPartition, directory: LogDirectory, delay: Duration) throws(StorageError) {
         var random = RandomSourceGenerator(environment.random)
-        maintenance.remove(
+        maintenance.scheduleRemoval(
             directory: try directory.renameForDeletion(id, id: Uuid.random(using: &random)), after: delay)
     }
 

@@ -1,5 +1,8 @@
 // Reconciles replicas' log directories with the metadata: takes replicas in offline directories out of service, queues
 // directory assignments for reporting to the controller, and chooses directories for new replicas.
+//
+// A replica that is out of service is "quarantined". Assigning it to the reserved `lostDirectory` ID (KIP-858) tells
+// the controller that it is offline. `directories` and `directoryIds` are parallel arrays.
 
 package import Basics
 import ClusterImage
@@ -130,9 +133,10 @@ extension LocalReplicas {
 
     // MARK: New replicas
 
-    /// Returns the replicas of `topic` that are new on this node, each with the index of its log directory. If the
-    /// metadata specifies no directory, chooses one and remembers it as preferred until the replica is opened.
-    func newReplicas(_ topic: TopicImage, before: TopicView?) -> [(id: TopicPartition, directory: Int)] {
+    /// Returns the replicas of `topic` that are new on this node, each with the index of its log directory. If a
+    /// replica has no assigned or preferred directory, chooses one and remembers it as preferred until the replica is
+    /// opened. Such replicas are omitted while any log directory is offline.
+    func placeNewReplicas(_ topic: TopicImage, before: TopicView?) -> [(id: TopicPartition, directory: Int)] {
         let candidates = topic.sortedPartitions.filter {
             $0.image.replicas.contains(localId) && before?.replicas[$0.index] == nil
         }

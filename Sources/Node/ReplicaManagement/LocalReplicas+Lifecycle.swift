@@ -1,5 +1,9 @@
-// Opens all logs in parallel at startup, quarantines those that cannot be used, and closes them at shutdown. When a
-// disk holds many logs, closing them takes a single sync of the whole disk.
+// Opens the logs at startup, in parallel within each log directory, and closes them at shutdown. When a disk holds many
+// logs, closing them takes a single sync of the whole disk.
+//
+// A log that cannot be used is quarantined: it stays on disk, out of service, and is reported to the controller as
+// lost. A log that the startup metadata does not know is ignored, and opened later if its partition appears. A
+// misplaced log is one found in another partition's directory.
 
 import Basics
 package import ClusterImage
@@ -45,7 +49,7 @@ extension LocalReplicas {
         _ listing: LogDirectory.Listing, of directory: LogDirectory, image: ClusterImage,
         checkpoints: LogDirectory.Checkpoints
     ) {
-        for path in listing.pendingDeletion { maintenance.remove(directory: path, after: .zero) }
+        for path in listing.pendingDeletion { maintenance.scheduleRemoval(directory: path, after: .zero) }
         let partitions = listing.partitions.filter { $0 != MetadataStore.partition }
         progress.addLogs(partitions.count)
         environment.pool.forEach(partitions.count) { [self] index in
@@ -106,7 +110,7 @@ extension LocalReplicas {
                 }
                 return ignore(id, in: directory, reason: "it belongs to a deleted topic of the same name")
             }
-            guard isAssignedDirectory(of: id, topic: topic, directory: directory) else { return }
+            guard resolveDuplicateLog(of: id, topic: topic, directory: directory) else { return }
             // Write the missing topic ID. Without it, a later startup whose metadata lacks this topic would treat the
             // log as belonging to a deleted topic. Errors are ignored, because an unwritable disk must not prevent
             // startup.
@@ -153,7 +157,8 @@ extension LocalReplicas {
         }
     }
 
-    /// Quarantines the log of `id`, which keeps it out of service until it is repaired or replaced.
+    /// Quarantines the log of `id`, which keeps it out of service until it is repaired, replaced, or reopened after a
+    /// transient error.
     private func quarantine(_ id: TopicPartition, quarantined: QuarantinedLog) {
         state.withLock { state in
             state.quarantined[id] = quarantined
@@ -205,9 +210,9 @@ extension LocalReplicas {
     }
 
     /// Returns whether the log of `id` in `directory` is the one to serve. Duplicates arise when a log directory comes
-    /// back with a stale log after the replica has moved elsewhere. The directory recorded in the metadata wins, and
-    /// the other log is ignored.
-    private func isAssignedDirectory(of id: TopicPartition, topic: TopicImage, directory: LogDirectory) -> Bool {
+    /// back with a stale log after the replica has moved elsewhere. The directory recorded in the metadata wins, or
+    /// else the one loaded first. The other log is taken out of service, and deleted only if it has no segments.
+    private func resolveDuplicateLog(of id: TopicPartition, topic: TopicImage, directory: LogDirectory) -> Bool {
         guard let existing = state.withLock({ $0.replicas[id] }), existing.directory !== directory else { return true }
         let assignedId = topic.partitions[id.partition]?.directory(of: localId)
         let isAssigned = directories.firstIndex { $0 === directory }.map { directoryIds[$0] == assignedId } ?? false
@@ -326,14 +331,15 @@ extension LocalReplicas {
         }
     }
 
-    /// Writes a clean-shutdown marker in every online log directory that has no quarantined log.
+    /// Writes a clean-shutdown marker in every online log directory that has no quarantined log. Each log's fingerprint
+    /// (offset range and digest) is saved too, so that the next startup can detect lost records.
     package func writeCleanShutdownMarkers(brokerEpoch: Int64) throws(StorageError) {
         let quarantined = state.withLock { $0.quarantined.values.map(\.logDirectory) }
         for directory in directories
         where !quarantined.contains(where: { $0 === directory }) && !directory.health.isOffline {
             let logs = allReplicas().filter { $0.directory === directory }.map(\.partition.log)
-            let shapes = Dictionary(logs.map { ($0.partition, $0.fingerprint) }) { first, _ in first }
-            try directory.writeCleanShutdownMarker(brokerEpoch: brokerEpoch, fingerprints: shapes)
+            let fingerprints = Dictionary(logs.map { ($0.partition, $0.fingerprint) }) { first, _ in first }
+            try directory.writeCleanShutdownMarker(brokerEpoch: brokerEpoch, fingerprints: fingerprints)
         }
     }
 }

@@ -21,8 +21,8 @@ extension LocalReplicas {
         if let failure { throw failure }
     }
 
-    /// Runs a startup step. A file system error takes the log directory offline if the node can run without it, and is
-    /// thrown otherwise.
+    /// Runs a startup step, unless the log directory is already offline. A file system error takes the directory
+    /// offline, but is thrown if it is the only one or holds the metadata log. Other errors are always thrown.
     func takingOfflineOnStartupError(_ directory: LogDirectory, body: () throws(StorageError) -> Void)
         throws(StorageError)
     {
@@ -42,7 +42,8 @@ extension LocalReplicas {
         zip(directories, directoryIds).filter { !$0.0.health.isOffline }.map(\.1)
     }
 
-    /// Measures the free space in each log directory. Runs on the thread pool.
+    /// Measures the free space in each log directory. Producers are throttled below `throttle` free bytes and rejected
+    /// below `reserve`; nil selects the default. Runs on the thread pool.
     func measureSpace(reserve: Int?, throttle: Int?) {
         for directory in directories where !directory.health.isOffline {
             do throws(FileError) {
@@ -83,8 +84,9 @@ extension LocalReplicas {
         environment.fileSystem.openFiles?.replicaLimit(open: state.withLock { $0.replicas.count })
     }
 
-    /// Throws if opening another log would leave no file descriptors for client connections. The node keeps serving the
-    /// logs already open. The rest can be deleted, or opened after a restart with a higher limit.
+    /// Throws if opening another log would leave no file descriptors for client connections, even after closing the
+    /// cached files of sealed segments (`handles`). The node keeps serving the logs already open. The rest can be
+    /// deleted, or opened after a restart with a higher limit.
     func requireFileDescriptors(for directory: String) throws(StorageError) {
         guard let files = environment.fileSystem.openFiles, !files.hasCapacityForReplicas else { return }
         if handles.count > 0 {

@@ -1,6 +1,9 @@
 // Deletes consumed records from queue topics once per second. The leader advances the log start offset past the records
 // that no group still needs, followers learn the new offset from fetch responses, and every replica deletes the
 // segments below it.
+//
+// A queue topic stores a queue's messages in partition 0. Its `deletableEnd` is the offset below which all required
+// groups have finished the records, and is nil on followers.
 
 import Basics
 import Configuration
@@ -48,7 +51,8 @@ extension LocalReplicas {
         return queue.log.hasSegmentsBelowStart
     }
 
-    /// Returns the topic IDs of the queues whose active segments should be rolled now.
+    /// Returns the topic IDs of the queues whose active segments should be rolled now. Also updates `staleSegments`,
+    /// which tracks since when each active segment has contained deleted records.
     private func findQueuesToRoll(_ queues: [Partition]) -> Set<Uuid> {
         let now = environment.clock.now
         return staleSegments.withLock { known in

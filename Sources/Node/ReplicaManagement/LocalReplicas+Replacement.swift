@@ -9,7 +9,10 @@ import Log
 import Synchronization
 
 extension LocalReplicas {
-    /// Moves the corrupt log of `id` aside so that a new log can replace it. Returns false if it must stay in place.
+    /// Moves the corrupt log of `id` aside so that the caller can create an empty one. The new log is recorded as
+    /// missing all offsets up to the old log's highest known end, and at least one. Returns false if the log must stay
+    /// in place, for example because it is misplaced, that is, holds another partition's records.
+    ///
     /// This happens at most once per partition per process, so that a faulty disk does not fill up with corrupt copies.
     func replaceCorruptLog(_ id: TopicPartition, quarantined: QuarantinedLog, partition: PartitionImage)
         throws(StorageError) -> Bool

@@ -47,7 +47,9 @@ extension LocalReplicas {
         environment.loops[Int(replica.id.partition) % environment.loops.count]
     }
 
-    /// Applies the topic's settings to `replica` and makes it leader or follower according to `partition`.
+    /// Applies the topic's settings to `replica` and makes it leader or follower according to `partition`. The replica
+    /// instead resigns, taking neither role, if the partition has no leader or its log is not ready: it has lost
+    /// records, or must first be checked against tiered storage.
     func applyRole(
         _ partition: PartitionImage, replica: Partition, configuration: TopicConfiguration
     ) {
@@ -83,8 +85,7 @@ extension LocalReplicas {
                     partitionEpoch: partition.partitionEpoch, replicas: partition.replicas, inSync: partition.inSync,
                     isRecovering: partition.isRecovering),
                 minimumInSync: min(configuration.minInSyncReplicas, partition.replicas.count),
-                at: environment.clock.now,
-                on: loop, onDeferred: { self.onDelayedLeadership.withLock { $0 }?() })
+                at: environment.clock.now, on: loop, onDeferred: { self.onDelayedLeadership.withLock { $0 }?() })
         } else if partition.leader != .none {
             replica.becomeFollower(partition.leader, epoch: partition.leaderEpoch, on: loop)
         } else {

@@ -49,6 +49,7 @@ extension LocalReplicas {
         return image.topics[open.partition.topicId]?.partitions[id.partition]?.replicas.contains(localId) == true
     }
 
+    /// Renames `directory` unless `image` assigns its partition to this node, and returns whether it did.
     private func renameStray(
         _ id: TopicPartition, directory: String, logDirectory: LogDirectory, unlessIn image: ClusterImage
     ) -> Bool {

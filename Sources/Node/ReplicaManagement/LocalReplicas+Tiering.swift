@@ -1,5 +1,8 @@
 // Local disk operations for tiered storage: applying local retention to uploaded segments, and aligning a new leader's
-// log with the bucket. The `Tiering` module schedules this work, and all of it runs on the thread pool.
+// log with the bucket. The `Tiering` module schedules this work, and the disk I/O runs on the thread pool.
+//
+// A log needs a bucket check if the object store may hold records that it does not know about, as when it was recreated
+// empty or elected uncleanly. It does not lead until `Tiering` has called `resumeAfterTieredRecords`.
 
 package import Basics
 import ClusterImage
@@ -66,7 +69,7 @@ extension LocalReplicas {
                 let files = uploaded.replica.log.fileSystem
                 let paths = try log.removeLocalCopies(
                     below: end, truncationCount: uploaded.truncationCount, id: uploaded.id)
-                maintenance.remove(files: paths, through: files, after: .zero)
+                maintenance.scheduleRemoval(files: paths, through: files, after: .zero)
             }
         }
         maintenance.removeExpired()
@@ -81,20 +84,20 @@ extension LocalReplicas {
         return end
     }
 
-    /// Advances the log start offset of `replica` and schedules a checkpoint. The records below `offset` must be synced
-    /// or uploaded.
+    /// Advances the log start offset of `replica` to `offset`, but not beyond the high watermark or the recovery point,
+    /// and schedules a checkpoint.
     package func advanceStart(of replica: Partition, to offset: Offset) {
         replica.log.advanceStart(to: min(offset, replica.highWatermark, replica.log.recoveryPoint))
         scheduleCheckpoint()
     }
 
-    /// Whether `replica` has been elected leader but is waiting for `beginBehindBucket`.
+    /// Whether `replica` has been elected leader but is waiting for `resumeAfterTieredRecords`.
     package func isAwaitingBucketCheck(_ replica: Partition) -> Bool {
         replica.log.needsBucketCheck && state.withLock { $0.leadersAwaitingBucketCheck.contains(replica.id) }
     }
 
-    /// Positions the log of `replica` after the records in the bucket, so that it can lead. The caller must then
-    /// reapply the metadata image.
+    /// Completes the bucket check by positioning the log of `replica` after the records in the bucket. If `beginning`
+    /// is nil, the log stays as it is. The caller must then reapply the metadata image, so that the replica leads.
     package func resumeAfterTieredRecords(_ replica: Partition, beginning: InitialLogState?) throws(StorageError) {
         guard try replica.resumeAfterRemoteRecords(beginning, appendingOn: loop(of: replica)) else { return }
         state.withLock { state in

@@ -115,6 +115,7 @@ package final class LocalReplicas: Sendable {
     /// Held while starting a directory move and while swapping its logs.
     let moveLock = Mutex(())
     let logger: Logger
+    /// The cache of open files of sealed segments.
     package let handles: SegmentHandles
     let progress: RecoveryProgress
     package let traffic = TrafficTable()
@@ -239,7 +240,8 @@ package final class LocalReplicas: Sendable {
     /// Creates the directories for a topic's new partitions, in one batch per log directory.
     private func createPartitionDirectories(_ topic: TopicImage, before: TopicView?) {
         var missing: [[TopicPartition]] = directories.map { _ in [] }
-        for (id, logDirectory) in newReplicas(topic, before: before) where !directories[logDirectory].health.isOffline {
+        for (id, logDirectory) in placeNewReplicas(topic, before: before)
+        where !directories[logDirectory].health.isOffline {
             guard directories[logDirectory].fileSystem.isMissing(directories[logDirectory].directory(of: id)) else {
                 continue
             }
@@ -305,8 +307,8 @@ package final class LocalReplicas: Sendable {
         return replica
     }
 
-    /// Chooses a replica's log directory: the one in the metadata, otherwise the one a client requested, otherwise the
-    /// one with the fewest replicas.
+    /// Chooses a replica's log directory: the one in the metadata, otherwise the preferred one, otherwise the one with
+    /// the fewest replicas. Throws instead of the last choice if the replica may already exist in an offline directory.
     private func logDirectory(for partition: PartitionImage, id: TopicPartition) throws(StorageError) -> LogDirectory {
         if let index = assignedDirectory(partition) { return directories[index] }
         let preferred = state.withLock { $0.preferredDirectories.removeValue(forKey: id) }
@@ -324,7 +326,8 @@ package final class LocalReplicas: Sendable {
         }
     }
 
-    /// Returns the index of the log directory that the metadata assigns to the local replica, if any.
+    /// Returns the index of the log directory that the metadata assigns to the local replica, if any. Always 0 on a
+    /// node with a single log directory.
     func assignedDirectory(_ partition: PartitionImage) -> Int? {
         if directories.count == 1, unopenedDirectories.isEmpty { return 0 }
         guard let position = partition.replicas.firstIndex(of: localId), position < partition.directories.count else {
@@ -333,6 +336,8 @@ package final class LocalReplicas: Sendable {
         return directoryIds.firstIndex(of: partition.directories[position])
     }
 
+    /// Opens and recovers a log, without adding its replica to `state`. `mayBeInBucket` says whether tiered storage may
+    /// hold records of this partition; nil derives it from `configuration`.
     func load(
         _ id: TopicPartition, topicId: Uuid, logDirectory: LogDirectory, configuration: LogConfiguration, isClean: Bool,
         checkpoints: LogDirectory.Checkpoints, mayBeInBucket: Bool? = nil

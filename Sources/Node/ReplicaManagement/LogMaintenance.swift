@@ -44,7 +44,8 @@ package final class LogMaintenance: Sendable {
         state = Mutex(first)
     }
 
-    /// Returns the current time for retention purposes, ignoring sudden forward jumps of the wall clock.
+    /// Returns the current time for retention and other expiry. A sudden forward jump of the wall clock is ignored for
+    /// an hour, so that a wrong clock does not delete records at once.
     package func time() -> Timestamp {
         let (time, isNewJump) = state.withLock { state in
             let time = state.clock.read(wall: environment.clock.wallClock, monotonic: environment.clock.now)
@@ -72,8 +73,9 @@ package final class LogMaintenance: Sendable {
 
     // MARK: Removals
 
-    /// Deletes renamed files after `delay`, through the file system of their log.
-    func remove(files: [String], through fileSystem: any FileSystem, after delay: Duration) {
+    /// Schedules renamed files for deletion after `delay`, through the file system of their log. `removeExpired`
+    /// deletes them.
+    func scheduleRemoval(files: [String], through fileSystem: any FileSystem, after delay: Duration) {
         let due = environment.clock.now + delay
         state.withLock { state in
             state.removals += files.map {
@@ -82,8 +84,8 @@ package final class LogMaintenance: Sendable {
         }
     }
 
-    /// Deletes a renamed directory with its contents after `delay`.
-    func remove(directory: String, after delay: Duration) {
+    /// Schedules a renamed directory and its files for deletion after `delay`.
+    func scheduleRemoval(directory: String, after delay: Duration) {
         let due = environment.clock.now + delay
         let removal = PendingFileRemoval(path: directory, isDirectory: true, due: due, files: environment.fileSystem)
         state.withLock { $0.removals.append(removal) }
@@ -141,8 +143,8 @@ extension LocalReplicas {
         maintenance.passLock.withLock { _ in applyRetention(to: allReplicas(), loop: loop) }
     }
 
-    /// Deletes the segments below the log start offset in log directories that lack space, unless a retention check is
-    /// running.
+    /// Applies retention early to logs that still store records below their start offset, in log directories that are
+    /// low on space. Does nothing if a retention check is running.
     func freeDeletedSpace(appendingOn loop: any EventLoop) {
         _ = maintenance.passLock.withLockIfAvailable { _ in
             let deleted = allReplicas().filter { entry in
@@ -196,7 +198,7 @@ extension LocalReplicas {
                 let log = partition.log
                 let files = log.fileSystem
                 let paths = try log.removeBelowStart()
-                self.maintenance.remove(
+                self.maintenance.scheduleRemoval(
                     files: paths, through: files, after: areConsumed ? .zero : log.configuration.fileDeleteDelay)
                 guard !areConsumed else { return }
                 let start = log.startOffset

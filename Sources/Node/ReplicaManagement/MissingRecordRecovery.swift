@@ -1,9 +1,16 @@
 // Recovers replicas whose logs have lost records that this node once stored. Startup detects them by comparing each log
-// with the inventory written at the last shutdown.
+// with its checkpoints and with its fingerprint: the offset range and digest saved at the last clean shutdown.
 //
-// As a follower, such a replica truncates its log at the first gap and refetches the rest from the leader. It may lead
-// only if no other replica has the records (checked by `IncompleteLeaders`), if it is the only replica, or if the topic
-// allows unclean leader election. The missing offsets then remain a gap and are reported in metrics.
+// As a follower, such a replica truncates its log at the first gap and refetches the rest from the leader. If elected,
+// it leads at once if it is the only replica or the topic allows unclean leader election. Otherwise `IncompleteLeaders`
+// queries the other replicas and transfers leadership to one that has the records. The local replica leads if all
+// respond that they lack them, or after 300 seconds even if some have not responded and may still have them.
+//
+// States of `MissingRecords`:
+// - `found`: The loss was detected, and the log is unchanged.
+// - `suspected`: The log may be a stale copy. The range is a placeholder of one offset at the log end.
+// - `refilling`: The log was truncated and is refetching.
+// - `accepted`: The replica has become leader without the records. They remain a gap, which is reported in metrics.
 
 package import Basics
 import ClusterImage
@@ -19,9 +26,9 @@ package struct MissingRecordRecovery: Sendable {
         fileprivate var incomplete: [TopicPartition: IncompleteReplica] = [:]
         /// Whether the node registered with a clean-shutdown epoch, which asserts that its logs are complete.
         fileprivate var claimsCleanShutdown = false
-        /// Replicas that are exempt from, or have already had, the check that runs when the controller knows of a
-        /// later shutdown than this node does.
-        fileprivate var examined: Set<TopicPartition> = []
+        /// Replicas that `prepareForRole` must not mark as a suspected stale copy after an unclean election: either it
+        /// has already done so once, or only a forced election could have made them leader.
+        fileprivate var exemptFromStaleCheck: Set<TopicPartition> = []
 
         func isIncomplete(_ id: TopicPartition) -> Bool { incomplete[id] != nil }
 
@@ -47,23 +54,23 @@ package struct MissingRecordRecovery: Sendable {
         var missing: MissingRecords
         /// The replica was elected leader and is waiting until the other replicas have been checked.
         var isWaitingToLead = false
-        /// No other replica has the records.
+        /// No replica that responded has the records, and either all responded or the 300-second wait has expired.
         var mayLead = false
     }
 
     // MARK: Detection
 
-    /// Compares a log with the inventory from the last shutdown and records any missing offsets. Throws if the log
-    /// matches another partition's inventory instead.
+    /// Compares a log with its fingerprint and checkpoints from the previous run, and records any missing offsets.
+    /// Throws if the log matches another partition's fingerprint instead.
     func checkForMissingRecords(
         _ log: PartitionLog, topicId: Uuid, checkpoints: LogDirectory.Checkpoints, configuration: LogConfiguration
     ) throws(StorageError) {
         let id = log.partition
-        let shape = log.fingerprint
+        let fingerprint = log.fingerprint
         // Empty logs cannot be told apart.
-        if let recorded = checkpoints.fingerprints?[id], recorded != shape, recorded.end > recorded.start,
-            shape.end > shape.start,
-            let other = checkpoints.fingerprints?.filter({ $0.value == shape && $0.key != id }).keys.min()
+        if let recorded = checkpoints.fingerprints?[id], recorded != fingerprint, recorded.end > recorded.start,
+            fingerprint.end > fingerprint.start,
+            let other = checkpoints.fingerprints?.filter({ $0.value == fingerprint && $0.key != id }).keys.min()
         {
             local.state.withLock { _ = $0.misplaced.insert(id) }
             throw .malformed(
@@ -158,7 +165,8 @@ package struct MissingRecordRecovery: Sendable {
     // MARK: Roles
 
     /// Returns whether `replica` may assume the role that `partition` assigns to it. An incomplete log is truncated at
-    /// its first gap before it follows.
+    /// its first gap before it follows. A leader may also have to wait for a bucket check, which looks in tiered
+    /// storage for records that its log does not know about.
     func prepareForRole(
         _ replica: Partition, partition: PartitionImage, allowsUnclean: Bool
     ) throws(StorageError) -> Bool {
@@ -168,13 +176,15 @@ package struct MissingRecordRecovery: Sendable {
         if partition.leader == .none,
             !(partition.inSync + partition.eligibleLeaders + partition.lastKnownEligible).contains(local.localId)
         {
-            local.state.withLock { _ = $0.recovery.examined.insert(id) }
+            local.state.withLock { _ = $0.recovery.exemptFromStaleCheck.insert(id) }
         }
-        // The node registered with a clean-shutdown epoch, but the controller knows a later epoch, so this log may be a
-        // stale copy.
+        // The node registered with a clean-shutdown epoch, yet its election was unclean (`isRecovering`). The
+        // controller therefore knows a later broker epoch, and this log may be a stale copy.
         if partition.leader == local.localId, partition.isRecovering, partition.replicas.count > 1,
             replica.leader == nil,
-            local.state.withLock({ $0.recovery.claimsCleanShutdown && $0.recovery.examined.insert(id).inserted })
+            local.state.withLock({
+                $0.recovery.claimsCleanShutdown && $0.recovery.exemptFromStaleCheck.insert(id).inserted
+            })
         {
             markPossiblyIncomplete(replica.log, topicId: replica.topicId)
         }
@@ -249,7 +259,9 @@ package struct MissingRecordRecovery: Sendable {
         return true
     }
 
-    /// Accepts the loss and lets the log continue after the missing offsets. Returns false if the log is busy.
+    /// Accepts the loss and pads the log up to the end of the missing offsets, so that they are not reused. A loss that
+    /// is only suspected, or lies wholly in the tiered part of the log, is forgotten instead. Returns false if the log
+    /// is busy.
     private func acceptDataLoss(_ replica: Partition) throws(StorageError) -> Bool {
         let id = replica.id
         let log = replica.log
@@ -284,7 +296,8 @@ package struct MissingRecordRecovery: Sendable {
         return true
     }
 
-    /// Allows an elected `replica` to lead, once it is known that no other replica has the missing records.
+    /// Allows an elected `replica` to lead without its missing records. `IncompleteLeaders` calls this when all other
+    /// replicas lack them, or when it has waited 300 seconds for those that do not respond.
     func allowIncompleteLeader(_ replica: Partition) {
         local.state.withLock { state in
             state.recovery.incomplete[replica.id]?.mayLead = true

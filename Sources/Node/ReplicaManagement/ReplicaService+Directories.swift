@@ -1,5 +1,6 @@
 // Measures the free space of the log directories every second, and tells the controller which directory each replica is
-// in.
+// in (KIP-858). `local` (`LocalReplicas`) queues these assignments. Unless noted otherwise, methods run on the
+// controller loop, which is event loop 0 on every node.
 
 import Basics
 import ClusterImage
@@ -12,7 +13,8 @@ import Partitions
 import Synchronization
 
 extension ReplicaService {
-    /// Measures free space every second, and retries replicas that could not be opened because the disk was full.
+    /// Measures free space every second. Also reapplies the metadata image if a topic needs a retry, for example
+    /// because a full disk kept a replica from opening.
     func startDiskSpaceChecks() {
         let reserve = byteLimit(BrokerKeys.diskReserveBytes)
         let throttle = byteLimit(BrokerKeys.diskThrottleBytes)
@@ -29,7 +31,8 @@ extension ReplicaService {
         return value < 0 ? nil : value
     }
 
-    /// Quarantines a replica whose log is unusable and reports it to the controller. May be called from any thread.
+    /// Takes a replica whose log is unusable out of service, and reports it to the controller as lost. May be called
+    /// from any thread.
     func quarantine(_ partition: Partition, reason: StorageError) {
         if local.quarantine(partition, reason: reason) { reapplyImage() }
     }
@@ -39,7 +42,7 @@ extension ReplicaService {
     /// Delay before a rejected assignment is sent again.
     private static let assignmentRetryDelay: Duration = .seconds(5)
 
-    /// Reports all pending directory assignments to the controller.
+    /// Reports all pending directory assignments to the controller. They stay queued until the broker has registered.
     func sendDirectoryAssignments() {
         guard node.brokerEpoch >= 0 else { return }
         // Older metadata.version levels do not record directories, so the assignments are discarded there.

@@ -13,7 +13,8 @@ import Partitions
 package import Peers
 import Synchronization
 
-/// Methods may be called from any thread unless noted otherwise.
+/// Methods may be called from any thread unless noted otherwise. The controller loop is event loop 0, which sends this
+/// node's requests to the active controller.
 package final class ReplicaService: Sendable {
     package let node: NodeContext
     package let local: LocalReplicas

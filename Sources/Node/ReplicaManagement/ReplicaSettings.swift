@@ -76,6 +76,9 @@ extension SyncPolicy {
 }
 
 extension SpacePriority {
+    /// Determines how much of a nearly full disk's reserve a topic may use. Share group state may use the most, because
+    /// stored acknowledgements let queues free space. Other internal topics may use some, and user topics and those
+    /// holding delayed records none.
     init(topic: String) {
         if topic == TopicName.shareState {
             self = .acknowledgement

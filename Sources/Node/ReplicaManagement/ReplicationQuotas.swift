@@ -12,11 +12,11 @@ import Synchronization
 
 /// One replication quota and its measured byte rate.
 package final class ReplicationQuota: Sendable {
-    private let settingName: Setting<Int>
+    private let rateSetting: Setting<Int>
     private let rate: Mutex<ByteRate>
 
-    init(_ settingName: Setting<Int>, windowCount: Int, windowSeconds: Int) {
-        self.settingName = settingName
+    init(_ rateSetting: Setting<Int>, windowCount: Int, windowSeconds: Int) {
+        self.rateSetting = rateSetting
         rate = Mutex(
             ByteRate(
                 sampleCount: windowCount,
@@ -24,7 +24,7 @@ package final class ReplicationQuota: Sendable {
     }
 
     package func isExceeded(_ service: ReplicaService, at now: Instant) -> Bool {
-        let quota = service.setting(settingName)
+        let quota = service.setting(rateSetting)
         guard quota < .max else { return false }
         return rate.withLock { $0.rate(at: now) } > Double(quota)
     }
@@ -38,7 +38,9 @@ package final class ReplicationQuota: Sendable {
 package struct ReplicationQuotas: Sendable {
     package let leader: ReplicationQuota
     let follower: ReplicationQuota
+    /// For moves between this node's log directories.
     let moves: ReplicationQuota
+    /// For replicas that the balancer is moving to this broker.
     package let balancer = CopyThrottle()
 
     init(_ node: NodeConfiguration) {

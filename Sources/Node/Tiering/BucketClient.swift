@@ -1,7 +1,8 @@
-// Sends tiered storage requests to the object store. It prefixes names with the cluster ID, collects metrics, and backs
-// off separately for each operation type, so a bucket that rejects writes can still be read.
+// Sends tiered storage requests to the object store. It prefixes names with the cluster ID, collects metrics, and
+// tracks a separate backoff for each operation type, so a bucket that rejects writes can still be read. It does not
+// delay, limit or retry requests itself: callers check `isReady` and `concurrency` before sending.
 //
-// Owner: loop 0.
+// Owner: event loop 0.
 
 import Basics
 import Bytes
@@ -36,8 +37,10 @@ final class BucketClient {
     let backoffRange: ClosedRange<Duration>
     /// By topic. Cluster-wide requests use the empty name.
     var traffic: [String: BucketSample.Traffic] = [:]
-    /// How many requests of one kind may be in flight. It is halved when the store is busy.
+    /// How many requests of one kind callers should have in flight. It is halved when the store reports that it is
+    /// busy, and grows by one with each success.
     private(set) var concurrency = BucketClient.maxConcurrency
+    /// Once set, completions are no longer called.
     var isClosed = false
 
     init(_ context: LoopContext, store: any Bucket) {
@@ -56,6 +59,7 @@ final class BucketClient {
 
     func isFailing(_ operation: Operation) -> Bool { failures[operation] != nil }
 
+    /// Whether `operation` is not backing off.
     func isReady(_ operation: Operation) -> Bool { failures[operation].map { $0.retryAt <= now } ?? true }
 
     /// `decode` decodes the response off the event loop. Errors in `expected` are passed on, but cause no backoff.
@@ -88,8 +92,8 @@ final class BucketClient {
         send(request, for: topic, decode: { _ in }, completion: { completion((try? $0.get()) != nil) })
     }
 
-    /// Lists a prefix page by page, up to about `maxCount` names. `decode` gets each name without the prefix. Reports
-    /// nil on failure.
+    /// Lists a prefix page by page, and stops after the page that reaches `maxCount` values. `decode` gets each name
+    /// without the prefix, and returns nil to skip it. Reports nil on failure.
     func list<Value: Sendable>(
         _ directory: String, for topic: String = "", maxCount: Int = .max, after: String = "", existing: [Value] = [],
         decode: @escaping @Sendable (_ name: Substring, _ size: Int) -> Value?, completion: @escaping ([Value]?) -> Void
@@ -111,8 +115,7 @@ final class BucketClient {
             guard after.utf8.lexicographicallyPrecedes(last.utf8) else { return completion(nil) }
             list(
                 directory, for: topic, maxCount: maxCount, after: last, existing: existing + page.values,
-                decode: decode,
-                completion: completion)
+                decode: decode, completion: completion)
         }
     }
 

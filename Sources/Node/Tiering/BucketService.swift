@@ -64,7 +64,8 @@ package final class BucketService {
 
     func duration(_ key: Setting<Int>) -> Duration { .milliseconds(context.replicas.setting(key)) }
 
-    /// A bounded fraction of `martlet.remote.roll.ms`, which paces all periodic backup work.
+    /// Returns `martlet.remote.roll.ms`, the maximum age of records before their upload, divided by `divisor` and
+    /// clamped between 500 ms and `limit`. It paces the periodic backup work.
     func interval(divisor: Int, atMost limit: Duration) -> Duration {
         min(max(duration(BrokerKeys.remoteRollMs) / divisor, .milliseconds(500)), limit)
     }
@@ -88,7 +89,8 @@ package final class BucketService {
         if !exchange(&isTicking, with: true) { tick() }
     }
 
-    /// Returns the state for the replica's current role; nil if it is not a local tiered replica.
+    /// Returns the state for the replica's current role, creating or replacing it as needed. Discards the state and
+    /// returns nil if this is not a local tiered replica.
     func replica(_ key: TopicIdPartition) -> TieredReplica? {
         let topic = tieredTopics.contains(key.topicId) ? context.view.topic(key.topicId) : nil
         let existing = topics[key.topicId]?[key.partition]
@@ -190,8 +192,8 @@ extension BucketSample.Sizes {
         missing += other.missing
         pendingBytes += other.pendingBytes
         pendingSegments += other.pendingSegments
-        deletedBytes += other.deletedBytes
-        deletedObjects += other.deletedObjects
+        pendingDeletionBytes += other.pendingDeletionBytes
+        pendingDeletionObjects += other.pendingDeletionObjects
         unreadable += other.unreadable
         foreignWriters = max(foreignWriters, other.foreignWriters)
         lateness = max(lateness, other.lateness)

@@ -1,10 +1,12 @@
-// Saves what a restore needs besides records. Each broker writes its coordinators' offsets. One broker writes the topic
-// and cluster descriptions, and purges the objects of deleted or untiered topics.
+// Saves to the tiered storage bucket what a cluster restore needs besides records. Each broker writes its coordinators'
+// committed offsets. One broker, the keeper (normally the one with the lowest ID; see `Ownership`), writes the topic
+// and cluster descriptions, and purges the objects of topics that were deleted or are no longer tiered.
 //
-// A deleted topic is marked, and purged after `martlet.remote.purge.delay.ms`. A topic that is merely unknown is
-// reported but never purged, because the metadata might be outdated.
+// Such a topic's description is marked with a deletion time, and its objects are purged after
+// `martlet.remote.purge.delay.ms`. A topic that is merely unknown is reported but never purged, because the metadata
+// might be outdated.
 //
-// Owner: loop 0.
+// Owner: event loop 0.
 
 import Basics
 import Bytes
@@ -54,6 +56,7 @@ final class Catalog {
         offsetsTask.next = service.now
     }
 
+    /// Starts the work that is due, if this cluster owns the bucket. Called on every tick of `BucketService`.
     func check() {
         guard service.ownership.state == .owned, bucket.isReady(.write) || bucket.isReady(.delete) else { return }
         if !service.tieredTopics.isEmpty, bucket.isReady(.write), offsetsTask.acquire(at: service.now) {
@@ -162,6 +165,8 @@ final class Catalog {
 
     // MARK: Deleted topics
 
+    /// Returns a topic's deletion state, which is stored as a cluster setting: `.kept` while its objects can be
+    /// restored, then `.purging`. Nil if the metadata records no deletion.
     private func removal(of id: Uuid) -> Removal? {
         image.configuration(.broker, name: "")[TieringConfiguration.removalPrefix + "\(id)"].flatMap(Removal.init)
     }
@@ -201,7 +206,8 @@ final class Catalog {
         }
     }
 
-    /// Takes the next purge step for objects that no topic uses.
+    /// Takes the next purge step for objects that no topic uses. Reports false if another step should follow soon, even
+    /// if this one succeeded.
     private func advancePurge(_ id: Uuid, completion: @escaping (Bool) -> Void) {
         guard removal(of: id) != .purging else {
             guard service.ownership.isConfirmed else { return completion(true) }
@@ -239,7 +245,8 @@ final class Catalog {
         }
     }
 
-    /// Deletes one listing page of objects. When both prefixes are empty, removes the topic's description.
+    /// Deletes one listing page of data objects (`log/`), or else of metadata objects (`facts/`). When both prefixes
+    /// are empty, removes the topic's description and its deletion state.
     private func purge(
         _ id: Uuid, directories: ArraySlice<String> = ["log", "facts"], completion: @escaping (Bool) -> Void
     ) {

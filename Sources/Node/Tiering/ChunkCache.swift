@@ -1,10 +1,11 @@
-// The disk cache of downloaded chunks. Its files are unlinked on creation, so they disappear with their last reader or
-// after a crash.
+// The disk cache of chunks, the byte ranges of segments that `Downloads` fetches from tiered storage. Its files are
+// unlinked on creation, so they disappear with their last reader or after a crash. Segment metadata is cached in
+// memory. Readers find both through each replica's `RemoteLog`.
 //
-// An unfinished chunk is protected from eviction for a while. Otherwise a consumer of many partitions would evict its
-// own chunks before reading them.
+// A chunk that has not been read to its end is not evicted for another until it has been idle for `protectionTime`.
+// Otherwise a consumer of many partitions would evict its own chunks before reading them.
 //
-// Owner: loop 0.
+// Owner: event loop 0.
 
 import Basics
 import Configuration
@@ -17,7 +18,7 @@ import Synchronization
 
 final class ChunkCache {
     private static let protectionTime = Duration.seconds(10)
-    private static let lifetime = Duration.seconds(300)
+    private static let maxIdleTime = Duration.seconds(300)
     /// One replica's fully read chunks may fill an eighth of the cache, for slower consumers.
     private static let consumedShareDivisor = 8
     private static let maxMetadataBytes = 16 << 20
@@ -45,8 +46,9 @@ final class ChunkCache {
             .max { $0.health.freeBytes.load(ordering: .relaxed) < $1.health.freeBytes.load(ordering: .relaxed) }
     }
 
-    /// Reserves space for a chunk, and returns its directory; nil if the cache is full. Half of the free disk space is
-    /// left for producers.
+    /// Reserves space for a chunk, evicting others as needed, and returns its directory. Returns nil if too little can
+    /// be evicted or the disk is full. The cache is limited to its configured size and to half of the space left before
+    /// producers are throttled, but an empty cache may exceed that with one chunk.
     func reserve(_ size: Int) -> String? {
         guard let directory else { return nil }
         let free = directory.health.freeBytes.load(ordering: .relaxed) - directory.health.limits.throttle
@@ -74,21 +76,21 @@ final class ChunkCache {
     }
 
     /// Replaces a reservation with the downloaded chunk, or releases it after a failure.
-    func completeReservation(_ size: Int, with chunk: ChunkCacheEntry?, of owner: RemoteLog) {
+    func completeReservation(_ size: Int, with chunk: ChunkCacheEntry?, of remoteLog: RemoteLog) {
         byteCount -= size
         count -= 1
         guard let chunk else { return }
         byteCount += chunk.chunk.byteCount
         count += 1
-        chunks.append((chunk, owner))
-        owner.state.withLock { $0.chunks.append(chunk) }
-        evictConsumed(of: owner)
+        chunks.append((chunk, remoteLog))
+        remoteLog.state.withLock { $0.chunks.append(chunk) }
+        evictConsumed(of: remoteLog)
     }
 
     /// Evicts a replica's fully read chunks beyond its share of the cache. Otherwise a long scan would fill the cache
     /// with them, and the kernel would write them all to disk.
-    private func evictConsumed(of owner: RemoteLog) {
-        var consumed = owner.state.withLock { $0.chunks.filter { $0.chunk.isConsumed.load(ordering: .relaxed) } }
+    private func evictConsumed(of remoteLog: RemoteLog) {
+        var consumed = remoteLog.state.withLock { $0.chunks.filter { $0.chunk.isConsumed.load(ordering: .relaxed) } }
         consumed.sort { $0.lastUse.load(ordering: .relaxed) > $1.lastUse.load(ordering: .relaxed) }
         var allowance =
             service.context.replicas.setting(BrokerKeys.remoteCacheBytes) / ChunkCache.consumedShareDivisor
@@ -104,10 +106,10 @@ final class ChunkCache {
     }
 
     private func remove(_ index: Int) {
-        let (cached, owner) = chunks.remove(at: index)
+        let (cached, remoteLog) = chunks.remove(at: index)
         byteCount -= cached.chunk.byteCount
         count -= 1
-        owner.state.withLock { $0.chunks.removeAll { $0 === cached } }
+        remoteLog.state.withLock { $0.chunks.removeAll { $0 === cached } }
         // Closing the file frees its pages, which is too slow for the event loop.
         let last = Handover(cached)
         service.context.node.environment.pool.run { _ = last.take() }
@@ -117,20 +119,21 @@ final class ChunkCache {
     func removeUnused() {
         guard !chunks.isEmpty else { return }
         let limit =
-            service.local.directories.contains(where: \.health.isLowOnSpace) ? Duration.seconds(1) : ChunkCache.lifetime
+            service.local.directories.contains(where: \.health.isLowOnSpace)
+            ? Duration.seconds(1) : ChunkCache.maxIdleTime
         for index in chunks.indices.reversed() where age(index) >= limit { remove(index) }
     }
 
     func removeAll() { for index in chunks.indices.reversed() { remove(index) } }
 
-    func insert(_ found: RemoteSegmentMetadata, of name: ObjectName, owner: RemoteLog) {
+    func insert(_ found: RemoteSegmentMetadata, of name: ObjectName, remoteLog: RemoteLog) {
         while metadataBytes + found.byteCount > ChunkCache.maxMetadataBytes, let oldest = metadata.popFirst() {
             metadataBytes -= oldest.byteCount
             oldest.owner.state.withLock { $0.metadata[oldest.name] = nil }
         }
         metadataBytes += found.byteCount
-        metadata.append((name, found.byteCount, owner))
-        owner.state.withLock { $0.metadata[name] = found }
+        metadata.append((name, found.byteCount, remoteLog))
+        remoteLog.state.withLock { $0.metadata[name] = found }
     }
 
     /// Creates an unlinked file. Runs on the pool.

@@ -1,4 +1,5 @@
-// Serializes the metadata that a restore needs as JSON, without secrets. `Docs/data-files.md` lists the fields.
+// Serializes the metadata that a cluster restore needs as JSON, without secrets. `Catalog` stores it in the tiered
+// storage bucket. `Docs/data-files.md` lists the fields.
 
 import Acl
 import Balance
@@ -14,15 +15,17 @@ import ReplicaManagement
 struct ClusterDescription {
     private let image: ClusterImage
     private let node: NodeConfiguration
-    private let isConfirmed: Bool
+    /// Whether this cluster is known to own the bucket, and not to be a copy running alongside its original.
+    private let isOwnershipConfirmed: Bool
 
     init(_ service: BucketService) {
         image = service.context.view.image
         node = service.context.node.configuration
-        isConfirmed = service.ownership.isConfirmed
+        isOwnershipConfirmed = service.ownership.isConfirmed
     }
 
-    /// Each tiered topic's description by object name, and the cluster's under `cluster`.
+    /// Each tiered topic's description by object name, and the cluster's under `cluster`. The cluster's includes the
+    /// topics that are not tiered. Internal topics are omitted.
     var documents: [String: String] {
         var documents: [String: String] = [:]
         var others: [Json] = []
@@ -58,7 +61,8 @@ struct ClusterDescription {
         return .object(keys.filter { overrides[$0] == nil }.map { ($0, .optional(layers[$0])) })
     }
 
-    /// Tells a restore which topics and writers in the bucket are this cluster's, and not those of a copy.
+    /// Tells a restore which topics and writers in the bucket are this cluster's, and not those of a cluster started
+    /// from a copy of its disks. A writer is the random ID that a broker puts in the names of its uploads.
     private var identity: [(String, Json)] {
         let settings = image.configuration(.broker, name: "")
         let prefix = TieringConfiguration.removalPrefix
@@ -68,7 +72,7 @@ struct ClusterDescription {
         }
         let lists = [
             ("tiered", tiered), ("deleted", deleted),
-            ("writers", isConfirmed ? TieringConfiguration.writers(in: settings) : []),
+            ("writers", isOwnershipConfirmed ? TieringConfiguration.writers(in: settings) : []),
         ]
         return lists.map { name, ids in (name, .array(ids.sorted().map { .string($0) })) }
     }

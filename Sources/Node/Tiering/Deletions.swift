@@ -1,10 +1,12 @@
-// Deletes the objects below the log start offset once all in-sync replicas know that offset. Otherwise the next leader
-// could expect records that are gone.
+// Deletes tiered storage objects below the log start offset once all in-sync replicas know that offset. Otherwise the
+// next leader could expect records that are gone. Nothing is deleted unless `Ownership` has confirmed that the bucket
+// belongs to this cluster.
 //
-// The leader first writes a start offset marker, which lets a restore distinguish deleted records from lost ones. It
-// then deletes the data objects, and finally their metadata objects, including those left by failed uploads.
+// The leader first writes a start offset marker, an empty object whose name lets a restore distinguish deleted records
+// from lost ones. It then deletes the data objects and older markers, and finally the metadata objects, including those
+// left by failed uploads.
 //
-// Owner: loop 0.
+// Owner: event loop 0.
 
 import Basics
 import Bytes
@@ -27,21 +29,23 @@ final class Deletions {
 
     private var bucket: BucketClient { service.bucket }
 
+    /// Updates a leader's metrics, and queues it if it has objects to delete or needs a new marker. Called periodically
+    /// by `BucketService`.
     func visit(_ entry: TieredReplica) {
         let (list, missing, unreadable) = entry.remote.state.withLock { ($0.list, $0.missing, $0.unreadable) }
         guard let list else { return }
         let start = entry.log.startOffset
-        let deleted = list.objects(below: start)
+        let deletable = list.objects(below: start)
         entry.sizes.objects = list.count
-        entry.sizes.deletedObjects = deleted.count
-        entry.sizes.deletedBytes = deleted.reduce(0) { $0 + $1.size }
+        entry.sizes.pendingDeletionObjects = deletable.count
+        entry.sizes.pendingDeletionBytes = deletable.reduce(0) { $0 + $1.size }
         func count(_ ranges: [Range<Offset>]) -> Int {
             ranges.reduce(0) { $0 + Int(max(0, $1.upperBound - max($1.lowerBound, start))) }
         }
         entry.sizes.missing = count(missing)
         entry.sizes.unreadable = count(unreadable)
         guard !mayBeInferred(start, list: list, entry: entry) else { return }
-        let hasWork = !deleted.isEmpty && service.ownership.isConfirmed
+        let hasWork = !deletable.isEmpty && service.ownership.isConfirmed
         if needsStartMarker(start, entry: entry) {
             guard hasWork || entry.nextStartMarkerAt <= service.now,
                 service.writers.isReady(for: entry) || bucket.isFailing(.write)

@@ -1,10 +1,11 @@
-// Downloads remote records for consumers, in up to three steps: the replica's object listing, an object's metadata, and
-// a chunk of its data. Concurrent requests share a download, which outlives the fetch that started it.
+// Downloads records from tiered storage for consumers, in up to three steps: the replica's object listing, an object's
+// metadata, and a chunk (byte range) of its data. Requests come from cache misses in `RemoteLog`. Concurrent requests
+// share a download, which outlives the fetch that started it.
 //
-// Topics are served round-robin, so that a consumer of many partitions does not starve others. Read-ahead runs only
-// when no consumer is waiting.
+// Topics are served round-robin, so that a consumer of many partitions does not starve others. Read-ahead starts only
+// when no consumer's request is queued, and is dropped if the cache is full.
 //
-// Owner: loop 0.
+// Owner: event loop 0.
 
 import Basics
 import Bytes
@@ -40,7 +41,7 @@ final class Downloads {
     private(set) lazy var cache = ChunkCache(service)
     private var requests: [Uuid: Deque<Request>] = [:]
     private var topicRotation = Deque<Uuid>()
-    /// Requests that have finished one step. They take priority.
+    /// Requests that have finished one step, or found the cache full. They take priority.
     private var resumed = Deque<Request>()
     private var readAheads = Deque<Request>()
     private var running: [DownloadKey: [Request]] = [:]
@@ -190,14 +191,15 @@ final class Downloads {
         } completion: { [self] result in
             switch result {
             case .success(.success(let metadata)):
-                cache.insert(metadata, of: object.name, owner: entry.remote)
+                cache.insert(metadata, of: object.name, remoteLog: entry.remote)
                 for request in running.removeValue(forKey: part) ?? [] { resumed.append(request) }
                 startPending()
             case .success(.failure(let error)):
                 failDamaged(part, object: object, entry: entry, reason: "its metadata is damaged: \(error)")
             case .failure(let error):
                 // The listing triggered by the first failure shows whether the whole object is gone.
-                let isLost = error.kind == .notFound && exchange(&entry.damaged, with: object.name) == object.name
+                let isLost =
+                    error.kind == .notFound && exchange(&entry.lastFailedObject, with: object.name) == object.name
                 if isLost {
                     failDamaged(part, object: object, entry: entry, reason: "its metadata is missing")
                 } else {
@@ -292,12 +294,12 @@ final class Downloads {
         service.context.logger.error(
             "bucket", message: "an object is damaged: fetches of the affected offsets will fail",
             fields: entry.logFields + fields)
-        if entry.damaged == part.name {
+        if entry.lastFailedObject == part.name {
             let offsets = running[part]?.map(\.item.offset).min() ?? object.name.base
             entry.remote.state.withLock { $0.missing.append(offsets..<object.usableEnd) }
             entry.listExpiry = min(entry.listExpiry, service.now + .seconds(60))
         }
-        entry.damaged = part.name
+        entry.lastFailedObject = part.name
         fail(part, entry: entry, error: BucketError(.localFailure))
     }
 }

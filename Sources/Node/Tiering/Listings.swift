@@ -1,10 +1,11 @@
-// Lists a tiered replica's objects: for each leader, for a follower that serves remote reads, and for an empty replica
-// before it leads.
+// Lists a replica's objects in tiered storage: for each leader, for a follower that serves remote reads, and for an
+// empty or uncleanly elected replica before it leads (the bucket check). Foreign objects, written by a cluster started
+// from a copy of this one's disks, are ignored. A start marker is an object whose name records the log start offset.
 //
 // A gap between the log start offset and the local segments is reported once two listings have shown it, and consumers
 // get an error there. It never moves the log start offset: the objects may come back, and would then be deleted.
 //
-// Owner: loop 0.
+// Owner: event loop 0.
 
 import Basics
 import ClusterImage
@@ -41,6 +42,8 @@ final class Listings {
 
     private var bucket: BucketClient { service.bucket }
 
+    /// Queues a listing if the replica needs one. Called periodically by `BucketService`. An elected replica with
+    /// records leads without its bucket check after `maxUncleanWait`; an empty one waits indefinitely.
     func visit(_ entry: TieredReplica) {
         let awaitsBucket = entry.role.epoch == nil && service.local.isAwaitingBucketCheck(entry.replica)
         entry.awaitsBucketSince = awaitsBucket && entry.hasRecords ? entry.awaitsBucketSince ?? service.now : nil
@@ -98,7 +101,8 @@ final class Listings {
                 ? .object(ObjectList.Object(object, size: size)) : object.writer.map { .foreign($0, end: object.end) }
         } completion: { [self] listed in
             guard let listed, entry.isCurrent else { return finish(entry) }
-            // Ignoring an object causes another upload, which needs the local copy.
+            // Objects without metadata are ignored so that they are uploaded again, which is possible only while their
+            // records are still on disk.
             entry.incomplete = entry.incomplete.filter { $0.base >= entry.log.localStartOffset }
             let objects = listed.compactMap {
                 if case .object(let object) = $0, !entry.incomplete.contains(object.name) { object } else { nil }

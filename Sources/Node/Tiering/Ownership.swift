@@ -72,21 +72,26 @@ final class Ownership {
             of: service.context.node.nodeId)
     }
 
-    /// Whether this broker rotates the token and writes the catalog.
+    /// Whether this broker rotates the token and writes the catalog. The keeper is the broker of rank 0. Others stand
+    /// in, staggered by rank, if the token stays unchanged for too long.
     var isKeeper: Bool { rank.map { $0 == 0 || isActingKeeper } ?? false }
 
+    /// Whether the cluster was restored for a recovery drill and only reads the bucket.
     var isReadOnly: Bool { ownerTokens.contains(TieringConfiguration.readOnlyOwner) }
+    /// Whether a restore has told this cluster to replace the bucket's current token.
     private var isTakingOver: Bool {
         ownerObject?.token.map { ownerTokens.contains(TieringConfiguration.takeoverPrefix + $0) } ?? false
     }
 
-    /// Whether this cluster is known not to be a copy running alongside its original. That holds once the token has
-    /// rotated in its favor, or if no cluster can rotate the token, as when the store is full.
+    /// Whether this cluster is taken not to be a copy running alongside its original. That holds once the token has
+    /// rotated in its favor, or has stayed unchanged for three rotation intervals, as when the store is full and no
+    /// cluster can rotate it.
     var isConfirmed: Bool {
         state == .owned && (hasSeenChange || readAt > (unchangedSince ?? readAt) + rotationInterval * 3)
     }
 
-    /// Whether a recent read has shown this cluster as the owner. If the last read is too old, this starts another one.
+    /// Whether a read within `maxCheckAge` has shown this cluster as the owner. After half of that time, this also
+    /// makes the next `check` read the owner object again.
     func hasFreshOwnership() -> Bool {
         guard state == .owned else { return false }
         if service.now - readAt > Ownership.maxCheckAge / 2 { slot.next = min(slot.next, service.now) }
@@ -101,6 +106,8 @@ final class Ownership {
         return ownerTokens.contains(token) ? .owned : .foreign(token: token)
     }
 
+    /// False if the bucket has not been read yet or may be the wrong one. True even if another cluster with this ID
+    /// owns it.
     var isExpectedBucket: Bool { state != .unknown && state != .ownerMissing }
 
     var problem: (cause: String, remedy: String, age: Duration)? {
@@ -127,6 +134,8 @@ final class Ownership {
         )
     }
 
+    /// Reads the owner object when due, and rotates the token if this broker is the keeper. Called on every tick of
+    /// `BucketService`.
     func check() {
         let now = service.now
         let state = state
@@ -173,8 +182,7 @@ final class Ownership {
 
     private func rotateToken(_ isNeeded: Bool, completion: @escaping () -> Void) {
         guard isKeeper, let ownerObject, state == .owned || state == .unclaimed && isNeeded || isTakingOver,
-            !isReadOnly,
-            service.bucket.isReady(.write)
+            !isReadOnly, service.bucket.isReady(.write)
         else {
             return completion()
         }

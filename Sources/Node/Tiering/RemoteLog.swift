@@ -1,6 +1,9 @@
-// A thread-safe view of one replica's remote objects: their listing, and the cached metadata and chunks. On a cache
-// miss, a method requests a download (`Downloads`) and throws `.notDownloaded`; the fetch is retried when the data
-// arrives.
+// A thread-safe view of one replica's objects in tiered storage: their listing, and the cached metadata and chunks
+// (byte ranges). On a cache miss, a method requests a download (`Downloads`) and throws `.notDownloaded`; the fetch is
+// retried when the data arrives.
+//
+// An object's name holds its offset range and maximum timestamp. Its `usableEnd` is the offset up to which it matches
+// this replica's log.
 
 import Basics
 import Environment
@@ -35,7 +38,8 @@ final class RemoteLog: RemoteRecords {
     struct State {
         /// Nil until the bucket has been listed.
         var list: ObjectList?
-        /// Offsets that two listings have shown to be missing.
+        /// Offsets that two listings have shown to be missing, or whose object has failed validation twice. Reading
+        /// them throws `.corrupt`.
         var missing: [Range<Offset>] = []
         /// Offsets that are not uploaded, because this replica's copy is damaged. Ascending.
         var unreadable: [Range<Offset>] = []
@@ -56,6 +60,7 @@ final class RemoteLog: RemoteRecords {
 
     let key: TopicIdPartition
     let directory: ObjectPrefix
+    /// The log's truncation count when this view was created. A later truncation invalidates the view.
     let truncationCount: Int
     let state = Mutex(State())
     private let clock: any Clock
@@ -125,6 +130,7 @@ final class RemoteLog: RemoteRecords {
         throw cacheMiss(for: RemoteItem(kind: .list, offset: end))
     }
 
+    /// Returns the first offset in `range` whose chunk may contain a timestamp at or after `time`.
     func firstOffset(in range: Range<Offset>, reaching time: Timestamp) throws(StorageError) -> Offset? {
         let (objects, end) = objects(in: range)
         for object in objects where object.name.time >= time {
@@ -161,6 +167,8 @@ final class RemoteLog: RemoteRecords {
         return greatest
     }
 
+    /// Estimates a record's timestamp by interpolating between the timestamps in object names, without downloading
+    /// records.
     func timestamp(near offset: Offset) throws(StorageError) -> Timestamp {
         guard let list, let object = list.object(holding: offset) else {
             throw cacheMiss(for: RemoteItem(kind: .list, offset: offset))
@@ -173,6 +181,8 @@ final class RemoteLog: RemoteRecords {
         return Timestamp(milliseconds: before.milliseconds + Int64(min(fraction * span, 1e15)))
     }
 
+    /// Requests an upload of the records below `end`, and returns the offset that it will reach. Within `flushInterval`
+    /// of the previous request, only returns that request's offset.
     func flush(upTo end: Offset) -> Offset {
         let now = clock.now
         return state.withLock { state in

@@ -1,7 +1,8 @@
-// The tiered storage state of one replica, for one role and log history. A role change or truncation replaces it, and
-// the results of its pending work are then ignored.
+// The tiered storage state of one replica, for one role and log history, shared by the components of `BucketService`. A
+// role change or truncation replaces it, and the results of its pending work are then ignored. A listing is the object
+// store's list of this partition's objects.
 //
-// Owner: loop 0.
+// Owner: event loop 0.
 
 import Basics
 import Configuration
@@ -57,6 +58,7 @@ final class TieredReplica {
     var uploadTask = TaskSlot()
     var retentionTask = TaskSlot()
     var deleteTask = TaskSlot()
+    /// A follower's query for its leader's uploaded and start offsets.
     var leaderQueryTask = TaskSlot()
     /// When a leader refreshes its listing.
     var listExpiry = Instant(nanoseconds: .min)
@@ -82,11 +84,12 @@ final class TieredReplica {
     /// Downloads that wait for a listing.
     var requests: [Downloads.Request] = []
     /// The last object that failed validation. A second failure marks it as damaged.
-    var damaged: ObjectName?
+    var lastFailedObject: ObjectName?
     /// The earliest time for the next download, after a failure.
     var nextRead = Instant(nanoseconds: .min)
 
-    /// All records below this offset are uploaded.
+    /// The local records below this offset are uploaded; `.none` until known. An increase makes retention due
+    /// immediately.
     var uploadedEnd = Offset.none {
         didSet { if uploadedEnd > oldValue { retentionTask.next = Instant(nanoseconds: .min) } }
     }

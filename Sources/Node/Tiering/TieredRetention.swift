@@ -39,6 +39,8 @@ final class TieredRetention {
         checkInterval = service.duration(BrokerKeys.logRetentionCheckIntervalMs)
     }
 
+    /// Queues a follower's query to its leader, and the replica's retention check, if they are due. Called periodically
+    /// by `BucketService`.
     func visit(_ entry: TieredReplica) {
         let now = service.now
         if let leader = entry.replica.follower?.leader, !entry.role.isLeader,
@@ -139,7 +141,8 @@ final class TieredRetention {
         }
     }
 
-    /// Reports the first local offset whose data or metadata object is missing.
+    /// Lists the bucket and reports the first local offset whose data or metadata object is missing, or `.none` if a
+    /// listing fails. If that offset is below `expected`, a leader uploads the records again.
     private func findListedEnd(
         of entry: TieredReplica, expecting expected: Offset, completion: @escaping (Offset) -> Void
     ) {
@@ -181,7 +184,8 @@ final class TieredRetention {
         }
     }
 
-    /// Advances the log start offset past the expired objects, and returns the size of the rest. Runs on the pool.
+    /// Advances the log start offset past the expired objects, and returns the size of the rest. `Deletions` later
+    /// removes the expired objects from the bucket. Runs on the thread pool.
     private static func applyRetention(to list: ObjectList, of replica: Partition, now: Timestamp, local: LocalReplicas)
         -> Int
     {

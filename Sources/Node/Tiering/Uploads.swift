@@ -1,9 +1,11 @@
-// Uploads leaders' records to the bucket, continuing where its objects end. A sealed segment is uploaded at once, and
-// the active segment's records before they are `martlet.remote.roll.ms` old.
+// Uploads leaders' records to the tiered storage bucket, continuing where its objects end. A sealed segment is due as
+// soon as it lies below the last stable offset. The active segment's records are due shortly before they are
+// `martlet.remote.roll.ms` old, or when a client requests a flush.
 //
-// The metadata is uploaded first, then the data. An upload is complete once a listing shows the expected size.
+// The metadata is uploaded first, then the data. An upload is complete once a listing shows the expected size. Object
+// names include this broker's writer ID (see `Writers`), which is nil while the cluster has nodes of an older release.
 //
-// Owner: loop 0.
+// Owner: event loop 0.
 
 import Basics
 import Bytes
@@ -24,7 +26,8 @@ final class Uploads {
     /// After this many attempts the upload is abandoned, and a later object covers its records.
     private static let maxAttempts = 5
 
-    /// A lower quota is enforced by pauses between objects, so that no request lasts for hours.
+    /// The minimum transfer rate in bytes per second. A lower quota is enforced by pauses between objects, so that no
+    /// request lasts for hours.
     private static let minRate = 1 << 20
 
     private struct Upload {
@@ -53,6 +56,7 @@ final class Uploads {
     init(_ service: BucketService) { self.service = service }
 
     private var bucket: BucketClient { service.bucket }
+    /// The upload quota in bytes per second; `Int.max` means unlimited.
     private var rate: Int { service.context.replicas.setting(BrokerKeys.remoteLogManagerCopyMaxBytesPerSecond) }
 
     func visit(_ entry: TieredReplica) {
@@ -62,7 +66,8 @@ final class Uploads {
         }
     }
 
-    /// The offsets to upload now. Only records below the last stable offset are final.
+    /// Returns the offsets to upload now, and updates the replica's upload progress and metrics. Only records below the
+    /// last stable offset are final.
     private func dueOffsets(of entry: TieredReplica) -> Range<Offset>? {
         let view = entry.log.view
         let stable = entry.replica.lastStableOffset
@@ -183,7 +188,8 @@ final class Uploads {
             .put(directory.metadata(object.name), object.metadata.encoded),
             .upload(directory.log(object.name), batches),
         ]
-        // A topic that is deleted soon after its creation has no description yet.
+        // A flush also writes the topic's description, because a topic that is deleted soon after its creation has none
+        // yet.
         if entry.remote.state.withLock({ $0.flush?.end ?? .none > object.name.base }),
             let topic = service.context.view.image.topics[entry.replica.topicId]
         {

@@ -38,7 +38,7 @@ final class Writers {
 
     private var settings: [String: String] { service.context.view.image.configuration(.broker, name: "") }
 
-    /// Nil while an older node keeps the cluster from using writer IDs.
+    /// Nil until the first registration completes, and while an older node keeps the cluster from using writer IDs.
     var id: WriterId? { isEnabled ? current?.id : nil }
 
     private var isEnabled: Bool { service.context.node.blockedFeatures[.bucketWriters]?.isConfirmed != true }
@@ -53,7 +53,7 @@ final class Writers {
 
     var isEmpty: Bool { !settings.keys.contains { $0.hasPrefix(TieringConfiguration.writerPrefix) } }
 
-    /// Whether the leader `entry` may upload. If not, a new ID is registered.
+    /// Whether the leader `entry` may upload. If not, this chooses a new ID, which `check` then registers.
     func isReady(for entry: TieredReplica) -> Bool {
         if let current, entry.createdAt <= current.chosenAt { return true }
         guard isEnabled else { return true }
@@ -66,6 +66,8 @@ final class Writers {
     /// Called when the bucket has lost its contents, so that the writer list is stored again before the next upload.
     func reset() { current = nil }
 
+    /// Takes the next step of a pending registration: commits the ID as a cluster setting, then stores the ID list in
+    /// the bucket. Called on every tick of `BucketService`.
     func check() {
         guard let registration = pending, service.ownership.state == .owned, service.bucket.isReady(.write),
             slot.acquire(at: service.now)

@@ -1,5 +1,6 @@
-// The control records of a delay log. Each is the value of a record without a key; see `Docs/data-files.md` for the
-// layout.
+// The control records of a delay log, an internal partition that holds delayed records until they are due at their
+// target (a topic partition or an AMQP exchange). They are not Kafka transaction markers: each is the value of an
+// ordinary record without a key. See `Docs/data-files.md` for the layout.
 //
 // A delayed batch has a header control record, followed by the delayed records with their due times as timestamps.
 // Every other batch holds only control records.
@@ -9,7 +10,7 @@ package import Bytes
 package import DataPath
 package import Records
 
-/// Adjacent records in one batch.
+/// Adjacent records in one batch: the first record's offset, and their byte position and size within the batch.
 package struct RecordSpan: Hashable, Sendable {
     package var offset: Int64
     var position: Int32
@@ -23,7 +24,8 @@ package struct Release: Hashable, Sendable {
     var sequence: Int32
     var count: Int32 = 0
     var firstDue: Int64
-    /// The last key in the release. None of the target's records up to this key is still pending.
+    /// The due time and offset of the last record in the release. None of the target's records up to this key is still
+    /// pending.
     var last = DueKey.first
     package var spans: [RecordSpan] = []
 
@@ -48,6 +50,7 @@ package struct Release: Hashable, Sendable {
 
 /// The first record of a delayed batch.
 package struct DelayedBatchHeader: Hashable, Sendable {
+    /// The metadata offset that a broker must reach before it may conclude that the target was deleted.
     var metadataOffset: Offset
     /// Negative for a non-idempotent producer.
     var producerId: Int64
@@ -62,7 +65,7 @@ package struct DelayControlRecord: Hashable, Sendable {
         case delayHeader(DelayedBatchHeader)
         case release(Release)
         /// The target has stored the last release.
-        case arrived
+        case releaseCompleted
         /// Cancels the pending records at these offsets.
         case cancel([Int64])
         /// Cancels all of the target's earlier records.
@@ -72,7 +75,7 @@ package struct DelayControlRecord: Hashable, Sendable {
             switch self {
             case .delayHeader: 1
             case .release: 2
-            case .arrived: 3
+            case .releaseCompleted: 3
             case .cancel: 4
             case .cancelAll: 5
             }
@@ -96,7 +99,7 @@ package struct DelayControlRecord: Hashable, Sendable {
             switch kind {
             case 1: content = .delayHeader(try reader.readDelayHeader())
             case 2: content = .release(try reader.readRelease())
-            case 3: content = .arrived
+            case 3: content = .releaseCompleted
             case 4: content = .cancel(try (0..<reader.remaining / 8).map { _ throws(DecodeError) in try reader.next() })
             case 5: content = .cancelAll
             default: return nil
@@ -132,7 +135,7 @@ package struct DelayControlRecord: Hashable, Sendable {
             }
         case .cancel(let offsets):
             for offset in offsets { writer.writeInteger(offset) }
-        case .arrived, .cancelAll: break
+        case .releaseCompleted, .cancelAll: break
         }
         return writer.finishSlice()
     }

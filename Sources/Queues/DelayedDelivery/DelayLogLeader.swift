@@ -2,6 +2,10 @@
 // only writer and keeps one write in flight, batching later work into the next. `DelayLogState` is updated when a write
 // is built; senders and targets are notified when it commits. After a failed write the state is reloaded from the log.
 //
+// A target is the partition or AMQP exchange that a delayed record is destined for. A release is a batch of due records
+// for one target, and is logged before it is sent. Each target has a window, an in-memory index of its earliest-due
+// records, which log scans refill.
+//
 // Owner: the queue loop.
 
 import Basics
@@ -75,7 +79,8 @@ final class DelayLogLeader {
         wake()
     }
 
-    /// Calls back once the state is fully committed, or with false after 20 seconds.
+    /// Calls back with true once the state is loaded and fully committed. Reports false after 20 seconds, if the state
+    /// is dropped, or if 100 callbacks are already waiting.
     func whenReady(_ query: @escaping (Bool) -> Void) {
         guard !isClosed, pendingQueries.count < 100 else { return query(false) }
         let timed = TimedCompletion(
@@ -240,6 +245,8 @@ final class DelayLogLeader {
         }
     }
 
+    /// Appends with acks=all. A batch that lands at an unexpected offset counts as a failure, because the state already
+    /// refers to its offsets.
     private func append(_ batches: [RecordBatch], completion: @escaping (Bool) -> Void) {
         guard !batches.isEmpty else { return completion(true) }
         var remaining = batches.count

@@ -1,4 +1,6 @@
-// The delay logs that this node leads. Deletes a day's topic once all of its partitions are retired.
+// The delay logs that this node leads. A delay log is one partition of the internal topic that holds the delayed
+// records due on one day; here a `DelayTarget` identifies that partition. The leader of partition 0 deletes the topic
+// once all of its partitions are retired, meaning that no records are pending and no more can arrive.
 //
 // Owner: the queue loop.
 
@@ -89,13 +91,15 @@ final class DelayLogLeaders {
         _ = context.loop.schedule(at: context.loop.now + DelayLogLeaders.sweepInterval) { [weak self] in
             guard let self else { return }
             isSweepScheduled = false
-            for log in all where log.replica.id.partition == 0 && log.isRetired { retire(log.replica.topicId, from: 1) }
+            for log in all where log.replica.id.partition == 0 && log.isRetired {
+                deleteTopicIfRetired(log.replica.topicId, from: 1)
+            }
             scheduleSweep()
         }
     }
 
     /// Checks each partition from `partition` on, and deletes the topic if all are retired.
-    private func retire(_ id: Uuid, from partition: Int32) {
+    private func deleteTopicIfRetired(_ id: Uuid, from partition: Int32) {
         guard let topic = context.view.topic(id) else { return }
         guard topic.image.partitions[partition] != nil else {
             let request = DeleteTopicsRequest {
@@ -110,8 +114,9 @@ final class DelayLogLeaders {
             return context.node.sendToController(request, timeout: .seconds(10), on: context.loop) { _ in }
         }
         let location = DelayTarget(id, partition: partition)
-        delays.send(DelayRequest(.retire, target: location), of: location, within: .seconds(5)) { [weak self] reply in
-            if reply == .done { self?.retire(id, from: partition + 1) }
+        delays.send(DelayRequest(.checkRetired, target: location), toLeaderOf: location, within: .seconds(5)) {
+            [weak self] reply in
+            if reply == .done { self?.deleteTopicIfRetired(id, from: partition + 1) }
         }
     }
 }

@@ -1,5 +1,10 @@
-// The in-memory state of a delay log, which any leader can rebuild by replaying the control records. Its size depends
-// on the number of targets rather than records.
+// The in-memory state of a delay log (an internal partition of records that wait for their due time), which any leader
+// can rebuild by replaying the control records. Most records stay on disk: memory holds a sparse index, the canceled
+// offsets and a bounded window per target.
+//
+// A target is a destination partition or AMQP exchange, and a release is a batch of due records for it. A key
+// (`DueKey`) is a due time and offset. A window indexes all of a target's pending records up to a key called its
+// horizon, and a search scans the log to extend it.
 //
 // Rules: a target's records are released in `DueKey` order, one release at a time. No record gets a key below its
 // target's last released key, so that key alone identifies the released records. A blocked target does not delay the
@@ -14,15 +19,16 @@ package struct TargetState: Sendable {
     /// Records that are neither in a release nor cancelled.
     var pendingCount = 0
     /// The last released key.
-    var cursor = DueKey.first
+    var lastReleasedKey = DueKey.first
     /// The release that the target has not confirmed yet.
     var release: Release?
     /// The producer ID for releases; negative until one is assigned.
     var producerId: Int64 = -1
     var sequence: Int32 = 0
+    /// The metadata offset that a broker must reach before it may conclude that the target was deleted.
     var metadataOffset = Offset.zero
     var cancelled = Cancellations()
-    /// The earliest-due pending records. The window's horizon is at least `cursor`.
+    /// The earliest-due pending records. The window's horizon is at least `lastReleasedKey`.
     package var window = DueWindow(horizon: .first, capacity: 1)
     /// Records that arrived beyond the horizon during a search. Nil if none is running.
     var arrivals: DueWindow?
@@ -106,7 +112,8 @@ package struct DelayLogState: Sendable {
         guard !recentBatches.contains(delayedBatch) else { return nil }
         let batch = DelayLogBatch.encode(
             delayedBatch, at: end,
-            minDueTime: max(delayedBatch.day.start.milliseconds, targets[delayedBatch.target]?.cursor.due ?? 0))
+            minDueTime: max(delayedBatch.day.start.milliseconds, targets[delayedBatch.target]?.lastReleasedKey.due ?? 0)
+        )
         let isFirst = targets[delayedBatch.target]?.pendingCount ?? 0 == 0
         replay(DelayLogBatch.controlRecords(in: batch.bytes), of: batch.header)
         guard var target = targets.removeValue(forKey: delayedBatch.target) else { return batch }
@@ -170,7 +177,7 @@ package struct DelayLogState: Sendable {
     /// The offsets of those `entries` that are still pending.
     package func pendingOffsets(_ entries: [DueEntry], of id: DelayTarget) -> [Int64] {
         guard let target = targets[id] else { return [] }
-        return entries.filter { $0.key > target.cursor && !target.cancelled.contains($0) }.map(\.key.offset)
+        return entries.filter { $0.key > target.lastReleasedKey && !target.cancelled.contains($0) }.map(\.key.offset)
     }
 
     // MARK: Searches
@@ -218,12 +225,12 @@ extension TargetState {
             metadataOffset = max(metadataOffset, delayHeader.metadataOffset)
         case .release(let next):
             release = next
-            cursor = next.last
+            lastReleasedKey = next.last
             producerId = next.producerId
             sequence = BatchHeader.sequence(next.sequence, advancedBy: next.count)
             pendingCount = max(0, pendingCount - Int(next.count))
-            if window.horizon < cursor { window = DueWindow(horizon: cursor, capacity: 1) }
-        case .arrived: release = nil
+            if window.horizon < lastReleasedKey { window = DueWindow(horizon: lastReleasedKey, capacity: 1) }
+        case .releaseCompleted: release = nil
         case .cancel(let offsets):
             cancelled.offsets.formUnion(offsets)
             pendingCount = max(0, pendingCount - offsets.count)

@@ -1,5 +1,7 @@
-// Administrative listing and cancellation of delayed records. Each broker covers the delay logs that it leads and
-// reports their number, so a caller that queries all brokers can tell whether the result is complete.
+// Administrative listing and cancellation of delayed records. They wait in delay logs, the partitions of one internal
+// topic per due day. Each broker covers the delay logs that it leads and reports their number, so a caller that queries
+// all brokers can tell whether the result is complete. Failures, overload and timeouts show only as logs that are not
+// covered.
 
 package import Basics
 package import Bytes
@@ -49,6 +51,7 @@ package struct DelayReport: Sendable {
 
     /// The number of delay logs covered, out of `logTotal` in the cluster.
     package var logCount = 0
+    /// Defaults to 1, so that the empty report after a timeout is incomplete.
     package var logTotal = 1
     /// Pending records by topic ID. AMQP exchanges are summed under the zero ID.
     package var counts: [Uuid: Int] = [:]
@@ -149,7 +152,7 @@ extension DelayLogLeader {
             return completion([:])
         }
         let wanted = state.targets.filter { $0.key.id == topic && $0.value.pendingCount > 0 }
-            .mapValues { DueRecordQuery($0, after: $0.cursor, count: $0.pendingCount, capacity: count) }
+            .mapValues { DueRecordQuery($0, after: $0.lastReleasedKey, count: $0.pendingCount, capacity: count) }
         guard !wanted.isEmpty else { return completion([:]) }
         runScan(DueRecordSearch(wanted, in: state, filter: filter)) { completion($0?.queries) }
     }

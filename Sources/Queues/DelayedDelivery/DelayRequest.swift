@@ -1,4 +1,5 @@
-// Inter-broker requests about delayed records. `PeerRpc` carries them.
+// Inter-broker requests about delayed records, which wait in a delay log (an internal partition) until they are due at
+// their target partition or AMQP exchange. `PeerRpc` carries the requests.
 //
 //     kind (1) | target (20) | metadata offset (8) | time (8) | record batch
 
@@ -23,12 +24,13 @@ package struct DelayRequest: Sendable {
         case store = 1
         /// Appends due records. Sent to the target's leader.
         case release = 2
-        /// Asks whether the delay log named by `target` is retired.
-        case retire = 3
+        /// Asks whether the delay log named by `target` has no pending records and accepts no more. `.done` means yes.
+        case checkRetired = 3
     }
 
     var kind: Kind
     var target: DelayTarget
+    /// The metadata offset that a broker must reach before it may conclude that the target was deleted.
     var metadataOffset = Offset.zero
     var sentAt = Timestamp.none
     var records: RecordBatch?
@@ -54,7 +56,7 @@ package struct DelayRequest: Sendable {
         self.init(kind, target: target, records: RecordBatch(bytes.dropFirst(reader.position)))
         self.metadataOffset = Offset(metadataOffset)
         self.sentAt = Timestamp(milliseconds: sentAt)
-        guard kind == .retire || records?.header.compressionId == 0 && records?.hasValidChecksum ?? false else {
+        guard kind == .checkRetired || records?.header.compressionId == 0 && records?.hasValidChecksum ?? false else {
             return nil
         }
     }

@@ -1,4 +1,6 @@
-// A bounded in-memory index of the earliest-due records in a delay log, which may hold far more than fit in memory.
+// A bounded in-memory index of the earliest-due records in a delay log (an internal partition of delayed records),
+// which may hold far more than fit in memory. Entries beyond the window's horizon stay on disk, where a later scan
+// finds them.
 
 import Basics
 
@@ -41,6 +43,7 @@ package struct DueEntry: Hashable, Comparable, Sendable {
 /// Invariant: contains exactly the offered entries up to `horizon` that have not been removed.
 package struct DueWindow: Sendable {
     private var heap = Heap<DueEntry>()
+    /// The highest key that the window covers. Trimming lowers it.
     private(set) var horizon: DueKey
     /// The window is trimmed when it exceeds 1.5 times this.
     var capacity: Int

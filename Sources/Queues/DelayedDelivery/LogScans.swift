@@ -1,5 +1,9 @@
-// Scans of a delay log, run on the thread pool. Long scans proceed in steps, so that syncs and client reads are not
-// starved.
+// Scans of a delay log (an internal partition of delayed records), which `DelayLogLeader` runs on the thread pool. Long
+// scans proceed in steps, so that syncs and client reads are not starved.
+//
+// A target is a destination partition or AMQP exchange, and a release is a batch of due records for it. Records are
+// ordered by `DueKey`: due time, then offset. A chunk is a sparse index entry with the key range of consecutive
+// batches.
 
 import Basics
 package import Bytes
@@ -31,6 +35,7 @@ package struct DueRecordQuery: Sendable {
     fileprivate let cancelled: Cancellations
     /// The target's records after the key that the scan has not seen yet.
     fileprivate var remaining: Int
+    /// The earliest matches. Once it overflows, its horizon is the highest key still of interest.
     package var found: DueWindow
 
     init(_ target: TargetState, after: DueKey, count: Int, capacity: Int) {

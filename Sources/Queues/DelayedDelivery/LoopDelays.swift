@@ -2,6 +2,9 @@
 // their targets, locally or on another broker. The instance on the queue loop (the last event loop) also owns the delay
 // logs that this node leads.
 //
+// A delay log is a partition of the internal topic for one due day, created on demand. A target is the partition or
+// AMQP exchange that a record is destined for.
+//
 // Owner: the event loop.
 
 package import Basics
@@ -46,7 +49,8 @@ package final class LoopDelays {
         if context.loop.index == context.node.environment.loops.count - 1 { logs = DelayLogLeaders(self) }
     }
 
-    /// The clock that decides when records are due. It ignores wall-clock jumps, so none is released early.
+    /// The clock that decides when records are due. It ignores sudden forward jumps of the wall clock, which would
+    /// release records early.
     var time: Timestamp { context.replicas.local.maintenance.time() }
 
     package var sample: DelaySample {
@@ -65,7 +69,8 @@ package final class LoopDelays {
 
     // MARK: Sending requests
 
-    /// Retries until the batch is committed or the timeout expires.
+    /// Stores a batch in its delay log, retrying until the timeout. Gives up earlier if the log refuses it, the node is
+    /// stopping, or a retry could create a duplicate. After a failure the batch may still be stored.
     package func store(_ delayedBatch: DelayedBatch, within timeout: Duration, completion: @escaping (Bool) -> Void) {
         store(delayedBatch, until: context.loop.now + timeout, backoff: LoopDelays.storeBackoff, completion: completion)
     }
@@ -90,11 +95,11 @@ package final class LoopDelays {
             return finish(.retry)
         }
         send(
-            DelayRequest(delayedBatch), of: location, within: min(deadline - context.loop.now, .seconds(5)),
+            DelayRequest(delayedBatch), toLeaderOf: location, within: min(deadline - context.loop.now, .seconds(5)),
             completion: finish)
     }
 
-    /// The delay log partition for a batch, or nil if its day has no topic yet.
+    /// The delay log partition for a batch, chosen by hashing its target, or nil if its day has no topic yet.
     private func location(of delayedBatch: DelayedBatch) -> DelayTarget? {
         guard let topic = context.view.topic(delayedBatch.day.topic), !topic.image.partitions.isEmpty
         else {
@@ -123,7 +128,8 @@ package final class LoopDelays {
         }
     }
 
-    /// Makes one attempt to append due records to their target. Reports success if the target has been deleted.
+    /// Makes one attempt to append due records to their target. Reports success if the target has been deleted, which
+    /// is certain only once this broker's metadata has reached `metadataOffset`.
     package func release(
         _ batch: RecordBatch, to target: DelayTarget, metadataOffset: Offset, completion: @escaping (DelayReply) -> Void
     ) {
@@ -131,13 +137,13 @@ package final class LoopDelays {
         guard !target.isExchange else { return router(batch, target.id, metadataOffset, completion) }
         guard context.view.image.topics[target.id] != nil else { return completion(.done) }
         send(
-            DelayRequest(.release, target: target, records: batch), of: target, within: .seconds(5),
+            DelayRequest(.release, target: target, records: batch), toLeaderOf: target, within: .seconds(5),
             completion: completion)
     }
 
     /// Sends a request to a partition's leader.
     func send(
-        _ request: DelayRequest, of location: DelayTarget, within timeout: Duration,
+        _ request: DelayRequest, toLeaderOf location: DelayTarget, within timeout: Duration,
         completion: @escaping (DelayReply) -> Void
     ) {
         guard let leader = context.peers.leader(of: location.partition, in: location.id), !isClosed else {

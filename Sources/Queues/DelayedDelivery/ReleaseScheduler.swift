@@ -1,5 +1,7 @@
-// Moves due records from a delay log to their targets. It groups them into releases (batches for one target) and
-// retries each until it is stored.
+// Moves due records from a delay log (an internal partition of delayed records) to their targets, which are partitions
+// or AMQP exchanges. It groups them into releases (batches for one target) and retries each until it is stored or the
+// target is deleted. A target has one release at a time, taken from its window, the in-memory index of its earliest-due
+// records.
 //
 // Rules: no record is released before it is due. No release is sent before the delay log has committed it.
 //
@@ -30,8 +32,8 @@ final class ReleaseScheduler {
     private var ready: Deque<(target: DelayTarget, backoff: Backoff)> = []
     private var inFlightBytes = 0
     /// Targets whose completed release has not been recorded in the log yet.
-    private var arrived: Set<DelayTarget> = []
-    private var arrivedSince = Instant.distantFuture
+    private var completedTargets: Set<DelayTarget> = []
+    private var oldestCompletionTime = Instant.distantFuture
     private var isFetchingProducerId = false
     /// Targets that use the wall clock because all their producers agreed with it. Other targets use the guarded clock
     /// (`LoopDelays.time`), which ignores wall-clock jumps.
@@ -90,14 +92,16 @@ final class ReleaseScheduler {
                 continue
             }
             controlRecords.append(DelayControlRecord(id, content: .release(release)))
-            arrived.remove(id)
+            completedTargets.remove(id)
         }
         return (
-            arrivalRecords(hasWrite: hasWrite || !controlRecords.isEmpty) + controlRecords, controlRecords.map(\.target)
+            completionRecords(hasWrite: hasWrite || !controlRecords.isEmpty) + controlRecords,
+            controlRecords.map(\.target)
         )
     }
 
-    /// A release is stored atomically, so a queue that rejects on overflow gets small ones.
+    /// A release is stored atomically, so a queue that rejects on overflow gets at most a tenth of its limit at once.
+    /// An eighth of the byte limit is left as headroom.
     private func limits(of target: DelayTarget) -> (count: Int, bytes: Int) {
         let topic = context.view.topic(target.id)?.configuration
         let queue = topic.flatMap { $0.queue.rejectsOnOverflow ? $0.queue : nil }
@@ -105,13 +109,14 @@ final class ReleaseScheduler {
         return (max(1, min(ReleaseScheduler.maxCount, (queue?.maxRecords ?? .max) / 10)), bytes * 7 / 8)
     }
 
-    private func arrivalRecords(hasWrite: Bool) -> [DelayControlRecord] {
-        guard !arrived.isEmpty else { return [] }
-        guard hasWrite || context.loop.now - arrivedSince >= .seconds(1) else {
-            log.wake(after: arrivedSince + .seconds(1) - context.loop.now)
+    /// The control records for completed releases. They wait up to a second to share another write.
+    private func completionRecords(hasWrite: Bool) -> [DelayControlRecord] {
+        guard !completedTargets.isEmpty else { return [] }
+        guard hasWrite || context.loop.now - oldestCompletionTime >= .seconds(1) else {
+            log.wake(after: oldestCompletionTime + .seconds(1) - context.loop.now)
             return []
         }
-        return exchange(&arrived, with: []).sorted().map { DelayControlRecord($0, content: .arrived) }
+        return exchange(&completedTargets, with: []).sorted().map { DelayControlRecord($0, content: .releaseCompleted) }
     }
 
     /// The callback may run synchronously.
@@ -163,8 +168,8 @@ final class ReleaseScheduler {
 
     private func completeRelease(_ target: DelayTarget, count: Int) {
         log.state.finishRelease(of: target)
-        if arrived.isEmpty { arrivedSince = context.loop.now }
-        arrived.insert(target)
+        if completedTargets.isEmpty { oldestCompletionTime = context.loop.now }
+        completedTargets.insert(target)
         log.delays.releasedCount += count
         log.wake()
     }

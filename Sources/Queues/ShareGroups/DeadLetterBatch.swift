@@ -7,7 +7,8 @@ import KafkaProtocol
 import Log
 import Records
 
-/// Safe to use from any thread.
+/// The input for one batch of dead letters. `DeadLetterWriter` encodes it on the thread pool, because reading the
+/// source log may block.
 struct DeadLetterBatch: Sendable {
     /// Size limit of a batch with several records, even if the topic allows more.
     private static let maxBytes = 1 << 20
@@ -23,6 +24,7 @@ struct DeadLetterBatch: Sendable {
     let cause: DeadLetterCause
     let copiesRecords: Bool
     let isReadCommitted: Bool
+    /// The dead-letter topic's `max.message.bytes`.
     let maxBytes: Int
     let time: Timestamp
 

@@ -1,6 +1,9 @@
 // Writes a share partition's undeliverable records to its group's dead-letter topic, one request at a time. Records are
 // archived only after the write succeeds. Until then they count against the in-flight limit, and the writer retries.
 //
+// `partition.window` holds the per-record states. Archiving marks a record as complete; it copies nothing. A retry
+// after a lost response can duplicate dead letters.
+//
 // Owner: the group's loop.
 
 import Basics
@@ -17,7 +20,7 @@ import Peers
 import ReplicaManagement
 
 final class DeadLetterWriter {
-    /// Records per request.
+    /// The maximum number of records per request.
     private static let maxCount = 500
     /// The group setting that names the dead-letter topic.
     static let topicSetting = GroupKeys.errorsDeadletterqueueTopicName.name

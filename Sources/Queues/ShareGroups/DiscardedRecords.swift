@@ -63,7 +63,8 @@ struct DiscardedRecords {
         for (_, id) in order.prefix(DiscardedRecords.maxGroups / 10) { groups[id] = nil }
     }
 
-    /// The `lost.<topic>-<number>` diagnostic entries.
+    /// The `lost.<topic>-<partition>` diagnostic entries: the cause, the record count, the last delivery count and the
+    /// latest offsets.
     func diagnostics(of groupId: String) -> [(name: String, value: String)] {
         (groups[groupId] ?? []).map { entry in
             let parts = [
@@ -74,7 +75,8 @@ struct DiscardedRecords {
         }
     }
 
-    /// Counts the records over their delivery limit, for groups that discarded one recently.
+    /// Returns the cumulative number of records discarded at their delivery limit, for each share partition that
+    /// discarded one within `reportDuration`.
     func failures(at now: Instant) -> [(group: String, topic: String, count: Int)] {
         groups.flatMap { id, entries in
             entries.filter { $0.cause == .tooManyDeliveries && now < $0.time + DiscardedRecords.reportDuration }

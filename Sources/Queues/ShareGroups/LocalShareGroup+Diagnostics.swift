@@ -52,7 +52,7 @@ extension LocalShareGroup {
 }
 
 extension SharePartitionLeader {
-    /// Why new records in the log are not being delivered; nil if they are.
+    /// Describes the in-flight or stored-state limit that blocks the delivery of new records; nil if neither does.
     fileprivate var stallReason: String? {
         guard case .active = state, window.endOffset < readableEnd.rawValue, window.capacity == 0,
             window.counts.undelivered == 0

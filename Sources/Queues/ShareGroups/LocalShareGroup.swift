@@ -1,4 +1,7 @@
-// One share group on this node: its share sessions, share partitions and parked fetches.
+// The partition leader's side of one share group (KIP-932) on this node: its share sessions, share partitions and
+// parked fetches (those waiting for records). Membership and assignment belong to the group coordinator.
+//
+// A holder is the ID of one member on one connection; acquired records are tagged with it.
 //
 // Owner: the group's loop.
 
@@ -151,7 +154,8 @@ final class LocalShareGroup {
         removeIfEmpty()
     }
 
-    /// Unloads a share partition that has no members, timers or pending dead letters.
+    /// Unloads a share partition if the group has no sessions or parked fetches, and the share partition has no pending
+    /// work.
     func removeIfUnused(_ partition: SharePartitionLeader) {
         if sessions.isEmpty, parked.isEmpty, partition.mayUnload() { remove(partition) }
     }

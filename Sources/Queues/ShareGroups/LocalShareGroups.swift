@@ -3,6 +3,9 @@
 //
 // The groups of queues run on the last loop, with the AMQP channels. Requests are posted from their connections' loops,
 // and a disconnect always arrives after that connection's last request.
+//
+// A queue is a topic that is consumed through a share group of the same name. The last loop is called the queue loop;
+// it owns the groups whose IDs start with `queue.` or `queue-`. Other groups are assigned by hash.
 
 package import Acl
 package import Basics
@@ -142,7 +145,8 @@ package final class LocalShareGroups {
         }
     }
 
-    /// Reports why a group's records are waiting (`LocalShareGroup+Diagnostics`).
+    /// Reports why a group's records are waiting (`LocalShareGroup+Diagnostics`). Also makes a group without sessions
+    /// check for an offset reset, and waits up to a second for share partitions to load.
     package func explain(_ groupId: String, completion: @escaping ([(name: String, value: String)]) -> Void) {
         runOnOwner(
             groupId,
@@ -171,7 +175,8 @@ package final class LocalShareGroups {
     ) {
         preloader.loadImmediately(ofQueue: groupId)
         let group = groups[groupId]
-        guard group?.partitions.values.contains(where: \.isReading) ?? false, context.loop.now < deadline, !isDraining
+        guard group?.partitions.values.contains(where: \.isReadingState) ?? false, context.loop.now < deadline,
+            !isDraining
         else {
             return finish((group?.diagnostics ?? []) + discardedRecords.diagnostics(of: groupId))
         }
@@ -221,7 +226,7 @@ package final class LocalShareGroups {
     }
 
     /// Whether another session may open. The limit is node-wide, because one group can put all its members on one loop.
-    var hasCapacity: Bool {
+    var canOpenSession: Bool {
         loops.sessionCount.load(ordering: .relaxed) < context.replicas.setting(BrokerKeys.groupShareMaxShareSessions)
     }
 

@@ -1,6 +1,8 @@
-// Tracks the members that fetch from a share partition, and divides records among them. A failed record goes to another
-// member, a queue's backlog is split fairly, and `martlet.share.single.active` gives everything to one member. A holder
-// is the ID of a member's connection.
+// Tracks the members that fetch from a share partition, and divides records among them. A released or timed-out record
+// goes to another member if there is one, a queue's backlog is split fairly, and `martlet.share.single.active` gives
+// everything to one member.
+//
+// A holder is the ID of one member on one connection. Older holders have lower IDs.
 
 package import Basics
 import Configuration
@@ -37,8 +39,9 @@ package struct MemberSelector: Sendable {
             || hasAcquiredRecords(Array(others.keys))
     }
 
-    /// Activates the oldest holder if there is no active one, or it has been idle for `idleTimeout`. There is no
-    /// failover while records are acquired, because they may be released and must then come first.
+    /// Activates the oldest recently fetching holder if there is no active one, or the active one has been idle for
+    /// `idleTimeout`. There is no failover while records are acquired, because they may be released and must then come
+    /// first.
     package mutating func chooseActive(at now: Instant, idleTimeout: Duration, hasAcquired: Bool) {
         guard !hasAcquired, active.flatMap({ seenUntil[$0] }).map({ $0 + idleTimeout <= now }) ?? true else { return }
         active = seenUntil.filter { now < $0.value + MemberSelector.maxFetchInterval }.keys.min()
@@ -56,7 +59,8 @@ extension SharePartitionLeader {
             return members.active == holder ? budget : nil
         }
         guard queue.isQueue, members.count > 1 else { return budget }
-        // Otherwise the first member would take all of a short queue while the others idle.
+        // Otherwise the first member would take all of a short queue while the others idle. The distance from the
+        // virtual offset `backlogStart` to the end is the number of waiting records.
         let waiting = Int(readableEnd.rawValue - window.backlogStart) - window.counts.delayed
         var share = budget
         share.records = max(1, (waiting + members.count - 1) / members.count)

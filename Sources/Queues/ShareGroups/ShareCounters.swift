@@ -1,4 +1,8 @@
 // Collects one event loop's share group metrics: counters, and record counts by group, topic and state.
+//
+// `window` holds a share partition's per-record states. Its `backlogStart` is a virtual offset whose distance to the
+// readable end is the number of waiting records. Archiving records are waiting to be dead-lettered. Stalls are share
+// coordinator calls that have not succeeded yet.
 
 import Basics
 import DataPath
@@ -50,8 +54,7 @@ extension LocalShareGroup {
             var sample = found[topic] ?? ShareSample(group: id, topic: topic)
             let records = [
                 "acquired": counts.acquired, "available": counts.available + counts.undelivered,
-                "delayed": counts.delayed,
-                "archiving": counts.archiving,
+                "delayed": counts.delayed, "archiving": counts.archiving,
             ]
             sample.records.merge(records, uniquingKeysWith: +)
             if partition.isActive {

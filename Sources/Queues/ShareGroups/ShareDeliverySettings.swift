@@ -7,6 +7,7 @@ import MetadataService
 import ReplicaManagement
 
 struct ShareDeliverySettings: Sendable {
+    /// The settings for the `SharePartition` state machine, which tracks the window of in-flight records.
     var window = ShareSettings()
     /// Whether the isolation level is read_committed.
     var isReadCommitted = false

@@ -1,6 +1,9 @@
 // One ShareFetch request: applies its acknowledgements, and acquires records for the member. If there are none, the
 // request parks until records arrive or it times out.
 //
+// The response waits for both the read and the storage of the acknowledgements. `session.holder` identifies this member
+// and connection as the owner of acquired records.
+//
 // Owner: the group's loop.
 
 import Basics
@@ -55,7 +58,7 @@ final class ShareFetchOperation {
         let opens = request.opensSession
         func reject(_ code: ErrorCode) { respondWith(ShareOutcome(code)) }
         if opens, !request.acknowledgements.isEmpty { return reject(.invalidRequest) }
-        if opens, localGroups.groups[client.groupId]?.sessions[client.memberId] == nil, !localGroups.hasCapacity {
+        if opens, localGroups.groups[client.groupId]?.sessions[client.memberId] == nil, !localGroups.canOpenSession {
             // Clients retry this error without backoff, so delay it by the request's maximum wait.
             return localGroups.delayError(client.connection, after: min(parameters.maxWait, .seconds(30))) {
                 reject(.shareSessionLimitReached)
@@ -144,6 +147,7 @@ final class ShareFetchOperation {
 
     private var isPastDeadline: Bool { group.loop.now >= deadline }
 
+    /// Whether to confirm leadership of this partition. An empty partition uses up one of the `maxEmptyConfirmations`.
     private func needsConfirmation(_ partition: SharePartitionLeader) -> Bool {
         if partition.mayHaveRecords { return true }
         if emptyConfirmations.count < ShareFetchOperation.maxEmptyConfirmations {
@@ -245,7 +249,7 @@ final class ShareFetchOperation {
         state = .complete
     }
 
-    /// Responds with the records acquired so far.
+    /// Stops waiting for records, and responds with those acquired so far once the acknowledgements have completed.
     func finish() {
         switch state {
         case .reading, .parked, .onPool: finishReading()

@@ -3,6 +3,10 @@
 //
 // The event loop reads only from the page cache. On a miss, the pool loads the data and the fetch restarts. No record
 // is acquired before it has been read.
+//
+// `window` holds the per-record states, and its `expiryScanEnd` is the offset up to which record TTLs have been read. A
+// holder is the ID of one member on one connection. Records that `avoided` last held and did not complete are left for
+// other members.
 
 import Basics
 import Bytes
@@ -41,7 +45,9 @@ struct ShareDelivery {
 struct ShareBudget {
     var records: Int
     var bytes: Int
+    /// The preferred number of records per acquired range.
     var batchSize: Int
+    /// Whether `records` is a strict limit, even in the middle of a batch.
     var isExact: Bool
     /// Whether the response is still empty, in which case one batch may exceed `bytes`.
     var isFirst = true
@@ -69,10 +75,11 @@ extension SharePartitionLeader {
     /// False only if nothing is deliverable now. Records with unread expiries count as deliverable.
     var mayHaveRecords: Bool {
         let end = readableEnd.rawValue
-        return window.expiriesEnd < end || window.deliverable(from: window.startOffset).map { $0.0 < end } ?? false
+        return window.expiryScanEnd < end || window.deliverable(from: window.startOffset).map { $0.0 < end } ?? false
     }
 
-    /// Acquires records for `holder` within `budget`.
+    /// Acquires records for `holder` within `budget`, after applying length limits, expiry and lock timeouts. Groups
+    /// that order by key or priority (`ordersByKeyOrPriority`) take a separate path.
     func deliver(to holder: Int32, budget: ShareBudget) throws(ShareReadError) -> ShareDelivery {
         window.updateLogStart(replica.log.startOffset.rawValue)
         retention?.update()
@@ -81,7 +88,7 @@ extension SharePartitionLeader {
         guard let budget = share(of: holder, budget: budget) else { return ShareDelivery() }
         let avoided = avoided(holder)
         let delivery =
-            try group.settings.window.needsTraits
+            try group.settings.window.ordersByKeyOrPriority
             ? deliverInOrder(to: holder, budget: budget, avoiding: avoided)
             : deliverNext(to: holder, budget: budget, avoiding: avoided)
         if delivery.ranges.isEmpty, let error = traitsError.take() { throw .failed(error) }
@@ -154,7 +161,7 @@ extension SharePartitionLeader {
             next = lastBatch.header.nextOffset.rawValue
         }
         // More records follow, but their expiries are read only after these are acquired, so do not wait.
-        return byteCount > 0 && window.expiriesEnd < readableEnd.rawValue ? count : byteCount
+        return byteCount > 0 && window.expiryScanEnd < readableEnd.rawValue ? count : byteCount
     }
 
     /// Reads cached batches. Returns none while they are being downloaded from tiered storage; parked fetches are woken

@@ -1,5 +1,8 @@
 // Delivery for share groups with per-key ordering or priorities. The thread pool first reads those from the records
 // (`Queues/SharePartitionLeader+Expiry`).
+//
+// `window`, the per-record state machine, chooses the offsets. This file finds their batches and acquires those that
+// fit the byte budget. Offsets that are no longer in the log are archived.
 
 import Basics
 import Bytes
@@ -12,7 +15,8 @@ import Records
 import ReplicaManagement
 
 extension SharePartitionLeader {
-    /// Acquires the next records by key and priority.
+    /// Acquires the next records by key and priority for `holder`, a member on one connection. Skips records that
+    /// `avoided` held last.
     func deliverInOrder(to holder: Int32, budget: ShareBudget, avoiding avoided: Int32?) throws(ShareReadError)
         -> ShareDelivery
     {
@@ -48,7 +52,7 @@ extension SharePartitionLeader {
 
     /// Reads the keys and priorities of further records, if the in-flight limit allows.
     private func readKeys() {
-        guard let next = window.nextTraitReadOffset, next <= window.expiriesEnd else { return }
+        guard let next = window.nextTraitReadOffset, next <= window.expiryScanEnd else { return }
         readTraits(from: next, count: max(window.capacity, Int(window.endOffset - next)))
     }
 }

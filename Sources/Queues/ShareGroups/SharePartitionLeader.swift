@@ -47,7 +47,8 @@ final class SharePartitionLeader {
     /// Set during `verify`. Delivery pauses, but acknowledgements continue.
     private(set) var isVerifying = false
     var window: SharePartition
-    /// Each write stores the latest checkpoint.
+    /// The log's recent leader epochs and the AMQP delivery bounds, for the next leader. Each write stores the latest
+    /// checkpoint.
     private(set) var checkpoint = ShareCheckpoint()
     private var encodedCheckpoint = ByteSlice.empty
     /// Used while loading: the offset from which the stored state is invalid. `hasTruncated` is set once the
@@ -106,8 +107,8 @@ final class SharePartitionLeader {
     }
     var isClosed: Bool { if case .closed = state { true } else { false } }
     var isActive: Bool { if case .active = state { true } else { false } }
-    /// Whether the stored state is being read.
-    var isReading: Bool { if case .loading = state { true } else { isVerifying } }
+    /// Whether the stored state is being read, for loading or for `verify`.
+    var isReadingState: Bool { if case .loading = state { true } else { isVerifying } }
 
     // MARK: Stored state
 
@@ -324,6 +325,7 @@ final class SharePartitionLeader {
         update()
     }
 
+    /// Requeues the acquired records of `holder`, a member on one connection, because its session has ended.
     func release(_ holder: Int32) {
         guard !isClosed else { return }
         members.remove(holder)
@@ -346,7 +348,7 @@ final class SharePartitionLeader {
             // Watch before reading the log, so that no append is missed.
             watchAppends()
             window.updateLogStart(replica.log.startOffset.rawValue)
-            if replica.hasEmptyBatches.load(ordering: .relaxed) { _ = skipEmptyBatches() }
+            if replica.hasEmptyBatches.load(ordering: .relaxed) { _ = skipUndeliverableBatches() }
             retention?.update()
             readExpiries()
         }
@@ -476,22 +478,23 @@ final class SharePartitionLeader {
     /// Whether the share partition has work without members: expiry or queue retention.
     var hasBackgroundWork: Bool { retention != nil || queue.ttl != nil || replica.hasSeenTtl.load(ordering: .relaxed) }
 
-    /// Whether the share partition can be unloaded without losing state or pending work.
+    /// Whether the share partition can be unloaded without losing state or pending work. May first start a write that
+    /// skips undeliverable batches, and then returns false.
     func mayUnload() -> Bool {
-        guard cursor == nil, isIdle, !(hasBackgroundWork && isReading) else { return false }
-        if skipEmptyBatches() { update() }
+        guard cursor == nil, isIdle, !(hasBackgroundWork && isReadingState) else { return false }
+        if skipUndeliverableBatches() { update() }
         return isIdle && !(hasBackgroundWork && isActive && replica.hasRecords)
     }
 
-    /// Advances past trailing batches without deliverable records, such as transaction markers, which would otherwise
-    /// count as lag forever. Returns whether it advanced.
-    private func skipEmptyBatches() -> Bool {
+    /// If no record is in flight, advances past the next batches without deliverable records, such as transaction
+    /// markers, which would otherwise count as lag forever. Returns whether it advanced.
+    private func skipUndeliverableBatches() -> Bool {
         guard case .active = state, window.startOffset == window.endOffset, window.endOffset < readableEnd.rawValue,
             let batches = try? read(
                 from: Offset(window.endOffset), limit: readableEnd, maxRecords: 500, maxBytes: 64 << 10),
             let descriptions = try? describe(batches)
         else { return false }
-        return window.skipEmptyBatches(descriptions)
+        return window.skipUndeliverableBatches(descriptions)
     }
 
     /// Whether the stored state fully describes the share partition.

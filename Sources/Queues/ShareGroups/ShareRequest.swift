@@ -28,9 +28,9 @@ package struct ShareRequest: Sendable {
         self.acknowledgements = acknowledgements
     }
 
-    var opensSession: Bool { epoch == ShareSessions.firstEpoch }
+    var opensSession: Bool { epoch == ShareSessions.openEpoch }
     /// Closing a session releases the member's unacknowledged records.
-    var closesSession: Bool { epoch == ShareSessions.lastEpoch }
+    var closesSession: Bool { epoch == ShareSessions.closeEpoch }
 }
 
 /// The fetch parameters of a ShareFetch request.
@@ -63,6 +63,7 @@ package struct ShareResult: Error {
     }
 }
 
+/// The response to a ShareFetch or ShareAcknowledge request, with one `Part` per partition.
 package struct ShareOutcome: Sendable {
     package struct Part: Sendable {
         package let key: TopicIdPartition

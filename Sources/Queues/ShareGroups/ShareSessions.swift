@@ -23,8 +23,9 @@ package struct ShareSessionError: Error, Hashable, Sendable {
 
 /// The sessions of one group's members.
 package struct ShareSessions: Sendable {
-    package static let firstEpoch: Int32 = 0
-    package static let lastEpoch: Int32 = -1
+    /// The request epochs that open and close a session.
+    package static let openEpoch: Int32 = 0
+    package static let closeEpoch: Int32 = -1
 
     private var sessions: [String: ShareSession] = [:]
     /// The member and connection of each holder ID that may still have acquired records.
@@ -46,8 +47,8 @@ package struct ShareSessions: Sendable {
     /// Returns all of a member's holder IDs. A member may acknowledge records from an earlier session.
     package func holders(of member: String) -> [Int32] { holders.filter { $0.value.member == member }.keys.sorted() }
 
-    /// Opens a session, replacing any earlier one. The member keeps the records that it acquired on the same
-    /// connection.
+    /// Opens a session, replacing any earlier one. The holder ID is reused on the same connection. No acquired records
+    /// are released.
     package mutating func open(_ member: String, partitions: [TopicIdPartition], connection: UInt64) -> ShareSession {
         let existing = holders(of: member).first { holders[$0]?.connection == connection }
         if existing == nil { lastHolder = lastHolder == .max ? 1 : lastHolder + 1 }

@@ -34,7 +34,8 @@ package struct LogConfiguration: Hashable, Sendable {
     package var compactionLagMaxMilliseconds: Int64 = .max
     /// `file.delete.delay.ms`.
     package var fileDeleteDelay: Duration = .seconds(60)
-    /// The ID under which tiered storage keeps the records; nil unless `remote.storage.enable` is set.
+    /// The ID in this log's tiered storage object keys: the topic ID, unless `martlet.remote.id` overrides it. Nil
+    /// unless `remote.storage.enable` is set.
     package var remoteId: Uuid?
     /// The seed of the jitter; different for each partition.
     package var jitterSeed: UInt64 = 0

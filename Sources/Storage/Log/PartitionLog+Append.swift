@@ -1,6 +1,10 @@
 // Appends to a log. The holder of the partition's append lane (its single writer) runs three steps in order: `plan`
 // assigns offsets and file positions without I/O, `write` writes the files, and `publish` makes the records visible to
 // readers. After a failed `write`, it calls `rollBack` instead.
+//
+// Planning already updates the in-memory producer state, so every plan must be published or rolled back. No step syncs
+// the records. `writer`, `readers` and `durability` are the log's three locks; they guard the append state, the state
+// visible to readers, and the sync bookkeeping.
 
 package import Basics
 import Bytes
@@ -100,13 +104,15 @@ extension PartitionLog {
 
     private var activeSegment: Segment { readers.withLock { $0.published.active } }
 
-    /// Assigns consecutive offsets to `count` batches and decides where segments roll, without I/O. Skips batches that
-    /// are duplicates, are out of sequence, come from a fenced producer, or start a transaction without a permit.
+    /// Assigns consecutive offsets to `count` batches, patching their headers in place, and decides where segments
+    /// roll, without I/O. Skips batches that are duplicates, are out of sequence, come from a fenced producer, or start
+    /// a transaction that the coordinator has not verified (`TransactionPermits`).
     ///
-    /// `batch` returns the batch at an index and its origin. `hasCapacity` enforces queue limits; it is called with the
-    /// index of each produced batch that passes the other checks.
+    /// `batch` returns the batch at an index and its origin. `tryAdmit` enforces queue limits. It is called with the
+    /// index of each batch from a producer or delay log that passes the other checks, and counts the batch toward the
+    /// limits if it returns true.
     package func plan(
-        _ count: Int, epoch: LeaderEpoch, at now: Instant, hasCapacity: ((Int) -> Bool)? = nil,
+        _ count: Int, epoch: LeaderEpoch, at now: Instant, tryAdmit: ((Int) -> Bool)? = nil,
         batch: (Int) -> (RecordBatch, AppendOrigin)
     ) -> AppendPlan {
         let configuration = configuration
@@ -115,7 +121,7 @@ extension PartitionLog {
             for index in 0..<count {
                 var (batch, origin) = batch(index)
                 var decision = writer.appendDecision(on: batch, from: origin)
-                if let hasCapacity, decision == .append, origin.isSubjectToQueueLimits, !hasCapacity(index) {
+                if let tryAdmit, decision == .append, origin.isSubjectToQueueLimits, !tryAdmit(index) {
                     decision = .queueIsFull
                 }
                 switch decision {

@@ -1,5 +1,8 @@
 // Batch-level reads, which return each batch's header and location in its segment file. Share groups need batch
 // boundaries so that they send a member only the batches containing its records.
+//
+// The second half of the file converts between offsets and approximate byte positions, for queue byte limits. `access`
+// says whether a call may block on disk I/O or must throw `.wouldBlock` instead.
 
 package import Basics
 package import Bytes
@@ -36,8 +39,9 @@ package struct LoggedBatch: Sendable {
 
 extension PartitionLog {
     /// Returns consecutive batches, starting with the one containing `offset` and excluding any that start at or after
-    /// `limit`. The result is limited to `maxRecords` offsets and `maxBytes` bytes, though the first batch may exceed
-    /// both. All batches come from one segment, so another call may find more.
+    /// `limit`. Every batch starts within `maxRecords` offsets of the first, so the last may extend beyond that. The
+    /// total size is at most `maxBytes`, unless the first batch alone is larger. All batches come from one segment or
+    /// one cached tiered storage chunk, so another call may find more.
     package func batches(
         from offset: Offset, limit: Offset, maxRecords: Int, maxBytes: Int, access: DiskAccess
     ) throws(LogReadError) -> [LoggedBatch] {
@@ -104,6 +108,7 @@ extension PartitionLog {
 
 /// The approximate byte position of a record in a log, assuming that all records in a batch have the same size.
 package struct LogBytePosition: Hashable, Sendable {
+    /// The segment's base offset.
     fileprivate var segment: Offset
     fileprivate var position: Int
 
@@ -112,7 +117,8 @@ package struct LogBytePosition: Hashable, Sendable {
 }
 
 extension PartitionLog {
-    /// Returns the position of the first record at or after `offset`, or the end of the log if there is none.
+    /// Returns the position of the first local record at or after `offset`, or the end of the log if there is none.
+    /// Records that are only in tiered storage are ignored.
     package func bytePosition(of offset: Offset, access: DiskAccess) throws(LogReadError) -> LogBytePosition {
         try readSegments(access) { view throws(LogReadError) in
             var bytePosition = LogBytePosition(segment: view.active.base, position: view.activeSize)

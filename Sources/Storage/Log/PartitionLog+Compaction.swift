@@ -1,4 +1,7 @@
 // The log's part in compaction: finds the cleanable segments and swaps in their replacements while reads continue.
+//
+// `CompactionRun` does the copying. The compaction progress is kept under the log's `durability` lock. Only records
+// below both the last stable offset and the recovery point (the synced offset) are cleanable.
 
 package import Basics
 import Bytes
@@ -81,9 +84,10 @@ extension PartitionLog {
         }
     }
 
-    /// Replaces the `old` segments with the compacted segment of `size` bytes at `base`. Returns the paths of the old
-    /// files, which readers may still have open. Throws `.closed` if the old segments are no longer in the log. A
-    /// failure once renaming has begun disables maintenance on this log, and the next startup completes the swap.
+    /// Replaces the `old` segments with the compacted segment of `size` bytes at `base`. Returns the old files'
+    /// `.deleted` paths, which the caller removes later. Throws `.closed` if the old segments are no longer in the log.
+    /// A failure once renaming has begun disables maintenance (such as retention and compaction) on this log, and the
+    /// next startup completes or undoes the swap.
     func swap(_ old: [Segment], with base: Offset, size: Int) throws(StorageError) -> [String] {
         var hasBegun = false
         do {

@@ -3,6 +3,9 @@
 // Invariant: everything below the recovery point is synced, including batches, the indexes of sealed segments and
 // producer snapshots, so startup trusts it without a scan. A failed sync takes the log directory offline
 // (`DirectoryFileSystem`), which prevents any further syncs.
+//
+// Syncs block, so they run on pool threads. They hold `maintenanceLock`, which excludes truncation, retention and
+// compaction swaps, but not appends. A retired log (one whose directory was deleted or taken over) is not synced.
 
 package import Basics
 import Environment
@@ -29,17 +32,17 @@ extension PartitionLog {
     package func syncSealed() throws(StorageError) { try sync(includesActive: false) }
 
     private func sync(includesActive: Bool) throws(StorageError) {
-        guard let mark = try beginSync(includesActive: includesActive) else { return }
-        try sync(mark)
+        guard let target = try beginSync(includesActive: includesActive) else { return }
+        try sync(target)
     }
 
-    /// Syncs the files of `mark`, one by one. Returns false if the log was truncated since `beginSync`.
+    /// Syncs the files of `target`, one by one. Returns false if the log was truncated since `beginSync`.
     @discardableResult
-    package func sync(_ mark: SyncTarget) throws(StorageError) -> Bool {
+    package func sync(_ target: SyncTarget) throws(StorageError) -> Bool {
         try maintenanceLock.withLock { _ throws(StorageError) in
-            if !isRetired, isCurrent(mark) { try syncFiles(mark) }
+            if !isRetired, isCurrent(target) { try syncFiles(target) }
         }
-        return endSync(mark)
+        return endSync(target)
     }
 
     /// Writes pending leader epochs and producer snapshots, and returns the state to sync, or nil if everything is
@@ -77,18 +80,18 @@ extension PartitionLog {
         view.active.base > durability.withLock { $0.directorySyncedAt } ?? .none
     }
 
-    private func isCurrent(_ mark: SyncTarget) -> Bool { mark.view.truncationCount == view.truncationCount }
+    private func isCurrent(_ target: SyncTarget) -> Bool { target.view.truncationCount == view.truncationCount }
 
-    /// Advances the recovery point once `mark` is synced. Returns false and changes nothing if the log was truncated
+    /// Advances the recovery point once `target` is synced. Returns false and changes nothing if the log was truncated
     /// since `beginSync`, because the offsets may now refer to different records.
     @discardableResult
-    package func endSync(_ mark: SyncTarget) -> Bool {
+    package func endSync(_ target: SyncTarget) -> Bool {
         maintenanceLock.withLock { _ in
-            guard isCurrent(mark) else { return false }
-            durability.withLock { $0.endSync(mark) }
-            raiseRecoveryPoint(to: mark.end)
+            guard isCurrent(target) else { return false }
+            durability.withLock { $0.endSync(target) }
+            raiseRecoveryPoint(to: target.end)
             // Go from newest to oldest. Once a segment is already closable, so are all earlier ones.
-            for segment in mark.view.segments.dropLast().reversed() {
+            for segment in target.view.segments.dropLast().reversed() {
                 guard !segment.mayClose else { break }
                 segment.releasePreallocatedSpace()
                 segment.allowClosing()
@@ -103,18 +106,18 @@ extension PartitionLog {
         atomicRecoveryPoint.max(offset.rawValue, ordering: .acquiringAndReleasing)
     }
 
-    private func syncFiles(_ mark: SyncTarget) throws(StorageError) {
-        let view = mark.view
+    private func syncFiles(_ target: SyncTarget) throws(StorageError) {
+        let view = target.view
         let point = recoveryPoint
         // Skip segments that were deleted since the sync began; their paths no longer exist.
         let first = self.view.segments[0].base
         for (index, segment) in view.segments.enumerated() where segment.base >= first {
             let next = index + 1 < view.segments.count ? view.segments[index + 1].base : view.end
             // A segment that ends at the recovery point may have been synced while it was active, without indexes.
-            guard next >= point, next <= mark.end else { continue }
+            guard next >= point, next <= target.end else { continue }
             try segment.sync(withIndexes: index + 1 < view.segments.count)
         }
-        guard mark.hasSnapshots || needsDirectorySync(view) else { return }
+        guard target.hasSnapshots || needsDirectorySync(view) else { return }
         try fileSystem.storage.syncDirectory(directory)
     }
 
@@ -169,8 +172,8 @@ extension PartitionLog {
         try maintenanceLock.withLock { _ throws(StorageError) in try syncFiles(everything) }
     }
 
-    /// Closes the log together with others: writes its files through `batch`. The caller commits the batch, and then
-    /// calls `endSync` with the returned mark.
+    /// Closes the log together with others, writing its files through `batch` so that they share whole-disk syncs. The
+    /// caller commits the batch and then passes the result, if any, to `endSync`.
     package func close(in batch: SyncBatch) throws(StorageError) -> SyncTarget? {
         try prepareForClose(location.fileSystem.wrapping(batch))
         return try beginSync()
@@ -213,9 +216,9 @@ extension PartitionLog.DurabilityState {
         unsyncedSince = nil
     }
 
-    fileprivate mutating func endSync(_ mark: PartitionLog.SyncTarget) {
-        directorySyncedAt = max(directorySyncedAt ?? .none, mark.view.active.base)
-        syncedBytes = max(syncedBytes, mark.bytes)
-        if mark.includesActive { syncingSince = nil }
+    fileprivate mutating func endSync(_ target: PartitionLog.SyncTarget) {
+        directorySyncedAt = max(directorySyncedAt ?? .none, target.view.active.base)
+        syncedBytes = max(syncedBytes, target.bytes)
+        if target.includesActive { syncingSince = nil }
     }
 }

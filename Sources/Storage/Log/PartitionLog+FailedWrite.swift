@@ -2,6 +2,9 @@
 //
 // Invariant: nothing is ever written after the bytes of a failed write. If they cannot be removed immediately, the next
 // write, roll or close retries the cleanup first, and fails if the cleanup fails.
+//
+// This file also tracks incomplete log truncations, which block writes in the same way. Callers hold the partition's
+// append lane, which makes them the log's only writer.
 
 import Basics
 import Environment

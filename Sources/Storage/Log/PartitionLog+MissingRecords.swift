@@ -1,5 +1,8 @@
 // Detects records that a log has lost since the node last ran, and fills offsets that no replica can restore with empty
 // batches.
+//
+// `MissingRecordRecovery` calls both. A loss shows as a gap between segments, a log that ends too early, or a changed
+// fingerprint (a digest of the segment list and last batch, saved at a clean shutdown).
 
 package import Basics
 import Bytes
@@ -27,7 +30,8 @@ package struct PreviousLogState: Sendable {
 }
 
 extension PartitionLog {
-    /// Returns the records lost since `previous` was recorded, or nil if there are none. Blocks on disk I/O.
+    /// Returns the offsets lost since `previous` was recorded. Without a new loss, returns what remains of the earlier
+    /// one, or nil. Blocks on disk I/O.
     package func missing(since previous: PreviousLogState) throws(StorageError) -> MissingRecords? {
         if let fingerprint = previous.fingerprint, fingerprint == self.fingerprint {
             return stillMissing(previous.missing)

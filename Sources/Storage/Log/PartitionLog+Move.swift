@@ -2,6 +2,8 @@
 //
 // Appends are paused during the switch, and the maintenance lock keeps sync, retention and compaction away from the old
 // paths. Reads in progress continue with the old files, which they hold open.
+//
+// The caller pauses the appends. It builds the copy beforehand with the batch reads at the end of this file.
 
 package import Basics
 import Environment

@@ -3,6 +3,10 @@
 // The range starts with the batch containing the fetch offset. It may end in a partial batch, which clients ignore, but
 // the first batch is always complete (KIP-74). The range stops before any damaged bytes; a read that starts in them
 // throws an error with their location.
+//
+// Each read works on a `ReadView`, a snapshot of the segments and offsets. Unless `access` is `.mayBlock`, a read that
+// needs the disk throws `.wouldBlock`. Records that are only in tiered storage are read from a locally cached chunk; on
+// a cache miss, the read requests the download and throws `.notDownloaded`.
 
 package import Basics
 package import Bytes
@@ -12,14 +16,16 @@ import Synchronization
 
 /// The result of a read.
 package struct LogRead: Sendable {
-    /// The bytes, as a range of a segment file; empty if there is nothing below the limit.
+    /// The bytes, as a range of a segment file. Nil if there is nothing below the limit or the first batch does not
+    /// fit.
     package var region: FileRegion?
     /// The log start and end offsets at the time of the read.
     package var startOffset: Offset
     package var endOffset: Offset
     /// The range that a sequential reader needs next.
     package var readAhead: ReadAhead?
-    /// The number of bytes available within the limits. Exceeds `count` if a partial last batch was omitted.
+    /// The number of bytes available within the limits, which decides whether a fetch waits for more. Exceeds `count`
+    /// if a partial last batch was omitted, and is deliberately inflated at the end of a tiered storage chunk.
     package var availableBytes = 0
     package var isFromBucket = false
     /// The offset where the read began.
@@ -117,7 +123,8 @@ extension PartitionLog {
     }
 
     /// Runs `body` with the current view of the log. If a segment is renamed before `body` can open it, retries with
-    /// the new view. Throws `.closed` if the log is retired.
+    /// the new view, or throws `.wouldBlock` if `mayWait` is false. Throws `.closed` if the log's directory was deleted
+    /// or taken over, or after `maxSearchAttempts` attempts.
     func withSegments<Result>(
         mayWait: Bool = true, body: (ReadView) throws(StorageError) -> Result
     ) throws(StorageError) -> Result {

@@ -3,6 +3,9 @@
 //
 // Files are removed newest first, so an interruption leaves a shorter log and never a gap. The new segment is then
 // created and published. Reads in progress continue with the old files, which they hold open.
+//
+// Only local files are removed, not tiered storage objects. If a reset fails midway, the log rejects writes until a
+// retry succeeds.
 
 package import Basics
 import Environment

@@ -5,6 +5,9 @@
 // - The files are renamed to `.deleted`, and the partition directory is synced.
 // - The shorter segment list is published to readers.
 // - The caller removes the renamed files after `file.delete.delay.ms`.
+//
+// This file also has the entry points to `maintenanceLock`. Maintenance is any operation that renames or removes the
+// log's files: retention, compaction, truncation and directory moves.
 
 package import Basics
 import Environment
@@ -51,7 +54,7 @@ extension PartitionLog {
         fileprivate var truncationCount = 0
     }
 
-    /// Applies `Retention` to the segments, oldest first. Returns nil if none has expired.
+    /// Returns the prefix that the retention policy would delete, or nil if no segment has expired. Changes nothing.
     package func expiry(now: Timestamp, highWatermark: Offset) throws(StorageError) -> Expiry? {
         let view = view
         var retention = Retention(
@@ -97,7 +100,8 @@ extension PartitionLog {
 
     // MARK: Removal
 
-    /// Seals the active segment and starts an empty one at the log end offset. The caller must hold the append lane.
+    /// Seals the active segment, unless it is empty, and starts a new one at the log end offset. The caller must hold
+    /// the partition's append lane, which makes it the log's only writer.
     package func rollActive() throws(StorageError) {
         let tail = writer.withLock { $0.tail }
         guard tail.segmentSize > 0 else { return }

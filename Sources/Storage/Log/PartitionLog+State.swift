@@ -2,6 +2,9 @@
 //
 // Each part has its own lock. A lock is held only to copy or update the value, never during I/O and never together with
 // another of the three. They therefore cannot deadlock and are safe to take on an event loop.
+//
+// An append is planned (offsets assigned), written, and then published (made visible to readers). The append lane is
+// the partition's lock that allows one such writer at a time.
 
 package import Basics
 import Environment
@@ -131,7 +134,8 @@ extension PartitionLog {
     /// Which background operations are still allowed on the log's files.
     enum MaintenanceState: Sendable {
         case allowed
-        /// Retention and compaction are disabled because the log is closing.
+        /// Retention, compaction, truncation and moves are disabled, because the log is closing or a compaction swap
+        /// has failed.
         case ended
         /// Syncs are disabled too, because the partition directory is deleted or belongs to another log.
         case retired

@@ -1,5 +1,8 @@
 // Timestamp lookups for ListOffsets: the first record at or after a timestamp (KIP-79), and the record with the maximum
 // timestamp (KIP-734).
+//
+// Both also search tiered storage, and throw `.notDownloaded` after requesting data that is not cached. Unless `access`
+// is `.mayBlock`, they throw `.wouldBlock` instead of reading the disk or decompressing a batch.
 
 package import Basics
 import Bytes
@@ -116,8 +119,9 @@ extension PartitionLog {
         }
     }
 
-    /// Finds the greatest timestamp below `limit` and the first record that has it; nil if no record has a timestamp.
-    /// As in Kafka the record may lie below the log start offset, until its segment is deleted.
+    /// Finds the greatest timestamp and the first record that has it, among the segments that start below `limit`.
+    /// There is no local result if no record has a timestamp, or if the batch with the greatest one starts at or after
+    /// `limit`. As in Kafka, the record may lie below the log start offset until its segment is deleted.
     package func maxTimestamp(limit: Offset, access: DiskAccess = .mayBlock) throws(StorageError) -> TimestampedOffset?
     {
         try withSegments(mayWait: access == .mayBlock) { view throws(StorageError) in

@@ -26,11 +26,12 @@ extension PartitionLog {
         firstUnstable.store(producers.firstUnstableOffset?.rawValue ?? .max, ordering: .releasing)
     }
 
-    /// Advances the first unstable offset past transactions whose markers are below `committed`, the high watermark.
-    package func dropCommittedTransactions(below committed: Offset) {
+    /// Advances the first unstable offset past transactions, committed or aborted, whose markers are below `committed`,
+    /// the high watermark.
+    package func dropStableTransactions(below committed: Offset) {
         guard firstUnstable.load(ordering: .acquiring) != .max else { return }
         writer.withLock { writer in
-            writer.producers.dropCommitted(below: committed)
+            writer.producers.dropStable(below: committed)
             storeFirstUnstable(of: writer.producers)
         }
     }
@@ -43,9 +44,10 @@ extension PartitionLog {
         }
     }
 
-    /// Determines whether a transactional batch needs coordinator verification before it is appended. `isTransactionV2`
-    /// means that the leader, not the client, adds the partition to the transaction. `sequence` is nil for a batch
-    /// written by a coordinator.
+    /// Determines whether a transactional batch needs coordinator verification before it is appended (KIP-890). If so,
+    /// issues a permit (Kafka's verification guard), which the append must present. `isTransactionV2` means that the
+    /// leader, not the client, adds the partition to the transaction. `sequence` is nil for a batch written by a
+    /// coordinator.
     package func admitTransaction(
         of producerId: Int64, epoch: Int16, sequence: Int32?, isTransactionV2: Bool
     ) -> TransactionAdmission {

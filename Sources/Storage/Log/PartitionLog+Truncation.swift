@@ -16,6 +16,8 @@ extension PartitionLog {
     ///
     /// The offsets will be reused, so the caller must write the recovery point and cleaner checkpoints before the next
     /// append. If the call fails and `needsTruncationRetry` is true, it must be retried.
+    ///
+    /// The log is never truncated below its first local segment; that takes `truncateFully`.
     package func truncate(to offset: Offset) throws(StorageError) -> Offset {
         guard offset < endOffset || needsTruncationRetry else { return endOffset }
         try withMaintenanceLock { () throws(StorageError) in
@@ -54,6 +56,8 @@ extension PartitionLog {
         return TruncationPoint(segment: index, size: found.position, end: min(offset, found.header.baseOffset))
     }
 
+    /// Publishes the shorter log to readers before any file changes. Incrementing `truncationCount` invalidates the
+    /// syncs and retention decisions in progress.
     private func lowerEnd(to point: TruncationPoint) {
         atomicRecoveryPoint.min(point.end.rawValue, ordering: .acquiringAndReleasing)
         readers.withLock { readers in

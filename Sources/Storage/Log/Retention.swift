@@ -9,6 +9,9 @@
 //
 // A segment with records at or above the high watermark is kept. The active segment is rolled before deletion, and kept
 // if it is empty. A segment with a future timestamp expires `retention.ms` after that timestamp.
+//
+// The age and size conditions apply only if `cleanup.policy` includes `delete`. This file also has `RetentionClock`,
+// which supplies the current time.
 
 package import Basics
 

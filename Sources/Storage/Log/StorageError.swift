@@ -9,7 +9,7 @@ package enum StorageError: Error, Hashable, Sendable, CustomStringConvertible {
     case corrupt(path: String, position: Int, reason: String)
     /// The content of a file is not in the expected format.
     case malformed(path: String, reason: String)
-    /// The log is closed, deleted or moved.
+    /// The log is closed, deleted or moved, or a segment's files were renamed before they could be opened.
     case closed
     /// The records are in tiered storage and have not been downloaded yet.
     case notDownloaded
@@ -29,7 +29,8 @@ extension StorageError {
     /// Wraps a file system error. The result is `.closed` if the log no longer owns the path.
     package init(_ error: FileError) { self = error.kind == .closed ? .closed : .file(error) }
 
-    /// Whether the same operation may succeed later.
+    /// Whether this is a file error that a retry may resolve, that is, any except a failed sync or an offline
+    /// directory. False for all other cases, including `notDownloaded`.
     package var isTransient: Bool {
         guard case .file(let error) = self else { return false }
         return error.kind != .notSynced && error.kind != .offline

@@ -1,4 +1,8 @@
-// Reads the per-record delivery attributes (`RecordTraits`) of an offset range. May block on disk I/O.
+// Reads the delivery attributes of the records in an offset range: key hash, priority and expiration time
+// (`RecordTraits`). Share groups use them to choose and expire records. May block on disk I/O.
+//
+// One read covers whole batches from one segment, up to about `maxRecords` offsets and `maxBytes` bytes. It may
+// therefore stop before the end of the range, and may include records just outside it.
 
 package import Basics
 import Bytes
@@ -18,7 +22,7 @@ package struct TraitReader: Sendable {
     let range: Range<Offset>
     let maxRecords: Int
     let isReadCommitted: Bool
-    /// A TTL in milliseconds that applies to all records, or nil for none.
+    /// The queue's TTL in milliseconds, or nil for none. A record's own TTL applies if it is shorter.
     let ttl: Int64?
 
     package init(log: PartitionLog, range: Range<Offset>, maxRecords: Int, isReadCommitted: Bool, ttl: Int64? = nil) {
@@ -31,7 +35,7 @@ package struct TraitReader: Sendable {
 
     package struct TraitReadResult: Sendable {
         package var records: [RecordTraits]
-        /// The last offset that was read.
+        /// The last offset covered, including skipped batches. One below the start of the range if nothing was read.
         package var last: Int64
     }
 

@@ -1,7 +1,7 @@
 // Measures replication throughput over a sliding window, for replication quotas (KIP-73).
 //
-// Up to `count` samples are kept, each covering a period of `sampleDuration`. The rate is their sum divided by the age
-// of the oldest sample, or by `sampleDuration` if that is longer.
+// Up to `sampleCount` samples are kept, each covering a period of `sampleDuration`. The rate is their sum divided by
+// the age of the oldest sample, or by `sampleDuration` if that is longer.
 
 package import Basics
 

@@ -54,7 +54,8 @@ package struct FollowerProgress: Hashable, Sendable {
         if let fetchedAt { caughtUpAt = max(caughtUpAt ?? fetchedAt, fetchedAt) }
     }
 
-    /// Whether the follower has caught up within the last `maxLag`.
+    /// Whether the follower is at the leader's log end, however long ago it fetched, or has caught up within the last
+    /// `maxLag`.
     func isCaughtUp(leaderEnd: Offset, at now: Instant, maxLag: Duration) -> Bool {
         if end == leaderEnd { return true }
         guard let caughtUpAt else { return false }

@@ -1,5 +1,9 @@
-// Decides what an elected leader does if its log has lost records. It transfers leadership to a replica that still has
-// them, if there is one.
+// Decides what an elected leader does if its log has lost records. `IncompleteLeaders` queries the other replicas and
+// acts on the decision.
+//
+// A candidate is a replica that is at least as up to date as this one and extends past the first missing offset. If the
+// best candidate covers all missing offsets, it gets the leadership immediately. Otherwise the leader waits for all
+// responses or the timeout, then transfers to the best candidate, or leads without the records if there is none.
 
 package import Basics
 
@@ -24,7 +28,7 @@ package enum IncompleteLeader {
     package enum Decision: Hashable, Sendable {
         /// Replicas that may have the records have not responded yet.
         case wait
-        /// No replica has more records.
+        /// No replica that responded can supply any of the missing records.
         case lead
         case transferLeadership(NodeId)
     }

@@ -1,5 +1,10 @@
-// Admits batches that have delayed records. Those records are stored in a delay log before the rest of the batch is
-// appended here, so the partition must decide beforehand whether it accepts the batch.
+// A dry run of an append, for produce batches that contain records with a delivery delay. `DelayedAppend` stores those
+// records in a delay log (an internal log that holds them until they are due) before the rest of the batch is appended
+// here, so it must know beforehand whether the partition accepts the batch.
+//
+// The dry run holds the append lane, the partition's single-writer lock. It checks leadership, the ISR size, producer
+// state, disk space and queue limits, but keeps nothing reserved. `awaitedRetries` remembers the failed batch that each
+// producer must retry first.
 
 package import Basics
 package import Environment
@@ -43,7 +48,7 @@ extension Partition {
             return .rejected(.storage(.file(FileError(.noSpace, operation: "append", path: directory.path))))
         }
         directory.releaseSpace(batch.header.byteCount)
-        if isLimited, !BacklogLimiter(self, epoch: leader.epoch, at: now).hasCapacity(for: batch.header) {
+        if isLimited, !BacklogLimiter(self, epoch: leader.epoch, at: now).tryAdmit(for: batch.header) {
             return .rejected(.queueIsFull)
         }
         awaitedRetries.record(batch.header, isRejected: false, at: now)
@@ -53,6 +58,8 @@ extension Partition {
     /// Records the failure of a batch whose delayed records may have been stored by this or an earlier attempt. Until
     /// it is retried, the producer's later batches get a retriable error. OUT_OF_ORDER_SEQUENCE_NUMBER would make the
     /// producer bump its epoch and renumber the failed batch, so the delay log could not detect the duplicate.
+    ///
+    /// The entry expires after a minute.
     package func awaitRetry(of header: BatchHeader, at now: Instant) {
         if !awaitedRetries.isOvertaken(by: header, at: now) { awaitedRetries.record(header, isRejected: true, at: now) }
     }

@@ -3,6 +3,10 @@
 //
 // An append has three steps: plan, write and publish. The simulator runs other event loops between the steps to model
 // the thread interleavings of production.
+//
+// The lane is a non-blocking lock with a queue: the event loop that holds it writes the requests of all loops. Planning
+// assigns offsets, and publishing makes the records visible to readers. Deduplication and queue limits, if configured,
+// apply before the write.
 
 package import Basics
 package import Environment
@@ -17,8 +21,8 @@ package struct AppendRequest: Sendable {
     /// 0: no response; 1: a response after the write; -1: a response after all in-sync replicas have the records.
     package var acks: Int16
     package var origin: AppendOrigin
-    /// `dryRunAppend` has accepted the batch, and its delayed records are already stored. A full queue or disk must no
-    /// longer reject it.
+    /// `dryRunAppend` has accepted the batch, and its delayed records are already stored. It bypasses the queue limits
+    /// and may use half of the disk space reserve.
     package var isAdmitted = false
     /// Called with `.done`, and also with `.parked` if the response must wait. May be called from any thread, so
     /// `.done` can arrive before `.parked`.
@@ -88,7 +92,9 @@ package enum AppendError: Hashable, Sendable {
 }
 
 extension Partition {
-    /// Queues `request`. If the lane is free, the calling event loop, `loop`, writes all queued batches.
+    /// Queues `request`. If the lane is free, the calling event loop, `loop`, writes all queued batches. Rejects the
+    /// request immediately if this replica is not the leader, its log directory is offline or full, or the ISR is too
+    /// small for acks=all.
     package func append(_ request: AppendRequest, on loop: any EventLoop) {
         enum Next { case nothing, write, reject(AppendError) }
         // Read the property once, because it takes a lock.
@@ -140,7 +146,7 @@ extension Partition {
             if needsChecks {
                 appendWithChecks(requests, epoch: epoch, on: loop)
             } else {
-                append(requests, epoch: epoch, hasCapacity: nil, on: loop)
+                append(requests, epoch: epoch, tryAdmit: nil, on: loop)
             }
         }
     }
@@ -155,18 +161,18 @@ extension Partition {
 
     func appendWithinLimits(_ requests: [AppendRequest], epoch: LeaderEpoch, on loop: any EventLoop) {
         guard state.withLock({ $0.hasQueueLimits }) else {
-            return append(requests, epoch: epoch, hasCapacity: nil, on: loop)
+            return append(requests, epoch: epoch, tryAdmit: nil, on: loop)
         }
-        let gate = BacklogLimiter(self, epoch: epoch, at: loop.now)
+        let limiter = BacklogLimiter(self, epoch: epoch, at: loop.now)
         append(
             requests, epoch: epoch,
-            hasCapacity: { requests[$0].isAdmitted || gate.hasCapacity(for: requests[$0].batch.header) }, on: loop)
+            tryAdmit: { requests[$0].isAdmitted || limiter.tryAdmit(for: requests[$0].batch.header) }, on: loop)
     }
 
     private func append(
-        _ requests: [AppendRequest], epoch: LeaderEpoch, hasCapacity: ((Int) -> Bool)?, on loop: any EventLoop
+        _ requests: [AppendRequest], epoch: LeaderEpoch, tryAdmit: ((Int) -> Bool)?, on loop: any EventLoop
     ) {
-        var plan = log.plan(requests.count, epoch: epoch, at: loop.now, hasCapacity: hasCapacity) {
+        var plan = log.plan(requests.count, epoch: epoch, at: loop.now, tryAdmit: tryAdmit) {
             (requests[$0].batch, requests[$0].origin)
         }
         guard loop.interleavesSteps else {
@@ -266,11 +272,11 @@ extension Partition {
     func raiseHighWatermark(to offset: Offset) {
         let (before, _) = atomicHighWatermark.max(offset.rawValue, ordering: .acquiringAndReleasing)
         guard offset.rawValue > before else { return }
-        // The log may have been truncated since the caller computed `offset`. `altered` lowers the high watermark for
-        // truncations after this check.
+        // The log may have been truncated since the caller computed `offset`. A truncation after this check lowers the
+        // high watermark itself.
         let end = log.endOffset
         if offset > end { atomicHighWatermark.min(end.rawValue, ordering: .acquiringAndReleasing) }
-        log.dropCommittedTransactions(below: offset)
+        log.dropStableTransactions(below: offset)
         let (released, watchers) = state.withLock { state -> ([CommitWaiter], [Watcher]) in
             var watchers = state.watchers
             if !watchers.isEmpty { state.watchers = [] }

@@ -1,8 +1,13 @@
-// Tracks a partition's backlog: the records that its required share groups have not yet consumed. Each group reports
-// progress from its own event loop. The reports are used to reject appends that exceed the queue limits and to delete
-// consumed records.
+// Enforces a queue's length limits on the partition leader, and tracks which records may be deleted. A queue is a topic
+// with required share groups, each of which must consume every record.
 //
-// A group that has not reported in the current leader epoch is assumed to have consumed nothing.
+// A group's backlog is the records waiting for delivery to it, including those in retry backoff. Acquired records
+// (delivered but not yet acknowledged) are not part of the backlog, although they cannot be deleted yet. The limits
+// apply to the largest backlog of any group. This file only rejects appends; `QueueRetention` drops the oldest records
+// of queues that overflow that way.
+//
+// Each group's `QueueRetention` reports its progress from its own event loop. A group that has not reported in the
+// current leader epoch is assumed to have consumed nothing.
 
 package import Basics
 package import Log
@@ -25,11 +30,14 @@ package struct BacklogRules: Hashable, Sendable {
 
 /// One share group's consumption progress.
 package struct GroupProgress: Hashable, Sendable {
-    /// The group's backlog, in records, is the log end offset minus this offset.
-    package var backlogStart = Offset.zero
-    /// The byte position of `backlogStart`. Set only if the topic has a byte limit.
+    /// A virtual offset: the log end offset minus this value is the number of waiting records. It is the group's start
+    /// offset plus the number of later records that are acquired, finished or being dead-lettered, so it need not be
+    /// the offset of a waiting record.
+    package var virtualBacklogStart = Offset.zero
+    /// The log position of that virtual offset, from which the backlog's size in bytes is estimated. Set only if the
+    /// topic has a byte limit.
     package var bytePosition = LogBytePosition.first
-    /// The group no longer needs records below this offset.
+    /// The group allows records below this offset to be deleted.
     package var deletableEnd = Offset.zero
 
     package init() {}
@@ -63,6 +71,8 @@ final class RejectedBatches: Sendable {
         return rejected.epoch == header.producerEpoch && rejected.sequence < header.baseSequence && now < rejected.until
     }
 
+    /// Remembers the batch if `isRejected`, and otherwise clears its producer's entry. New producers are not tracked
+    /// while the table is full.
     func record(_ header: BatchHeader, isRejected: Bool, at now: Instant) {
         guard header.hasProducerId else { return }
         byProducer.withLock { byProducer in
@@ -116,10 +126,10 @@ extension Partition {
     package var ttlHeadersEnd: Offset { Offset(ttlEnd.load(ordering: .acquiring)) }
 }
 
-/// Applies the queue limits to the batches of one append plan. An empty queue accepts any batch, because a batch that
-/// exceeds a limit by itself could otherwise never be stored.
+/// Applies the queue limits to the batches that are written together in one append. An empty queue accepts any batch
+/// unless a limit is 0, because a batch that exceeds a limit by itself could otherwise never be stored.
 ///
-/// Owner: the thread that holds the append lane.
+/// Owner: the thread that holds the append lane, the partition's single-writer lock.
 final class BacklogLimiter {
     private let rules: BacklogRules?
     private let now: Instant
@@ -135,13 +145,15 @@ final class BacklogLimiter {
         self.now = now
         rules = backlog?.rules
         rejectedBatches = backlog?.rejectedBatches ?? RejectedBatches()
-        records = Int(log.endOffset - max(log.startOffset, progress.map(\.backlogStart).min() ?? .zero))
+        records = Int(log.endOffset - max(log.startOffset, progress.map(\.virtualBacklogStart).min() ?? .zero))
         bytes =
             rules?.maxBytes == nil || records <= 0
             ? 0 : progress.map { log.byteCount(from: $0.bytePosition) }.max() ?? 0
     }
 
-    func hasCapacity(for header: BatchHeader) -> Bool {
+    /// Returns whether the batch is admitted, and if so adds it to the running totals. A rejected batch is remembered,
+    /// and its producer's later batches are rejected too until it is admitted or abandoned.
+    func tryAdmit(for header: BatchHeader) -> Bool {
         guard !rejectedBatches.isOvertaken(by: header, at: now) else { return false }
         let count = records + Int(header.recordCount)
         let size = bytes + header.byteCount

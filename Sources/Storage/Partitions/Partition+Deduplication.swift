@@ -4,6 +4,10 @@
 //
 // Invariant: a batch from which a duplicate was removed is acknowledged only after the high watermark passes it, which
 // guarantees that the original record is committed.
+//
+// An acks=1 request is upgraded to acks=all for that purpose. Dropping a duplicate is not an error, but a batch is
+// rejected if one of its IDs is in an open transaction that the batch does not belong to. The append lane, the
+// partition's single-writer lock, stays held while the pool thread works.
 
 package import Basics
 import Bytes
@@ -26,7 +30,8 @@ package final class DeduplicationRules: Sendable {
 }
 
 extension Partition {
-    /// Configures deduplication. Nil disables it.
+    /// Configures deduplication. Nil disables it. A changed window discards the index, which the next append rebuilds
+    /// from the log.
     package func setDeduplicationRules(_ rules: DeduplicationRules?) {
         let hasChanged = deduplication.withLock { ids in
             guard rules?.window != ids.rules?.window else { return false }
@@ -59,16 +64,16 @@ extension Partition {
             if state.leader?.epoch == epoch { state.queue.insert(contentsOf: result.deferred, at: 0) }
             return state.leader?.epoch == epoch
         }
-        let kept = result.appended + result.deferred
-        if result.appended.contains(where: { $0.batch.header.recordCount == 0 }) {
+        let kept = result.accepted + result.deferred
+        if result.accepted.contains(where: { $0.batch.header.recordCount == 0 }) {
             hasEmptyBatches.store(true, ordering: .relaxed)
         }
         directory.releaseSpace(max(0, reserved - (isLeader ? kept.byteCount : 0)))
         for (request, error) in result.rejected + (isLeader ? [] : kept.map { ($0, .notLeader) }) {
             request.completion(.done(.rejected(error)))
         }
-        guard isLeader, !result.appended.isEmpty else { return handOverLane(on: loop) }
-        appendWithinLimits(result.appended, epoch: epoch, on: loop)
+        guard isLeader, !result.accepted.isEmpty else { return handOverLane(on: loop) }
+        appendWithinLimits(result.accepted, epoch: epoch, on: loop)
     }
 }
 
@@ -76,7 +81,7 @@ extension Partition {
 final class Deduplicator: Sendable {
     /// The outcome of filtering one group of queued requests.
     struct FilterResult: Sendable {
-        var appended: [AppendRequest] = []
+        var accepted: [AppendRequest] = []
         var rejected: [(AppendRequest, AppendError)] = []
         /// Requests to requeue, because their result depends on whether the earlier ones are appended.
         var deferred: [AppendRequest] = []
@@ -125,7 +130,7 @@ final class Deduplicator: Sendable {
                     ? .append(request)
                     : filter(request, index: state.index, precedingIds: &ids, now: now, traffic: traffic)
                 {
-                case .append(let request): result.appended.append(request)
+                case .append(let request): result.accepted.append(request)
                 case .reject(let error): result.rejected.append((request, error))
                 case .deferred: result.deferred = Array(requests[number...])
                 }

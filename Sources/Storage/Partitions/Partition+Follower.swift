@@ -1,6 +1,9 @@
 // The follower's side of replication. A follower appends the leader's batches unchanged, truncates records that the
 // leader does not have, and resets its log if the leader has deleted the records it needs next. Each operation holds
 // the append lane and is dropped if the leader epoch has changed since the fetch.
+//
+// The replica fetcher calls these functions. The append lane is the partition's single-writer lock. A truncation that
+// has already changed the log is retried after a file error even if the epoch changes.
 
 package import Basics
 package import Environment
@@ -154,8 +157,9 @@ extension Partition {
 
     // MARK: Truncation
 
-    /// Truncates the log on `pool` to the point where it diverges from the leader's. `checkpoint` is called afterward,
-    /// before any append. `completion` runs on `loop`, once per attempt if the truncation is retried.
+    /// Truncates the log on `pool` to the offset that `target` computes, where it diverges from the leader's.
+    /// `checkpoint` is called afterward, before any append, to write the log directory's checkpoints. `completion` runs
+    /// on `loop`, once per attempt if the truncation is retried.
     package func truncate(
         to target: @escaping @Sendable (PartitionLog) -> Offset, in epoch: LeaderEpoch, pool: any Pool,
         on loop: any EventLoop, checkpoint: @escaping @Sendable () throws(StorageError) -> Void,

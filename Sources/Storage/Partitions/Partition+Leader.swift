@@ -1,10 +1,15 @@
 // The leader's side of replication: follower progress, parked follower fetches and ISR changes.
+//
+// `PartitionLeader` makes the decisions. These functions call it under the partition's lock, then publish the resulting
+// high watermark, which completes waiting acks=all requests. The caller sends ISR proposals to the controller. `maxLag`
+// is `replica.lag.time.max.ms`.
 
 package import Basics
 import Log
 import Synchronization
 
-/// Why the leader ignores a follower's fetch.
+/// Why the leader ignores a follower's fetch. `stale` means that the fetch has an older broker epoch than a previous
+/// one.
 package enum ReplicaFetchError: Error, Hashable, Sendable {
     case notLeader
     case unknownReplica
@@ -50,8 +55,8 @@ extension Partition {
         return epochEnd
     }
 
-    /// Returns the next ISR change to propose, or nil if none is needed or one is in flight. `eligible` maps
-    /// ISR-eligible brokers, including this one, to their broker epochs.
+    /// Returns the next ISR change to propose and marks it as in flight. Returns nil if none is needed or one is
+    /// already in flight. `eligible` maps ISR-eligible brokers, including this one, to their broker epochs.
     package func proposal(at now: Instant, maxLag: Duration, eligible: [NodeId: Int64]) -> InSyncProposal? {
         let end = log.endOffset
         let (proposal, committed) = state.withLock { state in
@@ -86,6 +91,8 @@ extension Partition {
     /// Calls `notify` once, on any thread, when the log end offset exceeds `offset` or the high watermark exceeds the
     /// follower's `highWatermark`, if given (KIP-1166). Returns nil without calling `notify` if either is already true
     /// or this replica is not the leader.
+    ///
+    /// The watcher is also notified when this replica stops leading.
     package func watchForReplica(
         at offset: Offset, knowing highWatermark: Offset?, notify: @escaping @Sendable () -> Void
     ) -> WatchToken? {

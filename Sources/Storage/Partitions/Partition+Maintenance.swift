@@ -1,4 +1,6 @@
-// Maintenance operations that change the end of the log and therefore need the append lane.
+// Background operations that change the end of the log and therefore need the append lane, the partition's
+// single-writer lock. They run on the thread pool and never wait for the lane: if it is busy, they do nothing and
+// return false.
 
 import Basics
 package import Environment
@@ -11,8 +13,10 @@ extension Partition {
         try withLaneIfIdle(appendingOn: loop) { log throws(StorageError) in try log.rollActive() }
     }
 
-    /// Resets an empty replica that has no role to continue after its records in tiered storage. `initialState` is nil
-    /// if there are no such records. Returns false if the lane is busy; see `withLaneIfIdle`.
+    /// Completes the check of this log against tiered storage, which must pass before the replica can lead. If the
+    /// bucket has records beyond the log end, resets the log to continue after them. `initialState` is nil if the
+    /// bucket has no records. Does nothing, but returns true, if no check is pending or the replica is already a leader
+    /// or follower. Returns false if the lane is busy.
     package func resumeAfterRemoteRecords(_ initialState: InitialLogState?, appendingOn loop: any EventLoop)
         throws(StorageError)
         -> Bool

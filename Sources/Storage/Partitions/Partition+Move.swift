@@ -1,5 +1,6 @@
-// The final step of a move between log directories (KIP-113), in which the caught-up future replica replaces the log.
-// It holds the append lane to pause appends.
+// The partition's part in a move between log directories (KIP-113). The future replica is the copy being built in the
+// target directory. `reconcileFutureReplica` keeps it consistent with the log while it catches up. `move` runs the
+// final switch, and holds the append lane (the partition's single-writer lock) to pause appends.
 
 import Basics
 package import Environment

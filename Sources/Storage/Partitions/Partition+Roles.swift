@@ -2,6 +2,10 @@
 //
 // A new role takes effect only after it acquires the lane, so that appends in progress finish first, under the old
 // epoch. A transition waiting for the lane is dropped if a newer one supersedes it.
+//
+// The append lane is a non-blocking lock that allows one log writer at a time. Stepping down does not wait for it.
+// `roleGeneration` counts role changes to detect superseded ones. `LocalReplicas` assigns the roles from the cluster
+// metadata.
 
 package import Basics
 package import Environment
@@ -11,6 +15,8 @@ import Synchronization
 extension Partition {
     /// Makes this replica the leader in `epoch`, or applies updated partition metadata within the same epoch. If the
     /// transition has to wait for the lane, `onDeferred` is called once it has run.
+    ///
+    /// The replica does not become leader while its log is partly truncated.
     package func becomeLeader(
         as localId: NodeId, epoch: LeaderEpoch, image: LeaderState, minimumInSync: Int, at now: Instant,
         on loop: any EventLoop, onDeferred: @escaping @Sendable () -> Void = {}

@@ -1,5 +1,7 @@
-// Parks produce responses until their records are synced to disk. The append lane stays free during a sync, and records
-// appended in the meantime share the next one.
+// Applies the topic's `SyncPolicy`, and completes the requests that wait for their records to be synced to disk. This
+// file performs no I/O: `onSyncDue` queues the partition on its log directory's `SyncQueue`, which calls
+// `completeSynced` or `rejectUnsynced` afterward. Appends continue during a sync, and records appended in the meantime
+// share the next one. The log's recovery point is the offset below which it is synced.
 //
 // Invariant: every function that parks a request for a sync calls `onSyncDue` afterward, so no request waits forever.
 
@@ -9,7 +11,8 @@ package import Log
 import Synchronization
 
 extension Partition {
-    /// A written request that waits only for a sync.
+    /// An acks=1 produce request or a follower append that is written and waits only for a sync. An acks=all request
+    /// waits for the high watermark instead (`commitWaiters`).
     struct SyncWaiter: Sendable {
         var end: Offset
         var result: AppendResult
@@ -46,7 +49,8 @@ extension Partition {
         }
     }
 
-    /// Completes the parked requests covered by a sync up to `end`.
+    /// Completes the parked requests covered by a sync up to `end`. On a leader, this may also advance the high
+    /// watermark.
     package func completeSynced(upTo end: Offset) {
         let (released, committed) = state.withLock { state -> ([SyncWaiter], Offset?) in
             // If the log was truncated since the sync, these offsets may now hold different, unsynced records.
@@ -61,7 +65,8 @@ extension Partition {
         if let committed { raiseHighWatermark(to: committed) }
     }
 
-    /// Rejects parked requests after a failed sync. Their records stay in the log, and a later sync may cover them.
+    /// Rejects all parked requests after a failed sync, including those waiting for the high watermark. Their records
+    /// stay in the log, and a later sync may cover them.
     package func rejectUnsynced(_ error: StorageError) {
         let waiting = state.withLock { state in
             let waiting = state.syncWaiters.map(\.completion) + state.commitWaiters.map(\.completion)

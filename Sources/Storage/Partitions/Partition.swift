@@ -4,9 +4,9 @@
 // Roles:
 //
 // - None: the initial state, and the state after `resign`. Appends are rejected with `.notLeader`.
-// - Leader (`lead`): accepts appends. `PartitionLeader` tracks the followers and the ISR, and computes the high
+// - Leader (`becomeLeader`): accepts appends. `PartitionLeader` tracks the followers and the ISR, and computes the high
 //   watermark.
-// - Follower (`follow`): appends the leader's batches unchanged and truncates where the logs diverge.
+// - Follower (`becomeFollower`): appends the leader's batches unchanged and truncates where the logs diverge.
 //
 // Append lane: the lane is a non-blocking lock that allows one log writer at a time. Appends join its queue. The event
 // loop that finds the lane free writes all queued batches with one vectored write, then publishes the new log end
@@ -55,7 +55,8 @@ package final class Partition: Sendable {
     let deduplication = Mutex<(rules: DeduplicationRules?, filter: Deduplicator?)>((nil, nil))
     /// The high watermark, for lock-free reads. Always between the log start and log end offsets.
     let atomicHighWatermark: Atomic<Int64>
-    /// Backs `ttlHeadersEnd`. Only the append lane's holder updates it, before publishing the records.
+    /// No record at or above this offset has a `martlet-ttl` header. Only the append lane's holder updates it, before
+    /// publishing the records.
     let ttlEnd = Atomic<Int64>(0)
     /// Whether a producer has sent a record with the header `martlet-ttl` to this process.
     package let hasSeenTtl = Atomic(false)
@@ -121,7 +122,7 @@ package final class Partition: Sendable {
         // checkpoint is stale or lost.
         let committed = max(log.localStartOffset, min(highWatermark, log.endOffset))
         atomicHighWatermark = Atomic(committed.rawValue)
-        log.dropCommittedTransactions(below: committed)
+        log.dropStableTransactions(below: committed)
     }
 
     /// All in-sync replicas have the records below this offset. Consumers see only these.
@@ -135,7 +136,7 @@ package final class Partition: Sendable {
         return max(min(committed, unstable), min(committed, log.startOffset))
     }
 
-    /// The leader's state, or nil on a follower.
+    /// A copy of the leader state, or nil if this replica is not the leader.
     package var leader: PartitionLeader? { state.withLock { $0.leader } }
     /// The leader epoch of this replica; nil if it does not lead.
     package var leaderEpoch: LeaderEpoch? { state.withLock { $0.leader?.epoch } }
@@ -156,6 +157,8 @@ package final class Partition: Sendable {
 
     /// Calls `notify` once, on any thread, when the high watermark exceeds `offset`. Returns nil without calling
     /// `notify` if it already does.
+    ///
+    /// The watcher is also notified when the replica gives up its role, and by `wakeReaders`.
     package func watch(above offset: Offset, notify: @escaping @Sendable () -> Void) -> WatchToken? {
         state.withLock { state in
             guard highWatermark <= offset else { return nil }

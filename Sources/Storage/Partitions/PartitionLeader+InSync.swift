@@ -3,6 +3,10 @@
 //
 // At most one proposal is in flight. Every partition change increments the partition epoch, so the leader ignores any
 // state whose epoch is not newer than its own.
+//
+// `inSync` is the committed ISR, and `pending` the proposal in flight. `proposed` lists replicas whose addition may
+// already be committed, and `leaving` those whose removal the metadata image does not show yet. The high watermark
+// waits for both. The maximal ISR is `inSync` plus `proposed`.
 
 package import Basics
 
@@ -91,7 +95,9 @@ extension PartitionLeader {
         return proposeExpansion(eligible)
     }
 
-    /// Returns a proposal that adds the followers that may join; nil if there is none.
+    /// Starts a proposal that adds the followers that may join. After an unclean election (`isRecovering`), proposes
+    /// even an unchanged ISR, to report that the leader has recovered (KIP-704). Returns nil if there is nothing to
+    /// propose or a proposal is in flight.
     package mutating func proposeExpansion(_ eligible: [NodeId: Int64]) -> InSyncProposal? {
         guard pending == nil else { return nil }
         let joining = followers.filter { mayJoin($0) || (proposed.contains($0.id) && meetsJoinConditions($0)) }.map(

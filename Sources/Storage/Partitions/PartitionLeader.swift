@@ -107,7 +107,8 @@ package struct PartitionLeader: Hashable, Sendable {
         }
     }
 
-    /// The minimum log start offset of the maximal ISR. No possible next leader has records below it.
+    /// The minimum log start offset of the maximal ISR and the `leaving` replicas, or -1 until all have fetched. No
+    /// possible next leader serves records below it, so tiered storage may delete them.
     package func confirmedStart(localStart: Offset) -> Offset {
         lowWatermark(localStart: localStart) { isInMaximalInSyncSet($0) || leaving.contains($0) }
     }

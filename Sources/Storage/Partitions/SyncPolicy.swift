@@ -1,4 +1,6 @@
 // Controls when a replica syncs its records to disk, as a safeguard in addition to replication.
+//
+// With the default values, the policy never requests a sync.
 
 /// Derived from the topic settings `durability`, `flush.messages` and `flush.ms`.
 package struct SyncPolicy: Hashable, Sendable {

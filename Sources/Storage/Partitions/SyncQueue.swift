@@ -1,5 +1,9 @@
 // Group commit for one log directory. Each round syncs all queued partitions, and partitions queued during a round wait
 // for the next. A large group shares one whole-disk sync; a small group is synced one partition at a time.
+//
+// Rounds run on the thread pool, one at a time. A `SyncTarget` captures the log state that a sync covers. Afterward,
+// the partition's waiting requests are completed, unless its log was truncated in the meantime. A failed whole-disk
+// sync fails every partition that shared it.
 
 package import Basics
 package import Environment

@@ -1,5 +1,6 @@
 // Validates a producer's batch before the leader appends it: the header, the checksum and every record. The rules match
-// Kafka's LogValidator. A valid batch is appended unchanged.
+// Kafka's LogValidator. Validation does not modify the batch; the caller may correct its timestamps or recompress it
+// afterward.
 //
 // A batch-level error stops validation. Record-level errors are collected, because the response lists them (KIP-467).
 
@@ -63,9 +64,9 @@ package enum BatchError: Error, Equatable, Sendable {
 
 /// The properties of a valid batch.
 package struct ValidatedBatch: Sendable {
-    /// The largest record timestamp, and below, the offset delta of the first record that has it. The header may
-    /// disagree; Kafka corrects the header and checksum before appending.
+    /// The largest record timestamp. The header may disagree; Kafka corrects the header and checksum before appending.
     package var maxTimestamp = Timestamp.none
+    /// The offset delta of the first record with `maxTimestamp`, or -1 if no record has a timestamp.
     package var maxTimestampOffsetDelta: Int32 = -1
     /// The decompressed size of the records.
     package var decompressedBytes = 0
@@ -120,8 +121,9 @@ private struct BatchRecordValidator {
     var invalidRecords: [InvalidRecord] = []
     var invalidRecordCount = 0
 
-    /// Fast path for an uncompressed batch of short records, where creating a `RecordReader` would cost more than
-    /// reading a record. Returns false for any other batch, including a malformed one.
+    /// Fast path for an uncompressed batch of short records (whose varints have at most three bytes), where creating a
+    /// `RecordReader` would cost more than reading a record. Returns false for any other batch, including a malformed
+    /// one.
     mutating func readShortRecords(_ batch: RecordBatch, rules: BatchRules) -> Bool {
         let header = batch.header
         guard header.compressionId == 0, header.hasPossibleOffsets else { return false }

@@ -1,4 +1,11 @@
-// Recompresses a batch when the topic's `compression.type` differs from the producer's.
+// Re-encodes a batch with another compression codec. Used when a topic's `compression.type` differs from the
+// producer's, and by coordinators to compress their own batches.
+//
+// The header is copied, and three fields are patched at their byte positions in Kafka's v2 batch format:
+//
+//     8    batch length
+//     21   attributes; the low three bits (mask 7) hold the codec
+//     17   CRC-32C of everything from byte 21 on, so it is computed last
 
 import Basics
 package import Bytes

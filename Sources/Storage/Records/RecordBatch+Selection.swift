@@ -4,6 +4,8 @@
 // Retained records are copied without decoding their keys, values or headers. The base offset, last offset, producer,
 // sequence number and leader epoch are preserved, so the batch covers the same offset range. Timestamp deltas change
 // only when a delete horizon (KIP-534) replaces the base timestamp.
+//
+// In the batch attributes, mask 7 is the compression codec and 64 is the delete horizon flag.
 
 package import Basics
 package import Bytes
@@ -116,6 +118,8 @@ extension RecordBatch {
             max: header.maxTimestamp, count: 0)
     }
 
+    /// Returns a copy of this batch's header followed by `payload`. The numbers are the fields' byte positions in the
+    /// header (see `BatchHeader`). The CRC at byte 17 covers everything from byte 21 on.
     private func rebuilt(
         _ payload: ByteSlice, length: Int32, attributes: Int16, base: Timestamp, max time: Timestamp, count: Int32
     ) -> ByteSlice {

@@ -32,7 +32,8 @@ package struct RecordBatchBuilder: ~Copyable {
     /// The size of the batch so far, without compression.
     package var byteCount: Int { BatchHeader.size + records.count }
 
-    /// Returns an upper bound on the encoded size of a record.
+    /// Returns an upper bound on the encoded size of a record. The 36 bytes are the attributes byte, a 10-byte varlong
+    /// and five 5-byte varints. Each header adds two varints.
     package static func maxSize(key: ByteSlice?, value: ByteSlice?, headers: [RecordHeader] = []) -> Int {
         let headerBytes = headers.reduce(0) { $0 + 10 + $1.key.utf8.count + ($1.value?.count ?? 0) }
         return 36 + (key?.count ?? 0) + (value?.count ?? 0) + headerBytes
@@ -89,6 +90,9 @@ package struct RecordBatchBuilder: ~Copyable {
     }
 
     /// Returns the encoded batch. Throws `tooLarge` if its size does not fit into the length field.
+    ///
+    /// Attribute flag 16 marks a transactional batch, and 32 a control batch. The CRC at byte 17 covers everything from
+    /// byte 21 on, so it is patched in last.
     package consuming func finish(
         _ compression: CompressionType = .none, level: Int? = nil
     ) throws(CompressionError) -> ByteSlice {

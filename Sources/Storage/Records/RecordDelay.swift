@@ -14,8 +14,8 @@ package enum RecordDelay {
     package static let delayedHeader = "martlet-delayed"
     /// Holds the timestamp that the producer assigned, in milliseconds.
     package static let sentHeader = "martlet-sent-at"
-    /// A delay is measured from the record's timestamp if that is within this distance of the broker's clock. A retried
-    /// batch then gets the same due times.
+    /// A delay is measured from the record's timestamp if that is within this distance of the broker's clock, so that a
+    /// retried batch gets the same due times. Otherwise it is measured from the broker's current time.
     private static let maxSkewMilliseconds: Int64 = 300_000
     /// Longer header values are invalid.
     private static let maxValueBytes = 64
@@ -30,7 +30,8 @@ package enum RecordDelay {
         }
     }
 
-    /// Parses a `martlet-delay` value. Returns nil if it is invalid.
+    /// Parses a `martlet-delay` value. Returns nil if it is invalid. `level0` means no delay, and a level above the
+    /// highest is treated as the highest.
     package static func milliseconds(_ text: String) -> Int64? {
         if let number = Int64(text) { return number >= 0 ? number : nil }
         guard text.hasPrefix("level") else { return TimeExpression.duration(text)?.wholeMilliseconds }

@@ -1,5 +1,9 @@
 // Validates large compressed records by streaming over them instead of buffering them. A batch of a few kilobytes can
 // decompress to a 100 MB record.
+//
+// Batch validation calls this when its fast path fails. A record is still decoded in place if it fits in half a
+// decompression block or nothing is left to decompress (`isFullyBuffered`). `fill` decompresses until `cursor` has the
+// given number of bytes. `headerFlags` collects whether any record has a TTL or delay header.
 
 import Bytes
 
@@ -8,7 +12,7 @@ extension RecordReader {
     /// use does not grow with the size of a compressed record.
     mutating func nextSummarySlowPath() throws(RecordError) -> RecordSummary? {
         guard let length = try nextLength() else { return nil }
-        guard !isDrained, length > RecordReader.blockCapacity / 2 else {
+        guard !isFullyBuffered, length > RecordReader.blockCapacity / 2 else {
             let layout = try readLayout(length)
             if layout.headerCount > 0 {
                 let record = Record(layout, bytes: content, in: header)

@@ -35,7 +35,9 @@ package struct RecordReader {
     private var block: Memory?
     /// The cursor in the block, or in the uncompressed records.
     var cursor: ByteReader
-    private(set) var isDrained: Bool
+    /// Whether nothing is left to decompress, so that `cursor` holds all remaining bytes. Always true for an
+    /// uncompressed batch.
+    private(set) var isFullyBuffered: Bool
     /// Records read so far.
     package internal(set) var index = 0
     /// The broker-interpreted headers found in the records summarized so far.
@@ -54,7 +56,7 @@ package struct RecordReader {
         guard header.baseOffset >= .zero, header.baseOffset.rawValue < .max - Int64(Int32.max) else {
             throw .impossibleOffset(header.baseOffset)
         }
-        isDrained = type == .none
+        isFullyBuffered = type == .none
         guard type != .none else {
             decompressor = nil
             cursor = ByteReader(batch.payload)
@@ -83,7 +85,7 @@ package struct RecordReader {
         return try readLayout(length)
     }
 
-    /// Reads the length of the next record; nil after the last one.
+    /// Reads the length of the next record, a varint of up to 5 bytes. Returns nil after the last record.
     mutating func nextLength() throws(RecordError) -> Int? {
         guard index < Int(header.recordCount) else {
             if try fill(1) { throw .tooMany(claimed: Int(header.recordCount)) }
@@ -137,14 +139,14 @@ package struct RecordReader {
 
     private mutating func refill(_ needed: Int) throws(RecordError) -> Bool {
         while cursor.remaining < needed {
-            guard !isDrained, let decompressor else { return false }
+            guard !isFullyBuffered, let decompressor else { return false }
             var unread = cursor.bytes.offset + cursor.position..<cursor.bytes.offset + cursor.bytes.count
             cursor = ByteReader(.empty)
             let target = reserveCapacity(&unread, needed: needed)
             block = target
             do throws(CompressionError) {
                 let added = try decompressor.read(into: target, at: unread.upperBound)
-                isDrained = added == 0
+                isFullyBuffered = added == 0
                 cursor = ByteReader(ByteSlice(target, offset: unread.lowerBound, count: unread.count + added))
             } catch {
                 throw .compression(error)

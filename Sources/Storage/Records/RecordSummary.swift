@@ -30,8 +30,9 @@ struct BrokerHeaderFlags {
 }
 
 extension ByteReader {
-    /// Reads a record if it is short, complete and well-formed, as most are. Otherwise returns nil and consumes
-    /// nothing. This is the hot path of produce validation.
+    /// Reads a record if it is complete, well-formed and short, meaning that each varint has at most three bytes.
+    /// Otherwise returns nil and consumes nothing, and the caller falls back to the general decoder. This is the hot
+    /// path of produce validation.
     @inline(__always)
     mutating func readShortRecord(_ headerFlags: inout BrokerHeaderFlags) -> RecordSummary? {
         var at = position

@@ -15,7 +15,8 @@ package struct RecordTraits: Hashable, Sendable {
     private static let maxValueBytes = 64
 
     package var offset: Int64
-    /// A hash of the record key, or 0 if there is no key. Different keys can collide.
+    /// A hash of the record key, or 0 if there is no key. It combines the key's CRC-32C and length, with bit 31 set so
+    /// that it is never 0. Different keys can collide.
     package var key: UInt64
     /// `priority <= maxPriority`.
     package var priority: UInt8

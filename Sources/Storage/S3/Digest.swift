@@ -1,4 +1,6 @@
 // SHA-256, HMAC and MD5 for S3 requests, computed with OpenSSL.
+//
+// The `martlet_` functions are C wrappers that return 0 or null on failure. The argument 256 selects SHA-256.
 
 import Basics
 import Bytes

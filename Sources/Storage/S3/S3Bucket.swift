@@ -3,6 +3,9 @@
 //
 // Each object is uploaded in a single PUT with Content-MD5, so a failed upload leaves nothing behind. Optional checksum
 // headers are omitted, because some stores reject them.
+//
+// Failed requests are not retried here, except once after correcting for clock skew. Completions run on the pool's
+// threads.
 
 import Basics
 import Bytes
@@ -18,6 +21,7 @@ struct S3Settings: Sendable {
     let region: String
     /// Nil for Amazon S3.
     let customEndpoint: String?
+    /// The URL scheme with its colon, such as `https:`.
     let scheme: String
     let host: String
     /// The bucket's URL path, without a trailing slash.
@@ -64,7 +68,7 @@ struct S3Settings: Sendable {
         caFile = setting(BrokerKeys.remoteCaFile.name) ?? variables["AWS_CA_BUNDLE"]
     }
 
-    /// Returns an environment variable, or nil if it is unset or empty.
+    /// Returns `HOME` or an `AWS_*` environment variable, or nil if it is unset or empty.
     subscript(name: String) -> String? { variables[name] }
 }
 
@@ -156,6 +160,8 @@ package final class S3Bucket: Bucket {
             .serverFailure, detail: "the object listing is incomplete, but the object store returns only empty pages")
     }
 
+    /// Uploads a file range, reading it twice: once for the MD5 and once to send it. Fails if the log was truncated
+    /// during the first pass.
     private func upload(_ name: String, upload: BucketRequest.Upload) throws(BucketError) {
         let file = upload.file
         let range = upload.range
@@ -178,6 +184,7 @@ package final class S3Bucket: Bucket {
         }
     }
 
+    /// Downloads the object's bytes in `range` to the start of `file`.
     private func download(_ name: String, range: Range<Int>, to file: any File) throws(BucketError) {
         var count = 0
         var failure: FileError?

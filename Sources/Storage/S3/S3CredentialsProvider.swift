@@ -8,6 +8,8 @@
 //
 // Container and instance roles are queried only if the setting selects them explicitly, because silently falling back
 // to them would hide configuration mistakes.
+//
+// `node[...]` reads a broker setting, and `settings[...]` an environment variable.
 
 import Basics
 import Bytes
@@ -76,6 +78,8 @@ final class S3CredentialsProvider: Sendable {
         return state.withLock { record(resolved, in: &$0) }
     }
 
+    /// Caches the result and schedules the next refresh: after three quarters of the credentials' lifetime, or after
+    /// `retryInterval` on failure. A failed refresh keeps the previous credentials until they expire.
     private func record(_ resolved: Result<ResolvedCredentials, BucketError>, in state: inout State) -> Result<
         AccessKey, BucketError
     > {

@@ -10,7 +10,8 @@ package struct XmlText {
 
     package init(_ bytes: ArraySlice<UInt8>) { self.bytes = bytes }
 
-    /// Returns the content of every element with the given name.
+    /// Returns the content of every element with the given name. Tags with attributes and self-closing tags are not
+    /// matched.
     package func elements(_ name: String) -> [XmlText] {
         let open = Array("<\(name)>".utf8)
         let close = Array("</\(name)>".utf8)

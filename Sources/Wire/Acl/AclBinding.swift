@@ -92,9 +92,11 @@ package struct AclBinding: Hashable, Sendable {
         }
     }
 
-    /// Whether this ACL, already matched by resource and principal, applies to the operation. Allowing a change implies
-    /// allowing describe; a DENY has no such implication.
-    func matchesOperation(_ requested: AclOperation, from address: HostAddress?) -> Bool {
+    /// Whether this ACL, already matched by resource and principal, applies to the operation and the client's address.
+    ///
+    /// As in Kafka, allowing READ, WRITE, DELETE or ALTER also allows DESCRIBE, and allowing ALTER_CONFIGS also allows
+    /// DESCRIBE_CONFIGS. A DENY has no such implications. ALL matches every operation.
+    func matchesOperationAndHost(_ requested: AclOperation, from address: HostAddress?) -> Bool {
         guard hostPattern.contains(address) else { return false }
         guard operation != requested, operation != .all else { return true }
         guard permission == .allow else { return false }

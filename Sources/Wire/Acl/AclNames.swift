@@ -1,4 +1,6 @@
-// Parses and formats ACL names as Kafka's tools do. Parsing ignores case and separators.
+// Parses and formats the names of ACL operations, resource types, pattern types and permissions as Kafka's tools do.
+// Parsing ignores case and all characters other than letters. Also describes ACLs and authorization decisions for
+// people.
 
 package protocol AclNameConvertible: CaseIterable, Sendable {
     /// The name in upper snake case.

@@ -79,7 +79,7 @@ package struct Authorizer: Sendable {
         var denying: AclBinding?
         rules.forEach(resource, principal: principal) { matching in
             hasRules = true
-            for rule in matching where denying == nil && rule.matchesOperation(operation, from: host) {
+            for rule in matching where denying == nil && rule.matchesOperationAndHost(operation, from: host) {
                 if rule.permission == .deny { denying = rule } else { allowing = allowing ?? rule }
             }
         }
@@ -94,13 +94,15 @@ package struct Authorizer: Sendable {
     )
         -> Bool
     {
-        // Probe with an unused name to evaluate wildcard ACLs and the default policy.
+        // Probe with an arbitrary name, the same one that Kafka uses, to evaluate super users, wildcard ACLs and the
+        // default policy.
         if authorize(principal, from: host, operation: operation, resource: Resource(type, name: "hardcode")).isAllowed
         {
             return true
         }
         let matching = rules.rules(for: principal, type: type).filter { rule in
-            (rule.operation == operation || rule.operation == .all) && rule.matchesOperation(operation, from: host)
+            (rule.operation == operation || rule.operation == .all)
+                && rule.matchesOperationAndHost(operation, from: host)
         }
         let denied = matching.filter { $0.permission == .deny }
         return matching.contains { allowed in

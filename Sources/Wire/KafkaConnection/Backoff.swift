@@ -31,7 +31,8 @@ package struct Backoff: Sendable {
         return delay
     }
 
-    /// Records a failure and returns the delay before the next attempt, with 20% jitter (KIP-144, KIP-580).
+    /// Records a failure and returns the delay before the next attempt, with up to 20% jitter in either direction
+    /// (KIP-144, KIP-580). The result can therefore exceed `maxDelay`.
     package mutating func next(_ random: inout some RandomNumberGenerator) -> Duration {
         next() * Double.random(in: 0.8...1.2, using: &random)
     }

@@ -1,4 +1,5 @@
-// Channel setup: connects, then negotiates API versions.
+// Sets up a `Channel`, an outgoing Kafka connection: connects, then negotiates API versions. Both steps share one
+// timeout, and a failure closes the channel. The injected `network` handles TLS and SASL.
 //
 // The channel sends ApiVersions v4. A peer that does not support v4 returns UNSUPPORTED_VERSION in a v0 response
 // listing its supported versions (KIP-511). The channel then retries with the highest listed version, or v0.

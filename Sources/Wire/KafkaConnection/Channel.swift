@@ -238,7 +238,8 @@ package final class Channel: TransportHandler {
         return .timedOut(address, state == .negotiating ? .apiVersions : key)
     }
 
-    /// Fails the requests whose deadline has passed.
+    /// Fails the requests whose deadline has passed. A queued request fails alone, but an overdue in-flight request
+    /// closes the channel.
     private func failOverdue() {
         let now = loop.now
         while let index = queue.firstIndex(where: { $0.deadline <= now }) {

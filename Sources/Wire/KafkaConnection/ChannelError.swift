@@ -13,7 +13,8 @@ package enum ChannelError: Error, Hashable, Sendable, CustomStringConvertible {
     /// The peer closed the connection instead of responding to ApiVersions or to the first request after it. It may
     /// require TLS or authentication.
     case unanswered(SocketAddress, ApiKey)
-    /// The response did not arrive in time. The peer may have handled the request. The channel closes.
+    /// The response did not arrive in time. If the request was sent, the peer may have handled it, and the channel
+    /// closes. A request that timed out while still queued leaves the channel open.
     case timedOut(SocketAddress, ApiKey)
     /// The peer does not support the API in any version that this client can use for the request. The request was not
     /// sent.
@@ -31,7 +32,8 @@ package enum ChannelError: Error, Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// Whether the peer rejects this client's configuration, which waiting will not fix.
+    /// Whether the peer rejects this client's configuration, which waiting will not fix. `isRetriable` is also true for
+    /// these errors.
     package var isRejection: Bool {
         // A disconnect during ApiVersions is not a rejection, because a proxy with no live broker behaves the same way.
         if case .unanswered(_, let key) = self { key != .apiVersions } else { isAuthenticationFailure || isTlsFailure }

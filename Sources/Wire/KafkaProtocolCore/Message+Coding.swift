@@ -1,4 +1,5 @@
-// Encodes and decodes whole messages. Versions are validated here because the generated code does not check them.
+// Encodes and decodes whole messages. Decoding validates the version here, because the generated code does not check
+// it. Encoding trusts the caller to pass a supported version.
 
 package import Bytes
 

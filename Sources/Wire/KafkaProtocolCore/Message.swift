@@ -33,6 +33,8 @@ extension WireStruct {
     }
 }
 
+/// The role of a message schema. `metadata` is a metadata log record, `key` and `value` are the parts of a coordinator
+/// record, and `data` is any other structure.
 package enum MessageKind: Sendable, Hashable {
     case request, response, header, metadata, key, value, data
 }

@@ -38,6 +38,7 @@ package struct FetchPosition: Hashable, Sendable {
     package var lastFetchedEpoch: Int32 = -1
     package var partitionMaxBytes: Int32 = 0
     package var logStartOffset: Int64 = -1
+    /// The high watermark that a follower already knows; `Int64.max` if the request does not report one.
     package var highWatermark = Int64.max
 
     fileprivate init() {}
@@ -154,6 +155,9 @@ package struct SingleFetchResponse {
     package init() {}
 
     /// Encodes the response frame. `spare` is a buffer that `ByteWriter` may reuse.
+    ///
+    /// The size includes 30 bytes that every version has: the correlation ID, throttle time, partition index, error
+    /// code, high watermark and last stable offset. `lengths` covers the length prefixes and empty tag sections.
     package func frame(version: Int16, correlationId: Int32, spare: inout Memory) -> [Outgoing] {
         let isFlexible = version >= FetchResponse.flexibleFrom
         let recordBytes = records?.count ?? 0

@@ -51,6 +51,9 @@ package struct SingleProduceResponse {
     package init() {}
 
     /// Encodes the response frame. `spare` is a buffer that `ByteWriter` may reuse.
+    ///
+    /// The size includes 30 bytes that every version has: the correlation ID, partition index, error code, base offset,
+    /// append time and throttle time. Its last term covers the length prefixes and empty tag sections.
     package func frame(version: Int16, correlationId: Int32, spare: inout Memory) -> [Outgoing] {
         let isFlexible = version >= ProduceResponse.flexibleFrom
         let usesIds = version >= SingleProduceResponse.firstVersionWithTopicIds

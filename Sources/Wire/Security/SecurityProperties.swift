@@ -17,7 +17,8 @@ package enum SecurityProperties {
         "ssl.truststore.location", "ssl.sigalgs.list", "ssl.truststore.password", "ssl.truststore.type",
     ])
 
-    /// Returns `environment` with a network that applies TLS and SASL as `security.protocol` requires.
+    /// Returns `environment` with a network that applies TLS and SASL as `security.protocol` requires. Throws if a
+    /// setting is invalid, or if an `ssl.` or `sasl.` setting is present that the protocol does not use.
     package static func secured(
         _ environment: Environment, properties: [String: String]
     ) throws(SecurityError) -> Environment {

@@ -153,7 +153,7 @@ private final class LogHistory {
         try current.write(&plan)
         if simulator.chance(10) { return try rollBack(plan) }
         current.publish(plan)
-        current.dropCommittedTransactions(below: current.endOffset)
+        current.dropStableTransactions(below: current.endOffset)
         end = offset
         simulator.addTrace("append to \(end)")
         if current.endOffset.rawValue != end { recordViolation("the log ends at \(current.endOffset), not at \(end)") }
@@ -491,7 +491,7 @@ private final class LogHistory {
         }
         if found != expected { recordViolation("aborted in \(lower)..<\(upper): \(found), not \(expected)") }
         let open = transactions.filter { $0.last == nil }.map(\.first).min()
-        current.dropCommittedTransactions(below: current.endOffset)
+        current.dropStableTransactions(below: current.endOffset)
         let unstable = current.firstUnstableOffset?.rawValue
         if unstable != open {
             recordViolation(

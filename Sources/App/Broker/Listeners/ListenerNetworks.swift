@@ -20,7 +20,7 @@ final class ListenerNetworks: ListenerSecurity {
     private struct State: Sendable {
         var contexts: [String: Contexts] = [:]
         /// Dynamic overrides of the settings selected by `ListenerKey.isKeystoreSetting`.
-        var changes: [String: String] = [:]
+        var dynamicSettings: [String: String] = [:]
         var failureCounts: [String: Int] = [:]
     }
 
@@ -48,7 +48,8 @@ final class ListenerNetworks: ListenerSecurity {
         var tlsNetworks: [String: SecureNetwork] = [:]
         for listener in node.tlsListeners {
             do throws(SecurityError) {
-                let contexts = try ListenerNetworks.load(environment, node: node, listener: listener, changes: [:])
+                let contexts = try ListenerNetworks.load(
+                    environment, node: node, listener: listener, dynamicSettings: [:])
                 state.value.withLock { $0.contexts[listener] = contexts }
                 tlsNetworks[listener] = SecureNetwork(
                     environment.network, server: contexts.server, client: contexts.client,
@@ -101,9 +102,10 @@ final class ListenerNetworks: ListenerSecurity {
     }
 
     private static func load(
-        _ environment: Environment, node: NodeConfiguration, listener: String, changes: [String: String]
+        _ environment: Environment, node: NodeConfiguration, listener: String, dynamicSettings: [String: String]
     ) throws(SecurityError) -> Contexts {
-        let settings = try TlsSettings(node, listener: listener, changes: changes, files: environment.fileSystem)
+        let settings = try TlsSettings(
+            node, listener: listener, dynamicSettings: dynamicSettings, files: environment.fileSystem)
         let listens = (node.listeners + node.amqpListeners).contains { $0.name == listener }
         return Contexts(
             server: listens ? try TlsContext(settings, isServer: true) : nil,
@@ -114,8 +116,9 @@ final class ListenerNetworks: ListenerSecurity {
     /// listener's own certificate.
     func clientTlsContext(of listener: String) throws(SecurityError) -> TlsContext? {
         guard tlsNetworks[listener] != nil else { return nil }
-        let changes = state.value.withLock { $0.changes }
-        var settings = try TlsSettings(node, listener: listener, changes: changes, files: environment.fileSystem)
+        let dynamicSettings = state.value.withLock { $0.dynamicSettings }
+        var settings = try TlsSettings(
+            node, listener: listener, dynamicSettings: dynamicSettings, files: environment.fileSystem)
         if settings.truststore == nil {
             settings.truststore = settings.identity
             settings.verifiesHostName = false
@@ -137,6 +140,7 @@ final class ListenerNetworks: ListenerSecurity {
 
     // MARK: Certificate reloading
 
+    /// Rereads the certificates of all TLS listeners, on SIGHUP. Blocks on file I/O and skips `validateReplacement`.
     func reloadCertificates() {
         reloadLock.withLock { _ in
             for listener in tlsNetworks.keys.sorted() { reload(listener, skipsValidation: true) }
@@ -145,14 +149,14 @@ final class ListenerNetworks: ListenerSecurity {
 
     /// Applies this node's dynamic certificate settings. `isStart` means the node is not accepting connections yet.
     func apply(_ image: ClusterImage, isStart: Bool = false) {
-        let changes = image.configuration(.broker, name: String(node.nodeId)).filter {
+        let dynamicSettings = image.configuration(.broker, name: String(node.nodeId)).filter {
             ListenerKey.isKeystoreSetting($0.key)
         }
         let previous = state.value.withLock { state in
-            defer { state.changes = changes }
-            return state.changes
+            defer { state.dynamicSettings = dynamicSettings }
+            return state.dynamicSettings
         }
-        let changed = Set(previous.keys).union(changes.keys).filter { previous[$0] != changes[$0] }
+        let changed = Set(previous.keys).union(dynamicSettings.keys).filter { previous[$0] != dynamicSettings[$0] }
         let listeners = Set(changed.compactMap { ListenerKey($0)?.listener }).intersection(tlsNetworks.keys).sorted()
         guard !listeners.isEmpty else { return }
         guard !isStart else { return listeners.forEach { reload($0, skipsValidation: true) } }
@@ -164,9 +168,10 @@ final class ListenerNetworks: ListenerSecurity {
     /// Reloads a listener's certificates, keeping the current ones if the new ones are unusable. Unless
     /// `skipsValidation` is set, they must also pass `validateReplacement`.
     private func reload(_ listener: String, skipsValidation: Bool) {
-        let (previous, changes) = state.value.withLock { ($0.contexts[listener], $0.changes) }
+        let (previous, dynamicSettings) = state.value.withLock { ($0.contexts[listener], $0.dynamicSettings) }
         do throws(SecurityError) {
-            let next = try ListenerNetworks.load(environment, node: node, listener: listener, changes: changes)
+            let next = try ListenerNetworks.load(
+                environment, node: node, listener: listener, dynamicSettings: dynamicSettings)
             if !skipsValidation, let previous { try validateReplacement(next, after: previous, listener: listener) }
             state.value.withLock { $0.contexts[listener] = next }
             tlsNetworks[listener]?.replace(server: next.server, client: next.client)
@@ -178,6 +183,8 @@ final class ListenerNetworks: ListenerSecurity {
         }
     }
 
+    /// Validates proposed dynamic certificate settings without applying them. Returns the error message, or nil if they
+    /// are valid.
     func validationError(of settings: [String: String]) -> String? {
         for listener in Set(settings.keys.compactMap { ListenerKey($0)?.listener }).union(tlsNetworks.keys).sorted() {
             guard let previous = state.value.withLock({ $0.contexts[listener] }) else {
@@ -186,7 +193,7 @@ final class ListenerNetworks: ListenerSecurity {
             }
             do throws(SecurityError) {
                 try validateReplacement(
-                    try ListenerNetworks.load(environment, node: node, listener: listener, changes: settings),
+                    try ListenerNetworks.load(environment, node: node, listener: listener, dynamicSettings: settings),
                     after: previous, listener: listener)
             } catch {
                 return "\(error)"
@@ -228,14 +235,16 @@ final class ListenerNetworks: ListenerSecurity {
 extension TlsSettings {
     /// The settings of `listener`, with the content of the files that they name.
     fileprivate init(
-        _ node: NodeConfiguration, listener: String, changes: [String: String], files: any FileSystem
+        _ node: NodeConfiguration, listener: String, dynamicSettings: [String: String], files: any FileSystem
     ) throws(SecurityError) {
         self.init()
         func value(_ key: String) -> String? {
-            guard let text = node.value(key, for: listener, changes: changes)?.value, !text.isEmpty else { return nil }
+            guard let text = node.value(key, for: listener, changes: dynamicSettings)?.value, !text.isEmpty else {
+                return nil
+            }
             return text
         }
-        func name(_ key: String) -> String { node.value(key, for: listener, changes: changes)?.name ?? key }
+        func name(_ key: String) -> String { node.value(key, for: listener, changes: dynamicSettings)?.name ?? key }
         func store(_ location: String, _ text: String) throws(SecurityError) -> TlsStore? {
             guard let path = value(location) else {
                 return value(text).map { TlsStore(source: name(text), content: normalizedPem($0)) }

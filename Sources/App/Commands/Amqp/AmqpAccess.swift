@@ -1,4 +1,5 @@
-// The `martlet amqp` subcommands that manage AMQP users and their permissions.
+// The `martlet amqp` subcommands that manage AMQP users and their RabbitMQ-style permissions, which are separate from
+// Kafka ACLs. They send management API requests, tunneled through the Kafka connection rather than HTTP.
 
 import AdminClient
 import Basics
@@ -60,7 +61,7 @@ enum AmqpAccess {
         }
         let suppliedPassword = try arguments.value("--password-file").map(PasswordFile.password)
         let session = try Session(arguments)
-        let existingUser = try session.find(["users", name])
+        let existingUser = try session.managementGetIfExists(["users", name])
         let needsPassword =
             arguments.has("--new-password")
             || existingUser == nil && suppliedPassword == nil && !arguments.has("--no-password")
@@ -75,7 +76,7 @@ enum AmqpAccess {
         } else if arguments.has("--no-password") {
             fields.append(("password_hash", .string("")))
         }
-        try session.send(.put, path: ["users", name], fields: fields)
+        try session.sendManagementRequest(.put, path: ["users", name], fields: fields)
         if existingUser == nil {
             session.printDiagnostic(
                 "created user \(name.printable); grant access to a virtual host with martlet amqp rights set")
@@ -94,7 +95,7 @@ enum AmqpAccess {
         arguments: "NAME", examples: [("martlet amqp user delete alice", "delete a user")]
     ) { arguments in
         let name = try arguments.only("NAME")
-        try Session(arguments).send(.delete, path: ["users", name])
+        try Session(arguments).sendManagementRequest(.delete, path: ["users", name])
     }
 
     // MARK: Permissions
@@ -131,7 +132,7 @@ enum AmqpAccess {
         let fields = try names.enumerated().map {
             ($1, Json.string(try arguments.required($0 + 1, name: $1.uppercased())))
         }
-        try Session(arguments).send(.put, path: path, fields: fields + (exchange ?? []))
+        try Session(arguments).sendManagementRequest(.put, path: path, fields: fields + (exchange ?? []))
     }
 
     private static let listPermissions = CommandSpec(
@@ -162,6 +163,6 @@ enum AmqpAccess {
         let exchange = Array(arguments.all("--exchange").suffix(1))
         let list = exchange.isEmpty && !arguments.has("--topics") ? "permissions" : "topic-permissions"
         let path = [list, arguments.virtualHost, try arguments.only("USER")] + exchange
-        try Session(arguments).send(.delete, path: path)
+        try Session(arguments).sendManagementRequest(.delete, path: path)
     }
 }

@@ -1,4 +1,5 @@
-// `martlet amqp connections`, `channels`, `consumers` and `close`: lists and disconnects AMQP clients on all brokers.
+// `martlet amqp connections`, `channels`, `consumers` and `close`: list and disconnect AMQP clients on all brokers.
+// They send management API requests, tunneled through the Kafka connection rather than HTTP.
 
 import AdminClient
 import Basics
@@ -74,7 +75,7 @@ enum AmqpClients {
             throw UsageError(description: "expected either connection names, or --user or --all")
         }
         let session = try Session(arguments)
-        let open = try session.fetch(path("connections", arguments: arguments)).items.filter {
+        let open = try session.managementGet(path("connections", arguments: arguments)).items.filter {
             user == nil || $0.text(of: "user") == user
         }
         var names = open.map { $0.text(of: "name") }
@@ -93,7 +94,7 @@ enum AmqpClients {
         for name in names {
             let reason = arguments.value("--reason") ?? "closed by martlet amqp close"
             do {
-                try session.send(.delete, path: ["connections", name], query: [("reason", reason)])
+                try session.sendManagementRequest(.delete, path: ["connections", name], query: [("reason", reason)])
                 closedCount += 1
             } catch let failure as Failure where failure.code == .notFound {
                 // The client has already closed the connection.

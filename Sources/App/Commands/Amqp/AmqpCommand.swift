@@ -1,5 +1,6 @@
 // `martlet amqp`, the counterpart of rabbitmqctl for everything except queues and exchanges. This file defines the
-// virtual host, policy and export subcommands.
+// virtual host, policy and export subcommands. They send management API requests, tunneled through the Kafka connection
+// rather than HTTP.
 
 import AdminClient
 import Basics
@@ -37,14 +38,14 @@ package enum AmqpCommand {
     ) { arguments in
         let name = try arguments.only("NAME")
         let session = try Session(arguments)
-        let existing = try session.find(["vhosts", name])
+        let existing = try session.managementGetIfExists(["vhosts", name])
         let fields = [
             ("description", "--description"), ("tags", "--tags"), ("default_queue_type", "--default-queue-type"),
         ]
         let body = fields.map { key, option in
             (key, arguments.value(option).map(Json.string) ?? existing?[key] ?? .null)
         }
-        try session.send(.put, path: ["vhosts", name], fields: body)
+        try session.sendManagementRequest(.put, path: ["vhosts", name], fields: body)
     }
 
     private static let listVirtualHosts = CommandSpec(
@@ -59,13 +60,12 @@ package enum AmqpCommand {
 
     private static let deleteVirtualHost = CommandSpec(
         name: "delete", summary: "Delete a virtual host and everything in it, including queues and messages.",
-        arguments: "NAME",
-        options: [CommandSpec.yesOption],
+        arguments: "NAME", options: [CommandSpec.yesOption],
         examples: [("martlet amqp vhost delete shop -y", "delete it without confirmation")]
     ) { arguments in
         let name = try arguments.only("NAME")
         try arguments.confirm("Delete the virtual host \(name.printable) with all its queues and messages?")
-        try Session(arguments).send(.delete, path: ["vhosts", name])
+        try Session(arguments).sendManagementRequest(.delete, path: ["vhosts", name])
     }
 
     // MARK: Policies
@@ -73,7 +73,7 @@ package enum AmqpCommand {
     private static let operatorOption = OptionSpec(
         "--operator", "Use operator policies, whose limits take precedence over regular policies.")
 
-    private static func policies(_ arguments: Arguments) -> String {
+    private static func policyPathSegment(_ arguments: Arguments) -> String {
         arguments.has("--operator") ? "operator-policies" : "policies"
     }
 
@@ -119,7 +119,8 @@ package enum AmqpCommand {
             ("pattern", .string(pattern)), ("apply-to", .string(target)), ("definition", definition),
             ("priority", .int(try arguments.int("--priority", in: -1_000_000...1_000_000) ?? 0)),
         ]
-        try Session(arguments).send(.put, path: [policies(arguments), arguments.virtualHost, name], fields: fields)
+        try Session(arguments).sendManagementRequest(
+            .put, path: [policyPathSegment(arguments), arguments.virtualHost, name], fields: fields)
     }
 
     private static let listPolicies = CommandSpec(
@@ -128,7 +129,8 @@ package enum AmqpCommand {
         examples: [("martlet amqp policy list", "list policies in all virtual hosts")]
     ) { arguments in
         try arguments.printList(
-            [policies(arguments)] + arguments.virtualHostFilter, .field("vhost"), .field("name"), .field("pattern"),
+            [policyPathSegment(arguments)] + arguments.virtualHostFilter, .field("vhost"), .field("name"),
+            .field("pattern"),
             .field("apply-to"), .field("priority"), .field("definition"))
     }
 
@@ -138,7 +140,8 @@ package enum AmqpCommand {
         examples: [("martlet amqp policy delete short", "delete the policy 'short' in the virtual host /")]
     ) { arguments in
         let name = try arguments.only("NAME")
-        try Session(arguments).send(.delete, path: [policies(arguments), arguments.virtualHost, name])
+        try Session(arguments).sendManagementRequest(
+            .delete, path: [policyPathSegment(arguments), arguments.virtualHost, name])
     }
 
     // MARK: Definitions export
@@ -161,7 +164,7 @@ package enum AmqpCommand {
         ]
     ) { arguments in
         let session = try Session(arguments)
-        let document = try session.fetch(["definitions"] + arguments.virtualHostFilter)
+        let document = try session.managementGet(["definitions"] + arguments.virtualHostFilter)
         let origin = arguments.virtualHostFilter.map { " \"\(DefinitionFile.originKey)\": \(Json.string($0).encoded)" }
         let fields = document.namedValues.map { name, value in
             let lines = value.items.map { "\n  " + $0.encoded }.joined(separator: ",")

@@ -1,5 +1,5 @@
 // The `bind` and `unbind` subcommands of `martlet queue` and `martlet exchange`. As in AMQP, the destination comes
-// first.
+// first. They send management API requests, tunneled through the Kafka connection rather than HTTP.
 
 import AdminClient
 import Basics
@@ -11,7 +11,7 @@ import CommandKit
 enum BindingDestinationKind: String {
     case queue, exchange
 
-    private var names: [String] { self == .queue ? ["QUEUE", "EXCHANGE"] : ["DESTINATION", "SOURCE"] }
+    private var argumentNames: [String] { self == .queue ? ["QUEUE", "EXCHANGE"] : ["DESTINATION", "SOURCE"] }
     private var example: String { self == .queue ? "invoices orders '*.paid'" : "audit orders '#'" }
 
     var bind: CommandSpec {
@@ -19,7 +19,7 @@ enum BindingDestinationKind: String {
             name: "bind",
             summary: self == .queue
                 ? "Bind a queue to an exchange." : "Bind an exchange to another exchange.",
-            arguments: "\(names[0]) \(names[1]) [KEY]",
+            arguments: "\(argumentNames[0]) \(argumentNames[1]) [KEY]",
             details:
                 """
                 KEY is a routing key, or a pattern for a topic exchange. A headers exchange matches on the \
@@ -29,21 +29,21 @@ enum BindingDestinationKind: String {
             examples: [("martlet \(rawValue) bind \(example)", "route matching messages from the exchange 'orders'")]
         ) { arguments in
             let (path, key, table) = try binding(arguments)
-            try Session(arguments).send(
+            try Session(arguments).sendManagementRequest(
                 .post, path: path, fields: [("routing_key", .string(key)), ("arguments", .object(table))])
         }
     }
 
     var unbind: CommandSpec {
         CommandSpec(
-            name: "unbind", summary: "Delete a binding.", arguments: "\(names[0]) \(names[1]) [KEY]",
+            name: "unbind", summary: "Delete a binding.", arguments: "\(argumentNames[0]) \(argumentNames[1]) [KEY]",
             details: "--arg is needed only if several bindings have the same key.",
             options: [CommandSpec.argumentOption, CommandSpec.virtualHostOption],
             examples: [("martlet \(rawValue) unbind \(example)", "stop routing these messages")]
         ) { arguments in
             let (path, key, table) = try binding(arguments)
             let session = try Session(arguments)
-            let all = try session.fetch(path).items
+            let all = try session.managementGet(path).items
             let keyed = all.filter { $0.text(of: "routing_key") == key }
             let requestedArguments = Set(table.map { [$0.0, $0.1.encoded] })
             let exactMatch = keyed.first {
@@ -55,14 +55,16 @@ enum BindingDestinationKind: String {
                 throw Failure(
                     "there is no binding with the key '\(key.printable)' and these arguments\(others)", code: .notFound)
             }
-            try session.send(.delete, path: path + [found.text(of: "properties_key")])
+            try session.sendManagementRequest(.delete, path: path + [found.text(of: "properties_key")])
         }
     }
 
+    /// Parses the command line into the management API path, the routing key and the binding arguments. In the path,
+    /// `e` precedes an exchange name and `q` a queue name.
     private func binding(_ arguments: Arguments) throws -> (path: [String], key: String, table: [(String, Json)]) {
         try arguments.requireAtMost(3)
-        let destination = try arguments.required(0, name: names[0])
-        let source = try arguments.required(1, name: names[1])
+        let destination = try arguments.required(0, name: argumentNames[0])
+        let source = try arguments.required(1, name: argumentNames[1])
         let endpoints = ["e", ExchangeCommand.pathName(source), self == .queue ? "q" : "e", destination]
         return (
             ["bindings", arguments.virtualHost] + endpoints, arguments.positional.dropFirst(2).first ?? "",

@@ -1,5 +1,5 @@
-// Parses a RabbitMQ definitions file into its object lists and selects the target virtual host. The broker validates
-// the objects.
+// Parses a RabbitMQ definitions file for `martlet amqp import` into its object lists (users, queues and so on) and
+// selects the target virtual host. The broker validates the objects.
 
 import Basics
 import Bytes
@@ -25,6 +25,7 @@ struct DefinitionFile {
     /// Non-empty top-level keys that the broker does not support.
     private(set) var unknownKeys: [(name: String, line: Int, note: String)] = []
 
+    /// `path` may be `-` for standard input. `host` is the virtual host given with `-p`.
     init(path: String, host: String?) throws {
         text = LenientJson(try TextFile.read(path), name: path == "-" ? "the input" : path.printable)
         document = try text.read()
@@ -59,6 +60,9 @@ struct DefinitionFile {
         try chooseTarget(host)
     }
 
+    /// Sets `target`. If the file contains `requestedHost`, the other virtual hosts are dropped, along with global
+    /// parameters and users without permissions in it. Otherwise, the file's objects must belong to a single virtual
+    /// host, which is renamed to `requestedHost`.
     private mutating func chooseTarget(_ requestedHost: String?) throws {
         let objects = DefinitionFile.virtualHostLists.flatMap { lists[$0] ?? [] }
         let referenced = Set(objects.compactMap { $0["vhost"]?.text })

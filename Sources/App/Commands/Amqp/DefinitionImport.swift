@@ -1,5 +1,6 @@
-// `martlet amqp import`: gets a dry-run plan for a definitions file from a broker, prints it, and imports the file in
-// batches.
+// `martlet amqp import`: gets a dry-run plan for a RabbitMQ definitions file from a broker, prints it, and after
+// confirmation imports the file in batches. A failure does not roll back earlier batches. The management API requests
+// are tunneled through the Kafka connection rather than HTTP.
 
 import AdminClient
 import Basics
@@ -48,11 +49,13 @@ struct DefinitionImport {
     /// The maximum number of `create` steps without a note that are printed per list.
     private static let maxPlainSteps = 20
 
+    /// The action for one object: `create`, `change`, `keep`, `ignore` or `skip` as planned by the broker, or `fail` if
+    /// it could not be applied.
     private struct Step {
         let list: String
         /// The object's index in its list; negative if the file does not list it.
         var index = -1
-        var host = ""
+        var virtualHost = ""
         var name = ""
         var action = "skip"
         var note = ""
@@ -128,15 +131,18 @@ struct DefinitionImport {
         return usedHosts.filter { !definedHosts.contains($0.name) } + found
     }
 
+    /// Sends `lists` to the broker and returns the steps it reports. Mode `plan` changes nothing; mode `report` imports
+    /// the objects.
     private func send(_ lists: [String: [Json]], mode: String) throws -> [Step] {
         let path = ["definitions"] + (file.target.map { [$0] } ?? [])
-        return try session.send(.post, path: path, fields: file.body(lists), query: [(mode, "true")]).items.map { row in
-            let list = row.text(of: "list")
-            let index = Int(row["index"]?.integer ?? -1)
-            return Step(
-                list: list, index: index, host: row.text(of: "vhost"), name: row.text(of: "name"),
-                action: row.text(of: "action"), note: row.text(of: "note"))
-        }
+        return try session.sendManagementRequest(.post, path: path, fields: file.body(lists), query: [(mode, "true")])
+            .items.map { row in
+                let list = row.text(of: "list")
+                let index = Int(row["index"]?.integer ?? -1)
+                return Step(
+                    list: list, index: index, virtualHost: row.text(of: "vhost"), name: row.text(of: "name"),
+                    action: row.text(of: "action"), note: row.text(of: "note"))
+            }
     }
 
     /// Applies the plan. A virtual host that is referenced but not defined is created by the first batch that needs it.
@@ -207,7 +213,7 @@ struct DefinitionImport {
         try Listing(
             rows, .both("ACTION", key: "action") { .string($0.action) },
             .both("LIST", key: "list") { .string($0.list) },
-            .both("VHOST", key: "vhost", value: { .string($0.host) }, cell: { orDash($0.host) }),
+            .both("VHOST", key: "vhost", value: { .string($0.virtualHost) }, cell: { orDash($0.virtualHost) }),
             .both("NAME", key: "name", value: { .string($0.name) }, cell: { orDash($0.name) }),
             .both("LINE", key: "line") { .optional($0.line.map(Int64.init)) },
             .both("NOTE", key: "note", value: { .string($0.note) }, cell: { orDash($0.note) })

@@ -1,4 +1,5 @@
-// `martlet exchange …`: manages AMQP exchanges and publishes to them.
+// `martlet exchange …`: manages AMQP exchanges and publishes to them. The commands open no AMQP or HTTP connection;
+// they tunnel management API requests through the Kafka connection.
 
 import AdminClient
 import Basics
@@ -41,9 +42,9 @@ package enum ExchangeCommand {
         let path = ["exchanges", arguments.virtualHost, pathName(try arguments.only("EXCHANGE"))]
         let isJson = try arguments.wantsJson()
         let session = try Session(arguments)
-        let attributes = try session.fetch(path).namedValues.map { ($0.name, $0.value) }
-        let outgoing = try session.fetch(path + ["bindings", "source"]).items
-        let incoming = try session.fetch(path + ["bindings", "destination"]).items
+        let attributes = try session.managementGet(path).namedValues.map { ($0.name, $0.value) }
+        let outgoing = try session.managementGet(path + ["bindings", "source"]).items
+        let incoming = try session.managementGet(path + ["bindings", "destination"]).items
         let bindings = outgoing + incoming.filter { $0.text(of: "source") != path[2] }
         guard !isJson else {
             return try Json.object(attributes + [("bindings", .array(bindings))]).print()
@@ -86,7 +87,7 @@ package enum ExchangeCommand {
         ]
         let session = try Session(arguments)
         for name in arguments.positional {
-            try session.send(.put, path: ["exchanges", arguments.virtualHost, name], fields: fields)
+            try session.sendManagementRequest(.put, path: ["exchanges", arguments.virtualHost, name], fields: fields)
             session.printDiagnostic("declared exchange \(name.printable)")
         }
     }
@@ -113,7 +114,7 @@ package enum ExchangeCommand {
         let name = pathName(try arguments.required(0, name: "EXCHANGE"))
         let sender = try MessageSender(arguments, session: Session(arguments), exchange: name)
         // Fail on an unknown exchange before consuming any input.
-        _ = try sender.session.fetch(["exchanges", arguments.virtualHost, name])
+        _ = try sender.session.managementGet(["exchanges", arguments.virtualHost, name])
         try sender.run()
     }
 
@@ -136,8 +137,9 @@ package enum ExchangeCommand {
         let session = try Session(arguments)
         for name in arguments.positional {
             let path = ["exchanges", arguments.virtualHost, pathName(name)]
-            if arguments.has("--if-exists"), try session.find(path) == nil { continue }
-            try session.send(.delete, path: path, query: [("if-unused", "\(arguments.has("--if-unused"))")])
+            if arguments.has("--if-exists"), try session.managementGetIfExists(path) == nil { continue }
+            try session.sendManagementRequest(
+                .delete, path: path, query: [("if-unused", "\(arguments.has("--if-unused"))")])
             session.printDiagnostic("deleted exchange \(name.printable)")
         }
     }

@@ -1,5 +1,6 @@
-// Parses hand-edited JSON, allowing comments, trailing commas and leading lines of other program output. These are
-// replaced with spaces, so byte positions in error messages stay correct.
+// Parses hand-edited JSON for `martlet amqp import`, allowing comments (C style or `#`), trailing commas, non-breaking
+// spaces and leading lines of other program output. These are replaced with spaces, so byte positions in error messages
+// stay correct.
 
 import Basics
 import Bytes
@@ -8,7 +9,7 @@ import CommandKit
 struct LenientJson {
     private let name: String
     private let source: [UInt8]
-    /// The position of the first byte of each line.
+    /// The position of the first byte of each line. Lines end with LF (10), CR (13) or CRLF.
     private let lineStarts: [Int]
 
     /// `name` is the file name used in error messages.
@@ -51,6 +52,8 @@ struct LenientJson {
         return low + 1
     }
 
+    /// Returns a usage failure with the line and column of a byte position. Columns do not count UTF-8 continuation
+    /// bytes.
     func failure(_ reason: String, at position: Int) -> Failure {
         let number = line(at: position)
         let column = source[lineStarts[number - 1]..<position].count { $0 & 0xc0 != 0x80 } + 1
@@ -66,7 +69,7 @@ struct LenientJson {
             let byte = source[position]
             if byte == 32 || byte == 9 || byte == 10 || byte == 13 {
                 position += 1
-            } else if let end = try endOfIgnorableText(at: position, isFirst: previous == nil) {
+            } else if let end = try endOfIgnorableText(at: position, isBeforeDocument: previous == nil) {
                 for index in position..<end { strict[index] = 32 }
                 position = end
             } else {
@@ -81,10 +84,12 @@ struct LenientJson {
     }
 
     /// Returns the end of the comment or other ignorable text at `position`, or nil if JSON starts there.
-    private func endOfIgnorableText(at position: Int, isFirst: Bool) throws -> Int? {
+    private func endOfIgnorableText(at position: Int, isBeforeDocument: Bool) throws -> Int? {
         let byte = source[position]
         let rest = source[position...]
-        guard isFirst || byte == UInt8(ascii: "/") || byte == UInt8(ascii: "#") || byte == 0xc2 else { return nil }
+        guard isBeforeDocument || byte == UInt8(ascii: "/") || byte == UInt8(ascii: "#") || byte == 0xc2 else {
+            return nil
+        }
         if rest.starts(with: "/*".utf8) {
             guard let end = rest.dropFirst(2).indices.first(where: { source[$0...].starts(with: "*/".utf8) }) else {
                 throw failure("a comment has no closing */", at: position)
@@ -93,7 +98,9 @@ struct LenientJson {
         }
         // Text copied from web pages is often indented with non-breaking spaces.
         if rest.starts(with: "\u{a0}".utf8) { return position + 2 }
-        guard rest.starts(with: "//".utf8) || byte == UInt8(ascii: "#") || isFirst && !"{[\"".utf8.contains(byte) else {
+        guard
+            rest.starts(with: "//".utf8) || byte == UInt8(ascii: "#") || isBeforeDocument && !"{[\"".utf8.contains(byte)
+        else {
             return nil
         }
         return rest.firstIndex { $0 == 10 || $0 == 13 } ?? source.count

@@ -1,5 +1,8 @@
-// Publishes a command's input as AMQP messages, one at a time, to an exchange or, through the default exchange, to a
-// queue.
+// Publishes the input of `martlet exchange publish` or `martlet queue publish` as AMQP messages, to an exchange or,
+// through the default exchange, to a queue.
+//
+// Each message is one blocking management API request, tunneled through the Kafka connection. An error stops the
+// command; unroutable messages are only counted, and fail the command at the end.
 
 import AdminClient
 import Basics
@@ -24,6 +27,7 @@ final class MessageSender {
     private let exchange: String
     /// If set, overrides the routing keys of the input.
     private let queue: String?
+    /// The AMQP properties of every message. Delivery mode 2 means persistent.
     private var properties = ["delivery_mode": "2"]
     private var sentCount = 0
     private var unroutedCount = 0
@@ -119,7 +123,7 @@ final class MessageSender {
             ("payload", .string(Base64.encode(body.array))),
             ("payload_encoding", .string("base64")),
         ]
-        let response = try session.send(
+        let response = try session.sendManagementRequest(
             .post, path: ["exchanges", arguments.virtualHost, exchange, "publish"], fields: fields)
         sentCount += 1
         if case .bool(false) = response["routed"] { unroutedCount += 1 }

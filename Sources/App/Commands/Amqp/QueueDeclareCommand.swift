@@ -1,4 +1,10 @@
-// `martlet queue declare`: creates a queue with AMQP `queue.declare` semantics.
+// `martlet queue declare`: creates queues with AMQP `queue.declare` semantics. The command opens no AMQP or HTTP
+// connection; it tunnels RabbitMQ-style management API requests through the Kafka connection.
+//
+// It runs `martlet queue create` (`QueueCreation`, which creates a topic and a share group with Kafka admin requests)
+// instead if one of that command's options is given, or if the user may not use the management API and gave no AMQP
+// option. Combining the two option sets is a usage error. `--if-not-exists` is the exception: it is ignored if there is
+// an AMQP option or a name is not a valid topic name, since declaring is already idempotent.
 
 import AdminClient
 import Basics
@@ -11,7 +17,7 @@ import KafkaProtocol
 enum QueueDeclareCommand {
     static let types = ["classic", "quorum", "stream"]
 
-    private static let options = [
+    private static let amqpOptions = [
         OptionSpec(
             "--type", value: "TYPE", choices: types,
             help: "classic, quorum or stream. Default: the virtual host's default queue type."),
@@ -33,7 +39,7 @@ enum QueueDeclareCommand {
             With a share-group option, this command runs martlet queue create. AMQP options and share-group
             options cannot be combined.
             """,
-        options: options + QueueCreation.spec.options,
+        options: amqpOptions + QueueCreation.spec.options,
         examples: [
             ("martlet queue declare jobs --type quorum --arg x-delivery-limit=5", "declare a quorum queue"),
             (
@@ -44,7 +50,7 @@ enum QueueDeclareCommand {
 
     @Sendable private static func run(_ arguments: Arguments) throws {
         _ = try arguments.required(0, name: "QUEUE")
-        let amqpOption = options.map { $0.names[0] }.first(where: arguments.has)
+        let amqpOption = amqpOptions.map { $0.names[0] }.first(where: arguments.has)
         let areValidTopicNames = arguments.positional.allSatisfy { TopicName.validationError(for: $0) == nil }
         let createOption = QueueCreation.spec.options.map { $0.names[0] }.first {
             arguments.has($0) && ($0 != "--if-not-exists" || amqpOption == nil && areValidTopicNames)
@@ -57,23 +63,24 @@ enum QueueDeclareCommand {
         guard createOption == nil else {
             return try QueueCreation(arguments).run()
         }
-        var table = try arguments.amqpArguments()
+        var queueArguments = try arguments.amqpArguments()
         if let type = try arguments.choices("--type", of: types).last {
-            table = table.filter { $0.0 != "x-queue-type" } + [("x-queue-type", .string(type))]
+            queueArguments = queueArguments.filter { $0.0 != "x-queue-type" } + [("x-queue-type", .string(type))]
         }
         let fields: [(String, Json)] = [
             ("durable", .bool(!arguments.has("--transient"))), ("auto_delete", .bool(arguments.has("--auto-delete"))),
-            ("arguments", .object(table)),
+            ("arguments", .object(queueArguments)),
         ]
         let session = try Session(arguments)
-        for (key, _) in table where !key.hasPrefix("x-") {
+        for (key, _) in queueArguments where !key.hasPrefix("x-") {
             session.printDiagnostic("the argument \(key.printable) has no effect; did you mean x-\(key.printable)?")
         }
         for name in arguments.positional {
             do {
-                try session.send(.put, path: ["queues", arguments.virtualHost, name], fields: fields)
+                try session.sendManagementRequest(.put, path: ["queues", arguments.virtualHost, name], fields: fields)
             } catch let failure as Failure where failure.code == .unauthorized && amqpOption == nil {
-                // A plain queue can be created with only topic and group permissions.
+                // The management API needs a cluster permission, while `queue create` needs only topic and group
+                // permissions.
                 return try QueueCreation(arguments).run()
             }
             session.printDiagnostic("declared queue \(name.printable)")

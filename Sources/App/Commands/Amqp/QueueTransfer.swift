@@ -1,5 +1,8 @@
-// Consumes messages through the management API, for `martlet queue move` and for `martlet queue get` when a share group
-// cannot be used.
+// `martlet queue move`, and the form of `martlet queue get` that is used with `--requeue` or for a temporary queue,
+// which has no share group to consume from.
+//
+// Both send management API requests, tunneled through the Kafka connection rather than HTTP. For `move`, the broker
+// transfers the messages itself; they do not pass through this process.
 
 import AdminClient
 import Basics
@@ -31,7 +34,7 @@ enum QueueTransfer {
         // Stop at the initial queue depth, so messages that return (by dead-lettering, for example) cannot keep the
         // command running.
         let targetCount = min(
-            limit, max(1, try session.fetch(path)["messages_ready"]?.integer.map { Int($0) } ?? limit))
+            limit, max(1, try session.managementGet(path)["messages_ready"]?.integer.map { Int($0) } ?? limit))
         var movedCount = 0
         defer {
             if movedCount > 0 {
@@ -39,7 +42,7 @@ enum QueueTransfer {
             }
         }
         while movedCount < targetCount {
-            let result = try session.send(
+            let result = try session.sendManagementRequest(
                 .post, path: path + ["move"],
                 fields: [("destination", .string(destination)), ("count", .int(targetCount - movedCount))])
             movedCount += Int(result["moved"]?.integer ?? 0)
@@ -48,7 +51,7 @@ enum QueueTransfer {
         if movedCount == 0 { session.printDiagnostic("queue \(path[2].printable) has no ready messages") }
     }
 
-    /// Prints at most `count` messages of `queue`.
+    /// Prints at most `count` messages of `queue`, and removes them from the queue unless `--requeue` is given.
     static func get(_ count: Int, of queue: ResolvedQueue, arguments: Arguments, session: Session) throws {
         let format = try arguments.recordFormat()
         let isJson = try arguments.wantsJson()
@@ -65,7 +68,9 @@ enum QueueTransfer {
                 ("count", .int(requeues ? count : 1)),
                 ("ackmode", .string(requeues ? "ack_requeue_true" : "ack_requeue_false")),
             ]
-            let messages = try session.send(.post, path: queue.path + ["get"], fields: fields).items
+            let messages = try session.sendManagementRequest(
+                .post, path: queue.managementPath + ["get"], fields: fields
+            ).items
             for message in messages {
                 guard !isJson else {
                     let text = line(message)

@@ -1,4 +1,5 @@
-// Maps commands of rabbitmqctl, rabbitmqadmin and related tools to their Martlet equivalents.
+// Maps commands of rabbitmqctl, rabbitmqadmin and related tools to their Martlet equivalents. The result is only
+// suggested in an "unknown command" error; it is never run.
 
 enum RabbitTools {
     /// The fallback Martlet command for each tool, suggested when the subcommand is unknown.
@@ -67,8 +68,8 @@ enum RabbitTools {
         let isMartletCommand = ["amqp", "queue", "exchange"].contains(tokens.first)
         let rest = tool != nil ? Array(tokens.dropFirst()) : Array(tokens.dropFirst(isMartletCommand ? 1 : 0).prefix(2))
         for (token, next) in zip(rest, rest.dropFirst() + [""]) {
-            for name in [token, "\(token)_\(next)", "\(next)_\(token)"].map(singular) {
-                let found = table.first { $0.names.split(separator: " ").contains { singular(String($0)) == name } }
+            for name in [token, "\(token)_\(next)", "\(next)_\(token)"].map(normalized) {
+                let found = table.first { $0.names.split(separator: " ").contains { normalized(String($0)) == name } }
                 if let found, tool != nil || name.contains("_") { return found.command }
             }
             guard tool != nil else { return nil }
@@ -77,7 +78,7 @@ enum RabbitTools {
         return tool
     }
 
-    private static func singular(_ name: String) -> String {
+    private static func normalized(_ name: String) -> String {
         let plain = name.replacing("-", with: "_").replacing("policies", with: "policy")
         return plain.hasSuffix("s") ? String(plain.dropLast()) : plain
     }

@@ -1,5 +1,9 @@
-// Resolves a queue name for CLI commands from two sources: the backing topic, which needs only topic and group
-// permissions, and the management API, which also covers all virtual hosts and names, temporary queues and streams.
+// Resolves a queue name for the `martlet queue` commands from two sources:
+// - The backing topic, which stores the queue's messages. Looking it up needs only topic and group permissions. Topic
+//   `queue.NAME` backs the queue NAME in `/`; other virtual hosts, and names that are invalid for a topic, use
+//   `queue-…` topics with a hash in the name.
+// - The management API, tunneled through the Kafka connection. It needs a cluster permission, but covers all virtual
+//   hosts and names, temporary (in-memory) queues and streams.
 
 import AdminClient
 import Basics
@@ -14,14 +18,18 @@ struct ResolvedQueue {
     let backingTopic: TopicInfo?
     /// The management API's queue object; nil if it was not requested or is unavailable.
     var definition: Json?
+    /// Message counts from the queue's share group and dead-letter topic. Nil until fetched, or without a backing
+    /// topic.
     var report: QueueReport?
 
     var topic: String? { backingTopic?.name ?? definition?["topic"]?.text }
     var name: String { definition?["name"]?.text ?? QueueReport.name(ofTopic: backingTopic?.name ?? "") }
     /// The virtual host; nil if only the backing topic is known and its name does not identify the host.
-    var host: String? { definition?["vhost"]?.text ?? (backingTopic?.name.hasPrefix("queue-") == true ? nil : "/") }
+    var virtualHost: String? {
+        definition?["vhost"]?.text ?? (backingTopic?.name.hasPrefix("queue-") == true ? nil : "/")
+    }
     var isStream: Bool { definition?["type"]?.text == "stream" }
-    var path: [String] { ["queues", host ?? "/", name] }
+    var managementPath: [String] { ["queues", virtualHost ?? "/", name] }
 
     var counts: [(name: String, value: Int64?)] {
         [
@@ -43,7 +51,10 @@ struct ResolvedQueue {
             return ResolvedQueue(backingTopic: backingTopic)
         }
         let path = ["queues", arguments.virtualHost, name]
-        let definition = topics.isEmpty ? try session.find(path) : try ignoringRejection { try session.find(path) }
+        let definition =
+            topics.isEmpty
+            ? try session.managementGetIfExists(path)
+            : try ignoringRejection { try session.managementGetIfExists(path) }
         guard let definition else { return isExact ? nil : found.first.map { ResolvedQueue(backingTopic: $0) } }
         let topicName = definition["type"]?.text == "stream" ? nil : definition["topic"]?.text
         return ResolvedQueue(
@@ -62,22 +73,22 @@ struct ResolvedQueue {
                 "there is no queue '\(name.printable)'; that is the backing topic of queue '\(other.name.printable)'",
                 code: .notFound)
         }
-        let host = arguments.virtualHost
-        guard host != "/" else {
+        let virtualHost = arguments.virtualHost
+        guard virtualHost != "/" else {
             throw Failure(
                 """
-                there is no queue '\(name.printable)'; create it with martlet queue \(verb(for: name)) \
+                there is no queue '\(name.printable)'; create it with martlet queue \(creationSubcommand(for: name)) \
                 \(name.shellQuoted)
                 """,
                 code: .notFound)
         }
         // Throws a more specific error if the virtual host does not exist.
-        _ = try session.fetch(["vhosts", host])
-        let remedy = "create it with martlet queue declare -p \(host.shellQuoted) \(name.shellQuoted)"
-        throw Failure("there is no queue '\(name.printable)' in '\(host.printable)'; \(remedy)", code: .notFound)
+        _ = try session.managementGet(["vhosts", virtualHost])
+        let remedy = "create it with martlet queue declare -p \(virtualHost.shellQuoted) \(name.shellQuoted)"
+        throw Failure("there is no queue '\(name.printable)' in '\(virtualHost.printable)'; \(remedy)", code: .notFound)
     }
 
-    private static func verb(for name: String) -> String {
+    private static func creationSubcommand(for name: String) -> String {
         TopicName.validationError(for: name) == nil ? "create" : "declare"
     }
 
@@ -87,12 +98,13 @@ struct ResolvedQueue {
         let path = ["queues"] + arguments.virtualHostFilter
         let backingTopics = try backingTopics(among: nil, session: session)
         let objects =
-            (requestedHost ?? "/" == "/" ? try ignoringRejection { try session.fetch(path) } : try session.fetch(path))?
+            (requestedHost ?? "/" == "/"
+            ? try ignoringRejection { try session.managementGet(path) } : try session.managementGet(path))?
             .items
             ?? []
         let byTopic = Dictionary(objects.map { ($0.text(of: "topic"), $0) }) { first, _ in first }
         var queues = backingTopics.map { ResolvedQueue(backingTopic: $0, definition: byTopic[$0.name]) }.filter {
-            requestedHost == nil || $0.host == requestedHost
+            requestedHost == nil || $0.virtualHost == requestedHost
         }
         let reportedTopics = queues.compactMap(\.backingTopic)
         let reports = try Failure.wrapping { try QueueReport.all(reportedTopics, client: session) }
@@ -101,7 +113,7 @@ struct ResolvedQueue {
         queues += objects.filter { !topics.contains($0.text(of: "topic")) }.map {
             ResolvedQueue(backingTopic: nil, definition: $0)
         }
-        return queues.map { (key: ($0.host ?? "", $0.name), queue: $0) }.sorted { $0.key < $1.key }.map(\.queue)
+        return queues.map { (key: ($0.virtualHost ?? "", $0.name), queue: $0) }.sorted { $0.key < $1.key }.map(\.queue)
     }
 
     mutating func fetchReport(_ session: Session) throws {
@@ -113,7 +125,8 @@ struct ResolvedQueue {
     mutating func fetchDefinition(_ session: Session) throws {
         guard definition == nil, let topic else { return }
         let objects = try ResolvedQueue.ignoringRejection {
-            host == nil ? try session.fetch(["queues"]).items : [try session.fetch(path)]
+            virtualHost == nil
+                ? try session.managementGet(["queues"]).items : [try session.managementGet(managementPath)]
         }
         definition = objects?.first { $0.text(of: "topic") == topic }
     }
@@ -123,8 +136,8 @@ struct ResolvedQueue {
         return try Failure.wrapping { try QueueReport.queues(among: topics, client: session) }
     }
 
-    /// Returns nil if the broker rejects the request because the user lacks a cluster permission or there is no
-    /// management API.
+    /// Returns nil if the broker responds with any error except a timeout, typically because the user lacks a cluster
+    /// permission or there is no management API.
     private static func ignoringRejection<Value>(_ request: () throws -> Value?) throws -> Value? {
         do {
             return try request()

@@ -1,4 +1,8 @@
 // Helpers shared by the AMQP commands: management API requests, the virtual host option, and list output.
+//
+// A `Session` is a command's blocking Kafka connection. Management requests have the methods, paths and JSON bodies of
+// RabbitMQ's management API, but they are tunneled through that connection instead of being sent over HTTP. GET needs
+// the DESCRIBE_CONFIGS permission on the cluster; other methods need ALTER_CONFIGS.
 
 import AdminClient
 import Basics
@@ -8,20 +12,20 @@ import CommandKit
 import KafkaProtocol
 
 extension Session {
-    /// Returns the object or the list at `path`.
-    func fetch(_ path: [String]) throws -> Json { try send(.get, path: path) }
+    /// Returns the object or list at `path`, the path segments after `/api`.
+    func managementGet(_ path: [String]) throws -> Json { try sendManagementRequest(.get, path: path) }
 
     /// Returns nil if there is no such object.
-    func find(_ path: [String]) throws -> Json? {
+    func managementGetIfExists(_ path: [String]) throws -> Json? {
         do {
-            return try fetch(path)
+            return try managementGet(path)
         } catch let failure as Failure where failure.code == .notFound {
             return nil
         }
     }
 
     @discardableResult
-    func send(
+    func sendManagementRequest(
         _ method: ManagementCall.Method, path: [String], fields: [(String, Json)]? = nil,
         query: [(name: String, value: String)] = []
     ) throws -> Json {
@@ -62,7 +66,8 @@ extension Arguments {
     /// The path component that restricts a list to the `-p` virtual host. Empty without `-p`.
     var virtualHostFilter: [String] { Array(all("-p").suffix(1)) }
 
-    /// Returns the values of `--arg`.
+    /// Parses the `--arg KEY=VALUE` options; the last value of a key wins. A value that is valid JSON keeps its type,
+    /// except that exchange names and routing keys are always strings.
     func amqpArguments() throws(UsageError) -> [(String, Json)] {
         var fields: [(String, Json)] = []
         for text in all("--arg") {
@@ -81,7 +86,7 @@ extension Arguments {
     /// Fetches and prints the list at `path`.
     func printList(_ path: [String], _ columns: Listing<Json>.Column...) throws {
         _ = try wantsJson()
-        try Listing(Session(self).fetch(path).items, columns: columns).print(self)
+        try Listing(Session(self).managementGet(path).items, columns: columns).print(self)
     }
 }
 

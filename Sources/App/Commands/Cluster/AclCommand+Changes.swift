@@ -1,4 +1,5 @@
-// `martlet acl add` and `martlet acl remove`: create and delete ACLs.
+// `martlet acl add` and `martlet acl remove`: create and delete Kafka ACLs. The "role options" are `--producer` and
+// `--consumer`, which expand to the operations that such a client needs.
 
 import Acl
 import AdminClient

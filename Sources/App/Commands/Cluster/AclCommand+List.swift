@@ -23,6 +23,8 @@ extension AclCommand {
             ("martlet acl list --principal alice -o json", "list a user's ACLs as JSON"),
         ], run: runList)
 
+    /// Builds the DescribeAcls filter. A literal name also matches the prefixed and wildcard ACLs that cover it; a
+    /// prefix matches only itself. The caller filters by operation.
     private static func filter(_ arguments: Arguments) throws -> AclFilter {
         let patterns = try resourcePatterns(arguments)
         guard patterns.count <= 1 else {

@@ -55,7 +55,7 @@ package enum AclCommand {
         var pattern: PatternType
     }
 
-    /// Parses the resource options.
+    /// Parses the resource options. A trailing `*` makes a name a prefix; `*` alone is Kafka's wildcard name.
     static func resourcePatterns(_ arguments: Arguments) throws(UsageError) -> [ResourcePattern] {
         let types: [(String, ResourceType)] = [
             ("--topic", .topic), ("--group", .group), ("--transactional-id", .transactionalId),

@@ -1,4 +1,8 @@
-// `martlet cluster balance`: prints the broker load and the planned moves reported by the active controller's balancer.
+// `martlet cluster balance`: prints the report of the balancer, which runs on the active controller and moves replicas
+// and leaders to even out broker load. The command changes nothing.
+//
+// In the report, `copies` are replica moves in progress, `moves` have not started, and `obstacles` are required moves
+// that are not possible.
 
 import AdminClient
 import Balance

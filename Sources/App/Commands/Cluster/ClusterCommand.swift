@@ -1,4 +1,5 @@
-// `martlet cluster …`: cluster-wide commands. This file defines the `metrics` and `quorum` subcommands.
+// `martlet cluster …`: cluster-wide commands. This file defines the `metrics` and `quorum` subcommands. Metrics are
+// read over the Kafka connection, from a Martlet-specific DescribeConfigs resource.
 
 import AdminClient
 import Basics

@@ -1,4 +1,6 @@
-// `martlet cluster drain` and `decommission`: move leaders and replicas off a broker, and unregister it.
+// `martlet cluster drain` moves leaders, and optionally replicas, off a broker. `martlet cluster decommission` moves
+// all replicas off it, waits for the operator to stop it, and unregisters it. Both only print a plan unless `--execute`
+// is given. `--cancel` needs no `--execute` and moves nothing back.
 //
 // Draining moves the broker to the end of the replica list wherever it was the preferred leader, so preferred leader
 // elections do not hand leadership back.
@@ -78,7 +80,8 @@ enum ClusterDrain {
     /// The broker setting that stops the balancer from placing leaders or replicas on the broker.
     private static let drainKey = "martlet.balance.drain"
 
-    /// Marks the broker as drained, so the balancer does not undo the moves. Does nothing if the balancer is off.
+    /// Marks the broker as drained, so the controller's automatic balancer does not undo the moves. Does nothing if the
+    /// balancer is off, and only warns if its mode cannot be determined.
     private static func keepDrained(_ broker: NodeId, of drain: BalanceBroker.Drain, session: Session) throws {
         let report: Result<BalanceReport?, ClientError> = session.result { $0.describeBalance(completion: $1) }
         if case .failure(let error) = report {
@@ -163,8 +166,8 @@ enum ClusterDrain {
             "broker \(broker) accepts new replicas again; replicas that were moved away stay on the other brokers")
     }
 
-    /// Cordons the broker, so that new topics have no replicas on it. If the cluster does not support the setting, the
-    /// command continues.
+    /// Cordons the broker, so that new topics have no replicas on it. A failure, such as a cluster that does not
+    /// support the setting, only prints a warning.
     private static func cordon(_ broker: NodeId, session: Session) {
         do {
             try alter(broker, change: ConfigChange(cordonKey, operation: .set, value: "*"), session: session)
@@ -213,7 +216,8 @@ enum ClusterDrain {
         session.printDiagnostic("node \(node) is no longer a voter")
     }
 
-    /// Waits until the broker is stopped: a running broker would register again.
+    /// Waits until the broker is fenced or unregistered, which is taken to mean stopped: a running broker would
+    /// register again. Throws after `waitLimit`.
     private static func awaitStopped(_ broker: NodeId, session: Session, waitLimit: Duration) throws {
         let clock = SystemClock()
         let deadline = clock.now + waitLimit

@@ -1,4 +1,5 @@
-// Fetches the brokers' own status reports for CLI commands.
+// Fetches the brokers' status reports for `martlet cluster health`, `doctor` and `topic describe`. A `NodeReport` holds
+// the metrics and log directory states that one broker reports about itself. The calls block.
 
 import AdminClient
 import Basics
@@ -7,13 +8,14 @@ import CommandKit
 import Environment
 
 extension Session {
-    /// Requests the reports of all `nodes` in parallel. A broker that does not respond within `waitLimit` has a
-    /// `failure` in its report.
+    /// Requests the reports of all `nodes` in parallel. A broker that does not respond within `waitLimit`, or the
+    /// session's timeout if that is shorter, has a `failure` in its report.
     func nodeReports(_ nodes: [NodeId], waitLimit: Duration) -> [NodeReport] {
         call(within: min(timeout, waitLimit)) { $0.nodeReports(nodes, completion: $1) }
     }
 
-    /// Returns descriptions of the records that brokers have lost, by partition.
+    /// Returns messages about the records that brokers have lost, by partition. Brokers that do not respond within a
+    /// second are silently omitted.
     func missingRecords(of topics: [TopicInfo]) -> [TopicPartition: [String]] {
         let partitions = topics.flatMap(\.topicPartitions)
         let nodes = Set(topics.flatMap(\.partitions).flatMap { $0.replicas.filter($0.isOnline) }).sorted()

@@ -1,4 +1,6 @@
-// `martlet cluster reassign`: moves partitions to other brokers (KIP-455).
+// `martlet cluster reassign`: moves partitions to other brokers (KIP-455), or lists or cancels reassignments. A plan is
+// applied only with `--execute`; `--cancel` and `--clear-throttle` take effect immediately unless `--dry-run` is given.
+// A throttle stays in place if the command fails or does not wait for completion.
 
 import AdminClient
 import Basics
@@ -106,7 +108,7 @@ enum ClusterReassign {
     }
 
     private static func list(_ session: Session, arguments: Arguments) throws {
-        let moves = try moves(session, arguments: arguments)
+        let moves = try ongoingReassignments(session, arguments: arguments)
         try show(moves, arguments: arguments)
         if moves.isEmpty { session.printDiagnostic("there are no reassignments in progress") }
     }
@@ -123,7 +125,7 @@ enum ClusterReassign {
     }
 
     private static func cancel(_ session: Session, arguments: Arguments) throws {
-        let moves = try moves(session, arguments: arguments)
+        let moves = try ongoingReassignments(session, arguments: arguments)
         guard !arguments.has("--dry-run") else {
             try show(moves, arguments: arguments)
             session.printDiagnostic("\(moves.count) reassignments would be canceled; nothing was changed")
@@ -136,7 +138,7 @@ enum ClusterReassign {
     }
 
     /// Returns the ongoing reassignments of the given topics, or of all topics if none is given.
-    private static func moves(_ session: Session, arguments: Arguments) throws -> [OngoingReassignment] {
+    private static func ongoingReassignments(_ session: Session, arguments: Arguments) throws -> [OngoingReassignment] {
         let state = try ClusterState(session)
         let names = arguments.positional
         try state.requireTopics(names)

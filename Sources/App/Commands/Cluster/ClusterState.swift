@@ -1,4 +1,5 @@
-// A snapshot of the cluster's brokers, topics, metadata quorum and reassignments, for the `martlet cluster` commands.
+// The cluster's brokers, topics, metadata quorum and reassignments, for `martlet cluster` and `martlet doctor`. They
+// are fetched with separate blocking requests, so the snapshot is not atomic.
 
 import AdminClient
 import Basics
@@ -15,8 +16,9 @@ struct ClusterState: Sendable {
     var reassignments: [OngoingReassignment]?
     private var reassignmentsFailure: Failure?
 
-    /// Fetches the state from any broker, which forwards quorum requests to the active controller. Throws if no broker
-    /// responds.
+    /// Fetches the state from any broker, which forwards quorum requests to the active controller. Throws if the
+    /// cluster, brokers or topics cannot be described. Quorum and reassignment errors are stored for the commands that
+    /// need them.
     init(_ session: Session) throws {
         let cluster: Result<ClusterDescription, ClientError> = session.result { $0.describeCluster(completion: $1) }
         switch cluster {
@@ -58,7 +60,7 @@ struct ClusterState: Sendable {
         topics.flatMap { topic in topic.partitions.map { (TopicPartition(topic.name, $0.partition), $0) } }
     }
 
-    /// Nil if the quorum has no leader.
+    /// Nil if DescribeQuorum failed, for example because the quorum has no leader.
     var quorum: QuorumDescription? { try? quorumResult.get() }
 
     /// The offline and under-replicated partitions.

@@ -1,4 +1,5 @@
-// `martlet config check`: checks the configuration of a node without starting it.
+// `martlet config check`: validates a node's configuration without starting the node or contacting a cluster, and lists
+// each setting's value, origin and level of support in Martlet. Secrets are hidden.
 
 import Basics
 import Bytes

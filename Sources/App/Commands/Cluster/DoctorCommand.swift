@@ -1,5 +1,6 @@
-// `martlet doctor`: audits a cluster's configuration for unsafe settings and suggests a fix for each. Runtime problems,
-// such as a broker being down, are reported by `martlet cluster health`.
+// `martlet doctor`: audits a cluster for unsafe settings, exposed ports, low replication and low disk space, and
+// suggests a fix for each finding. It changes nothing. Runtime problems, such as a broker being down, are summarized in
+// one finding; `martlet cluster health` has the details.
 
 import AdminClient
 import Basics
@@ -91,6 +92,7 @@ struct DoctorChecks {
     private static let minFreeDiskFraction = 0.15
 
     private let state: ClusterState
+    /// The settings of the first live broker. Other brokers' settings and topic overrides are not checked.
     private let settings: [String: String]
     private let condition: ClusterCondition
     private let hasAuthorizer: Bool

@@ -1,5 +1,5 @@
-// `martlet cluster health --node`: checks one node through its admin listener, for probes in containers without an HTTP
-// client.
+// `martlet cluster health --node`: sends one HTTP request to a node's admin listener, for probes in containers that
+// have no tool like curl. Exits with 0 for status 200, and with 1 for any other status or no response.
 
 import Basics
 import Bytes

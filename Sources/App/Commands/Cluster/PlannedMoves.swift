@@ -18,6 +18,8 @@ struct PlannedMoves: Sendable {
         CommandSpec.outputOption, CommandSpec.headersOption,
     ]
 
+    /// The plan's `moves` are yet to be started, its `pending` ones are already in progress or need only a leader
+    /// election, and its `unassignable` partitions cannot be moved.
     let plan: ReassignmentPlan
     /// Moves between log directories within a broker.
     var directories: [DirectoryMove] = []
@@ -33,7 +35,7 @@ struct PlannedMoves: Sendable {
             + plan.pending.map { ($0, $0.from == $0.to ? "leader" : "in progress") }
     }
 
-    /// Prints the plan and returns whether it should be executed.
+    /// Prints the plan and returns whether it should be executed, meaning `--execute` was given without `--dry-run`.
     func show(_ session: Session, arguments: Arguments) throws -> Bool {
         let shouldExecute = arguments.shouldExecute
         let listing = Listing(
@@ -90,8 +92,9 @@ struct PlannedMoves: Sendable {
         return found
     }
 
-    /// Starts the reassignments and waits until they are complete. Returns false if the command does not wait. Moves
-    /// between log directories continue in the background.
+    /// Starts the reassignments and waits until they are complete. Returns false if `--wait 0` skips the wait, and
+    /// throws if the wait times out; the reassignments continue in both cases. Moves between log directories are never
+    /// awaited.
     func execute(_ session: Session, arguments: Arguments) throws -> Bool {
         // Request the log directories first, so each new replica is created directly in its target directory.
         for move in directories { try startDirectoryMove(move, session: session) }
@@ -113,6 +116,7 @@ struct PlannedMoves: Sendable {
         return true
     }
 
+    /// For a replica that does not exist yet, REPLICA_NOT_AVAILABLE is expected: the broker remembers the directory.
     private func startDirectoryMove(_ move: DirectoryMove, session: Session) throws {
         let isNew = plan.moves.contains { $0.partition == move.partition && !$0.from.contains(move.broker) }
         let started: Result<Void, ClientError> = session.result { $0.moveReplica(move, completion: $1) }

@@ -1,4 +1,5 @@
-// `martlet profile …`: manages named sets of client properties, so they need not be repeated on every command.
+// `martlet profile …`: manages named sets of client properties, so they need not be repeated on every command. Profiles
+// are local files and include passwords. These commands do not contact a cluster.
 
 import Basics
 import Bytes

@@ -35,7 +35,7 @@ package enum QuotaCommand {
     }
 
     /// The only quota that applies to IP addresses.
-    private static let connections = "connection_creation_rate"
+    private static let connectionRateKey = "connection_creation_rate"
 
     private static let quotas = [
         Quota(
@@ -51,7 +51,7 @@ package enum QuotaCommand {
             "topic-changes", key: "controller_mutation_rate", unit: " partitions/s", value: "RATE",
             help: "Partitions that may be created or deleted per second, such as 0.5."),
         Quota(
-            "connections", key: connections, unit: " connections/s", value: "RATE",
+            "connections", key: connectionRateKey, unit: " connections/s", value: "RATE",
             help: "New connections per second to a broker; only for IP addresses."),
     ]
 
@@ -122,7 +122,7 @@ package enum QuotaCommand {
         let (value, expected): (Double?, String) =
             if quota.isSize {
                 (ByteSize.bytes(text).map { Double($0) }, "bytes per second, such as 500000, 512K or 10MB")
-            } else if quota.key == connections {
+            } else if quota.key == connectionRateKey {
                 (Int32(text, radix: 10).map { Double($0) }, "a whole number above 0")
             } else {
                 (Double(text), "a number above 0")
@@ -138,7 +138,7 @@ package enum QuotaCommand {
         var values: [String: Double?] = [:]
         for quota in quotas {
             guard let text = arguments.value("--" + quota.name) else { continue }
-            guard (quota.key == connections) == (names["ip"] != nil) else {
+            guard (quota.key == connectionRateKey) == (names["ip"] != nil) else {
                 throw UsageError(
                     description:
                         """

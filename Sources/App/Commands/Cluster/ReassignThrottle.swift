@@ -56,7 +56,7 @@ struct ReassignThrottle {
         session.printDiagnostic("replication is limited to \(bytesPerSecond) bytes per second for each broker")
     }
 
-    /// Removes the throttle that `begin` has set.
+    /// Removes the throttle that `begin` has set. A broker keeps its rate limit while other topics are throttled on it.
     func end(_ session: Session) throws {
         try ReassignThrottle.clear(session, topics: byTopic.map(\.topic), brokers: brokers)
         if !moves.isEmpty { session.printDiagnostic("the throttle was removed") }

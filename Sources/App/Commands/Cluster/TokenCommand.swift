@@ -95,6 +95,8 @@ package enum TokenCommand {
     private typealias Change =
         @Sendable (Admin, [UInt8], Duration?, @escaping ResultHandler<Timestamp>) -> Void
 
+    /// Renews or expires a token. Kafka identifies the token by its secret (HMAC), so this first looks it up by ID
+    /// among the tokens that the user may see.
     private static func change(_ arguments: Arguments, option: String, change: @escaping Change) throws {
         let id = try arguments.only("ID")
         let period = try arguments.duration(option)

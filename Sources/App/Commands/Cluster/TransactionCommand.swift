@@ -1,4 +1,6 @@
-// `martlet transaction …`: lists and describes transactions, finds hanging ones, and aborts them.
+// `martlet transaction …`: lists and describes transactions, finds hanging ones (open in a partition, but unknown to
+// the coordinator), and aborts them. Aborting by transactional ID fences the producer. Aborting by partition writes an
+// abort marker to that partition only, without checking that the transaction is hanging.
 
 import AdminClient
 import Basics
@@ -212,11 +214,11 @@ extension Session {
         let stale = try openTransactions(in: partitions).filter { $0.lastTimestamp.milliseconds <= limit }
         guard !stale.isEmpty else { return [] }
         let known: [ListedTransactionalId] = try admin { $0.listTransactions(completion: $1) }
-        var owned: [Int64: Set<TopicPartition>] = [:]
+        var trackedPartitions: [Int64: Set<TopicPartition>] = [:]
         for producerId in Set(stale.map(\.producerId)) {
             guard let id = known.first(where: { $0.producerId == producerId })?.transactionalId else { continue }
-            owned[producerId] = Set(try transaction(id).partitions)
+            trackedPartitions[producerId] = Set(try transaction(id).partitions)
         }
-        return stale.filter { !(owned[$0.producerId]?.contains($0.partition) ?? false) }
+        return stale.filter { !(trackedPartitions[$0.producerId]?.contains($0.partition) ?? false) }
     }
 }

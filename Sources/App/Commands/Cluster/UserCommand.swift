@@ -1,4 +1,5 @@
-// `martlet user …`: manages SCRAM users.
+// `martlet user …`: manages SCRAM users. Passwords are salted and hashed locally; the plaintext is not sent to the
+// broker.
 
 import AdminClient
 import Basics

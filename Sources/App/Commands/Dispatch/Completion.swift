@@ -175,7 +175,8 @@ struct Completion {
         }
     }
 
-    /// Fetches topic names, group IDs or broker IDs from the cluster, omitting any that would need shell quoting.
+    /// Fetches topic names, group IDs or broker IDs from the cluster, omitting internal topics and names that would
+    /// need shell quoting. Returns nothing on any error.
     private func names(_ kind: Kind, path: [String], words: ArraySlice<String>) -> [Candidate] {
         guard
             let list = allCommands.first(where: { $0.name == "topic" })?.subcommands.first(where: { $0.name == "list" }

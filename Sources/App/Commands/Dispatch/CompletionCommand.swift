@@ -28,6 +28,8 @@ enum CompletionCommand {
             isClient: false, run: { try run($0, commands: commands + [spec(for: commands)]) })
     }
 
+    /// With `--words`, prints one candidate per line, optionally followed by a tab and a summary, or the line `:files`
+    /// to make the shell complete file names.
     private static func run(_ arguments: Arguments, commands: [CommandSpec]) throws {
         if arguments.has("--words") {
             switch Completion(arguments.positional, of: commands).result() {

@@ -1,4 +1,6 @@
-// Builds the error message of a failed command: the cause plus a suggested fix.
+// Builds the error message of a failed CLI command: the cause plus a suggested fix, if one is known. For an unknown
+// topic or group, it opens a new connection to the cluster to look for a similar name; if that fails, the suggestion is
+// omitted.
 
 import Basics
 import ClientCore

@@ -1,5 +1,6 @@
-// Explains an authorization failure: the principal, the denied operation, and the `martlet acl add` command that grants
-// it.
+// Explains a CLI command's authorization failure: the principal, the denied operation, and the `martlet acl add`
+// command that grants it. The error code gives only the resource type, so the operation and the resource name are
+// inferred from the command line.
 
 import Acl
 import Basics
@@ -8,7 +9,8 @@ import CommandKit
 import KafkaProtocol
 
 struct MissingPermission {
-    private let path: String
+    /// The failed command without `martlet`, such as `topic create`.
+    private let commandName: String
     private let type: ResourceType
     private let name: String?
     /// The topic and group of a command that consumes as a group member.
@@ -16,7 +18,7 @@ struct MissingPermission {
 
     /// Returns nil unless `code` is an authorization error. `text` is the broker's message, which names the resource.
     init?(_ code: ErrorCode, text: String, arguments: Arguments) {
-        path = arguments.path.joined(separator: " ")
+        commandName = arguments.path.joined(separator: " ")
         switch code {
         case .topicAuthorizationFailed: type = .topic
         case .groupAuthorizationFailed: type = .group
@@ -24,7 +26,7 @@ struct MissingPermission {
         // A producer without write access to any topic is denied a producer ID, which is reported as a cluster
         // authorization error.
         case .clusterAuthorizationFailed:
-            type = Self.operations[.topic]?[.write]?.contains(path) ?? false ? .topic : .cluster
+            type = Self.operations[.topic]?[.write]?.contains(commandName) ?? false ? .topic : .cluster
         default: return nil
         }
         let resourceName =
@@ -34,14 +36,17 @@ struct MissingPermission {
         name = text.contains("group uses topics") ? nil : resourceName
         let topic = type == .topic ? name : arguments.positional.first
         membership =
-            if ["consume", "work"].contains(path), let topic, !topic.hasPrefix("^"), let group = arguments.value("-g") {
+            if ["consume", "work"].contains(commandName), let topic, !topic.hasPrefix("^"),
+                let group = arguments.value("-g")
+            {
                 (topic, group)
             } else {
                 nil
             }
     }
 
-    /// The ACL operation that each command needs. Unlisted commands need Describe.
+    /// The ACL operation that each command needs. Unlisted commands need Describe, except for the AMQP commands handled
+    /// in `operation`.
     private static let operations: [ResourceType: [AclOperation: Set<String>]] = [
         .topic: [
             .read: [
@@ -72,13 +77,13 @@ struct MissingPermission {
 
     private var operation: AclOperation {
         if type == .cluster {
-            let tokens = path.split(separator: " ")
+            let tokens = commandName.split(separator: " ")
             if ["amqp", "exchange", "queue"].contains(tokens.first) {
                 let reads = ["list", "describe", "export", "connections", "channels", "consumers"].contains(tokens.last)
                 return reads ? .describeConfigs : .alterConfigs
             }
         }
-        let found = (Self.operations[type] ?? [:]).first { $0.value.contains(path) }
+        let found = (Self.operations[type] ?? [:]).first { $0.value.contains(commandName) }
         return found?.key ?? .describe
     }
 
@@ -97,7 +102,7 @@ struct MissingPermission {
 
     func text(for user: String?, code: ErrorCode) -> String {
         var resource = type == .cluster ? "the cluster" : "\(AclCommand.cliName(type)) \(name?.printable ?? "")"
-        if type == .topic, name == nil, path.hasPrefix("group ") { resource = "a topic that the group uses" }
+        if type == .topic, name == nil, commandName.hasPrefix("group ") { resource = "a topic that the group uses" }
         let principal = user?.printable ?? "this client"
         return
             """

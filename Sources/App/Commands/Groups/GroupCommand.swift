@@ -1,4 +1,7 @@
-// `martlet group …`: lists groups, their members and their lag, and resets or deletes committed offsets.
+// `martlet group …`: lists and deletes groups, shows their members and lag, and deletes committed offsets. Other types
+// implement the remaining subcommands.
+//
+// A redrive group is an internal group whose offsets record which dead letters `martlet dlq redrive` has republished.
 
 import AdminClient
 import Basics
@@ -168,7 +171,7 @@ package enum GroupCommand {
         let coordinator = session.coordinator(of: group)
         let partitions = try scope.partitions(session)
         if try session.isShareGroup(coordinator) {
-            guard !scope.namesPartitions else {
+            guard !scope.hasExplicitPartitions else {
                 throw Failure(
                     """
                     group '\(group)' is a share group, whose offsets can be deleted only for whole topics; omit \
@@ -196,7 +199,7 @@ package enum GroupCommand {
         let result: Result<[Admin.Outcome], ClientError> = session.result {
             $0.deleteShareOffsets(coordinator.value, topics: topics, completion: $1)
         }
-        if case .failure(.refused(.nonEmptyGroup, _)) = result { throw Failure.hasWorkers }
+        if case .failure(.refused(.nonEmptyGroup, _)) = result { throw Failure.shareGroupNotEmpty }
         for outcome in try session.value(result) {
             if case .refused(.unknownTopicOrPartition, _)? = outcome.error {
                 throw Failure("share group '\(group)' has no offsets for topic '\(outcome.name)'", code: .notFound)

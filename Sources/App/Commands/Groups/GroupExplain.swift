@@ -1,4 +1,5 @@
-// `martlet group explain`: prints the recent history of a group.
+// `martlet group explain`: prints a group's recent events, which only Martlet coordinators record. Table output is
+// followed by a diagnosis of the group's lag on standard error.
 
 import AdminClient
 import Basics
@@ -59,6 +60,7 @@ enum GroupExplain {
             .both("REASON", key: "reason") { .string($0.reason) })
     }
 
+    /// Formats the events. A run is a sequence of events; one that repeats is printed once, after a `repeated` row.
     private static func table(_ history: GroupHistory) -> TextTable {
         var table = listing([]).table
         for run in history.runs {

@@ -41,7 +41,8 @@ extension [ShareOffset] {
 }
 
 extension Session {
-    /// Returns whether the group is a share group. False for a group that does not exist.
+    /// Returns whether the group is a share group. A group that does not exist counts as one only if it belongs to a
+    /// queue (its ID starts with `queue`) and has share offsets.
     func isShareGroup(_ coordinator: Confined<CoordinatorClient>) throws -> Bool {
         if let type = try type(of: coordinator) { return type == "share" }
         // A queue consumed only by AMQP clients has a share offset, even though no member has ever created its group.

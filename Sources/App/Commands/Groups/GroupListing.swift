@@ -1,4 +1,5 @@
-// Formats groups, members and lag as tables and JSON.
+// Formats groups, members and lag for `martlet group` and `martlet offsets -g`. A column appears in the table
+// (`.table`), in JSON output (`.json`), or in both (`.both`).
 
 import AdminClient
 import Basics
@@ -10,7 +11,8 @@ import Reactor
 enum GroupListing {
     // MARK: Lag
 
-    /// Returns a message to print beside the table, or nil.
+    /// Returns the diagnosis to print below the lag table, or nil. A stall means that records are waiting but the group
+    /// is not committing. A group with a `redriveTopic` only tracks the progress of `martlet dlq redrive`.
     static func note(_ sample: GroupLagSampler.Report) -> String? {
         let report = sample.lag
         if let topic = report.group.redriveTopic {

@@ -1,8 +1,9 @@
 // `martlet group pause` and `resume`. Members of a paused group keep their membership but have no partitions. `group
-// reset --fence` pauses a group while it commits offsets.
+// reset --fence` pauses a group while it commits offsets. A pause is a Martlet-specific group setting that holds its
+// end time in epoch milliseconds, or -1 for an indefinite pause.
 //
-// Invariant: a `--fence` pause always expires, so the group resumes even if this process is killed. Any earlier pause
-// is restored afterward.
+// Invariant: a `--fence` pause always expires, 60 seconds after the wait limit, so the group resumes even if this
+// process is killed. An earlier pause is restored afterward, unless the process is killed or that request fails.
 
 import AdminClient
 import Basics
@@ -92,7 +93,7 @@ extension Session {
     }
 
     /// Pauses the group, waits until no member has partitions, and calls `body`. Members that do not revoke theirs
-    /// within `waitLimit` are removed from the group.
+    /// within `waitLimit` are removed from the group; members that were already stalled may be removed sooner.
     func whilePaused<Value>(
         _ group: String, waitLimit: Duration, interruption: Interruption, body: () throws -> Value
     ) throws -> Value {

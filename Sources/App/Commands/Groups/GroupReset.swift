@@ -1,4 +1,6 @@
-// `martlet group reset`: resets the committed offsets of groups. Prints the changes, and applies them with `--execute`.
+// `martlet group reset`: resets the committed offsets of consumer groups, or the start offsets of share groups. Prints
+// the changes, and applies them with `--execute`. The group must be empty, unless `--fence` pauses it during the reset,
+// which share groups do not support.
 //
 // `ResetTarget` describes the requested offsets. An out-of-range offset is clamped to the partition's start or end.
 
@@ -89,7 +91,7 @@ enum GroupReset {
         let code = try session.forEachGroup(selection.groups, unless: interruption) { group in
             let coordinator = session.coordinator(of: group)
             func move() throws -> [OffsetChange] {
-                let found = try moves(
+                let found = try plannedChanges(
                     session, group: group, coordinator: coordinator, target: target, selection: selection)
                 if shouldExecute, !found.isEmpty { try execute(session, coordinator: coordinator, moves: found) }
                 return found
@@ -173,8 +175,8 @@ enum GroupReset {
                 groups: named, scope: try TopicScope(arguments.positional + topics), isSingleGroup: isSingleGroup,
                 areNamed: true, allowsNewTopics: isSingleGroup || allowsNewTopics)
         }
-        if case .table(let table) = target, arguments.positional.isEmpty, !table.names.isEmpty {
-            return Selection(groups: table.names, scope: try TopicScope(topics))
+        if case .table(let table) = target, arguments.positional.isEmpty, !table.groupIds.isEmpty {
+            return Selection(groups: table.groupIds, scope: try TopicScope(topics))
         }
         let group = try arguments.required(0, name: "GROUP")
         return Selection(
@@ -201,7 +203,7 @@ enum GroupReset {
         }
     }
 
-    private static func moves(
+    private static func plannedChanges(
         _ session: Session, group: String, coordinator: Confined<CoordinatorClient>, target: ResetTarget,
         selection: Selection
     ) throws -> [OffsetChange] {
@@ -310,7 +312,7 @@ enum GroupReset {
         let result: Result<[OffsetOutcome], ClientError> = session.result {
             $0.alterShareOffsets(coordinator.value, offsets: offsets, completion: $1)
         }
-        if case .failure(.refused(.nonEmptyGroup, _)) = result { throw Failure.hasWorkers }
+        if case .failure(.refused(.nonEmptyGroup, _)) = result { throw Failure.shareGroupNotEmpty }
         guard let refused = try session.value(result).first(where: { $0.code.isError }) else { return }
         throw Failure(.refused(refused.code, "\(refused.partition): \(refused.code.message)"))
     }

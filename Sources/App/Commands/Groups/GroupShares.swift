@@ -1,5 +1,5 @@
-// Reports the states of a share group's unfinished records and its dead-letter count, which `martlet group describe`
-// prints with the lag.
+// Reports the states of a share group's unfinished records (unacked, or waiting for redelivery or dead-lettering) and
+// its dead-letter count, which `martlet group describe` prints with the lag.
 
 import AdminClient
 import Basics
@@ -10,8 +10,10 @@ import Configuration
 import Environment
 
 struct ShareReport {
+    /// One summary per partition, with record counts by state.
     var records: [ShareRecords] = []
-    /// The dead-letter topic of the group, if it has one.
+    /// The group's dead-letter topic, if it has one, and the number of dead letters in it that have not been redriven.
+    /// The count is 0 if the topic cannot be read.
     var deadLetters: (topic: String, count: Int64)?
 
     /// One line for each partition with unfinished records, and for the dead letters.
@@ -72,7 +74,7 @@ extension ShareRecords.Oldest {
 
 extension Failure {
     /// The offsets of a share group can be changed only while it has no members.
-    static let hasWorkers = Failure("the share group has members; stop its consumers first")
+    static let shareGroupNotEmpty = Failure("the share group has members; stop its consumers first")
 }
 
 extension Session {

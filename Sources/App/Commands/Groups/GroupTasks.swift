@@ -1,4 +1,5 @@
-// Formats streams groups for CLI output: member tasks, the topology, and the reason a group is not ready.
+// Formats Kafka Streams groups (KIP-1071) for CLI output: member tasks, the topology, and the reason a group is not
+// ready.
 
 import AdminClient
 import Basics
@@ -7,7 +8,8 @@ import ClientCore
 import CommandKit
 
 enum GroupTasks {
-    /// The task columns. TARGET shows a member's target active tasks while they differ from its current ones.
+    /// The task columns. STANDBY includes warm-up tasks. TARGET shows a member's target active tasks while they differ
+    /// from its current ones.
     static var columns: [Listing<DescribedMember>.Column] {
         func text(_ tasks: [String]?) -> String { list(tasks ?? []).cell }
         func document(_ tasks: DescribedTasks.Assignment?) -> Json {

@@ -20,11 +20,11 @@ struct OffsetTable {
     /// The offsets by group. Lines without a group are under nil.
     private(set) var groups: [String?: [TopicPartition: Entry]] = [:]
 
-    /// `allowsEnd` also accepts the JSON format of kafka-delete-records, in which offset -1 means the end of the
-    /// partition.
-    init(path: String, allowsEnd: Bool = false) throws {
+    /// `allowsDeleteRecordsJson` also accepts the JSON format of kafka-delete-records, in which offset -1 means the end
+    /// of the partition.
+    init(path: String, allowsDeleteRecordsJson: Bool = false) throws {
         let text = try TextFile.read(path)
-        if allowsEnd, text.first(where: { !$0.isWhitespace }) == "{" {
+        if allowsDeleteRecordsJson, text.first(where: { !$0.isWhitespace }) == "{" {
             try read(json: text, path: path)
         } else {
             try read(rows: text, path: path)
@@ -33,7 +33,7 @@ struct OffsetTable {
     }
 
     /// The groups in the file, sorted.
-    var names: [String] { groups.keys.compactMap(\.self).sorted() }
+    var groupIds: [String] { groups.keys.compactMap(\.self).sorted() }
 
     /// Returns the offsets of a group. Lines without a group apply to every group.
     func offsets(of group: String) -> [TopicPartition: Entry] {
@@ -42,7 +42,8 @@ struct OffsetTable {
 
     // MARK: Lines
 
-    /// Parses the text with whichever separator yields the most valid rows.
+    /// Parses the text with whichever separator yields the most valid rows, and throws if any row is still invalid. A
+    /// leading `sep=` line, as used by Excel, is skipped.
     private mutating func read(rows text: String, path: String) throws {
         let start = text.hasPrefix("sep=") ? text.firstIndex(where: \.isNewline) : text.startIndex
         var best: (rows: [SeparatedRow], columns: Columns, good: Int)?

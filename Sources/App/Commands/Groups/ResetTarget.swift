@@ -6,6 +6,8 @@ import CommandKit
 import Environment
 import Reactor
 
+/// The requested offsets. `spec` is looked up with ListOffsets (start, end or a time), `shift` is relative to the
+/// committed offset, `table` comes from a file, and `group` copies another group's offsets.
 enum ResetTarget {
     case spec(OffsetSpec)
     case offset(Int64)

@@ -42,7 +42,7 @@ private struct RowReader {
     private var field = String.UnicodeScalarView()
     /// The field's length up to its last quoted character. Trailing whitespace is trimmed only beyond this point.
     private var quotedLength = 0
-    private var isQuoted = false
+    private var isInsideQuotes = false
     private var wasQuoted = false
     private var isComment = false
     private var last: Unicode.Scalar = "\n"
@@ -55,8 +55,8 @@ private struct RowReader {
         defer { last = scalar }
         let isLineEnd = scalar == "\n" || scalar == "\r"
         if scalar == "\r" || (scalar == "\n" && last != "\r") { line += 1 }
-        if isQuoted {
-            if scalar == "\"" { isQuoted = false } else { appendQuoted(scalar) }
+        if isInsideQuotes {
+            if scalar == "\"" { isInsideQuotes = false } else { appendQuoted(scalar) }
         } else if isLineEnd {
             if !(scalar == "\n" && last == "\r") { endRow() }
         } else if isComment {
@@ -64,7 +64,7 @@ private struct RowReader {
         } else if scalar == "\"", wasQuoted ? last == "\"" : field.isEmpty {
             // A doubled quotation mark in a quoted field is an escaped one.
             if wasQuoted { appendQuoted(scalar) }
-            isQuoted = true
+            isInsideQuotes = true
             wasQuoted = true
         } else if scalar == separator || (separator == " " && scalar == "\t") {
             if separator != " " || !field.isEmpty || wasQuoted { endField() }

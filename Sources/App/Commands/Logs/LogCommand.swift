@@ -1,7 +1,8 @@
-// `martlet log verify` and `martlet log repair`: check log directories and repair damaged ones.
+// `martlet log`, which works directly on local log files, and its `verify` subcommand. `LogRepairCommand` implements
+// `repair`.
 //
-// Both commands lock the log directory, so that no broker changes it meanwhile. `verify --online` takes no lock and
-// only reads.
+// Both subcommands lock the log directory, so they fail while a broker uses it. `verify --online` takes no lock.
+// `verify` never modifies a log.
 
 import Basics
 import Bytes
@@ -70,7 +71,7 @@ enum LogTarget {
         self = .segment(directory: parts.count > 1 ? parts.dropLast().joined(separator: "/") : ".", base: base)
     }
 
-    /// Locks the log directory, if the path belongs to one.
+    /// Locks a log directory. Returns nil if it has no lock file or is read-only, and throws if it is already locked.
     static func lock(_ directory: String, files: RealFileSystem) throws -> (any FileLock)? {
         guard try files.attributes(directory + "/" + LogDirectory.lockName) != nil else { return nil }
         do throws(FileError) {
@@ -103,8 +104,8 @@ struct LogVerify {
     let isOnline: Bool
     let output = Output()
     private let files = RealFileSystem()
-    private var problems = 0
-    private var logs = 0
+    private var problemCount = 0
+    private var logCount = 0
     private var total = LogReport()
 
     init(json: Bool, isOnline: Bool) {
@@ -116,7 +117,7 @@ struct LogVerify {
         switch try LogTarget(path, files: files) {
         case .logDirectory:
             let lock = isOnline ? nil : try LogTarget.lock(path, files: files)
-            let checker = try DirectoryCheck(path, fileSystem: files, isOnline: isOnline)
+            let checker = try DirectoryCheck(path, fileSystem: files, isBrokerRunning: isOnline)
             let partitions = try checker.partitions()
             if partitions.isEmpty, try files.attributes(path + "/meta.properties") == nil {
                 throw Failure("\(path) is neither a log directory nor a partition directory")
@@ -136,14 +137,14 @@ struct LogVerify {
     private mutating func check(_ directory: String, base: Offset?) throws {
         let parent = LogTarget.parent(directory)
         let lock = isOnline ? nil : try LogTarget.lock(parent, files: files)
-        let checker = try DirectoryCheck(parent, fileSystem: files, isOnline: isOnline)
+        let checker = try DirectoryCheck(parent, fileSystem: files, isBrokerRunning: isOnline)
         let name = directory.split(separator: "/").last.map(String.init) ?? ""
         try add(try checker.report(on: directory, partition: LogDirectory.partition(named: name), only: base))
         withExtendedLifetime(lock) {}
     }
 
     private mutating func add(_ report: LogReport) throws {
-        logs += 1
+        logCount += 1
         total.segments += report.segments
         total.batches += report.batches
         total.records += report.records
@@ -153,7 +154,7 @@ struct LogVerify {
 
     private mutating func show(_ findings: [LogFinding]) throws {
         for finding in findings {
-            problems += 1
+            problemCount += 1
             try output.write((json ? finding.json.encoded : finding.line) + "\n")
         }
     }
@@ -162,10 +163,10 @@ struct LogVerify {
     func finish(isQuiet: Bool) -> Int32 {
         if !isQuiet {
             Diagnostics.print(
-                "martlet log verify: \(logs) logs, \(total.segments) segments, \(total.batches) batches,"
-                    + " \(total.records) records, \(total.bytes) bytes: \(problems) problems")
+                "martlet log verify: \(logCount) logs, \(total.segments) segments, \(total.batches) batches,"
+                    + " \(total.records) records, \(total.bytes) bytes: \(problemCount) problems")
         }
-        return problems == 0 ? 0 : Failure.Code.failure.rawValue
+        return problemCount == 0 ? 0 : Failure.Code.failure.rawValue
     }
 }
 

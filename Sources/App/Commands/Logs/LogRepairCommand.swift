@@ -1,4 +1,7 @@
-// `martlet log repair DIR`: prints the possible repairs of a damaged log directory; `--execute` applies them.
+// `martlet log repair DIR`: prints the possible repairs for a stopped broker's log directory; `--execute` applies them.
+// A finding with `damage` is a range of corrupt segment bytes, for which the user must choose between dropping and
+// truncating. Indexes and checkpoints are simply rebuilt. Metadata snapshots and unreadable files cannot be repaired,
+// and make `--execute` exit with 1.
 
 import Basics
 import CommandKit
@@ -71,7 +74,7 @@ private struct RepairRun {
             )
         }
         let lock = try LogTarget.lock(path, files: files)
-        let directory = try DirectoryCheck(path, fileSystem: files, isOnline: false)
+        let directory = try DirectoryCheck(path, fileSystem: files, isBrokerRunning: false)
         let partitions = try directory.partitions()
         if executes {
             for partition in partitions {

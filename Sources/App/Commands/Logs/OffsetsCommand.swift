@@ -1,5 +1,5 @@
-// `martlet offsets TOPIC` and `martlet topic offsets TOPIC`: print partition offsets. With `--segment`, dumps a log
-// file using `SegmentDump`.
+// `martlet offsets TOPIC` and `martlet topic offsets TOPIC`: print partition offsets. `martlet offsets` also prints a
+// group's lag (`-g`), or dumps a local log file without contacting a broker (`--segment`).
 
 import AdminClient
 import Basics
@@ -107,6 +107,7 @@ enum TopicOffsets {
     private static let firstTimestamp = OffsetSpec.time(Timestamp(milliseconds: 0))
     private static let overviewSpecs: [OffsetSpec] = [.start, .end, .maxTimestamp, firstTimestamp]
 
+    /// Parses `--at`. -1, -2 and -3 are the special timestamps of Kafka's ListOffsets request.
     private static func spec(_ text: String) throws(UsageError) -> OffsetSpec {
         switch text {
         case "earliest", "-2", "start": return .start

@@ -1,8 +1,14 @@
 // `martlet cluster restore`: rebuilds a lost cluster from its tiered storage bucket into a new cluster with the same
-// cluster ID.
+// cluster ID. Records are not copied; the restored topics read the existing objects. The command accesses the bucket
+// only through the brokers.
 //
-// All possible validation happens before the first change. The new cluster takes ownership of the bucket in the last
-// step and writes nothing to it until then, so an interrupted restore can be rerun against the same saved metadata.
+// A cluster owns the bucket, and may write to it, if its owner setting lists the token in the bucket's `owner` object.
+// A writer is a broker process that uploaded objects. If the cluster was ever cloned, the bucket may hold diverging
+// histories (sets of writers), and only one is restored.
+//
+// Ownership, topic creation and access to ACLs are checked before the first change; later failures are not rolled back.
+// The new cluster takes ownership of the bucket in the last step and writes nothing to it until then, so an interrupted
+// restore can be rerun against the same saved metadata.
 
 import Acl
 import AdminClient
@@ -47,11 +53,11 @@ struct ClusterRestore {
     private let saved: SavedCluster
     private let arguments: Arguments
     private let history: (writers: Set<WriterId>, omitted: [String])
-    private let description: Json
+    private let savedMetadata: Json
     private var topics: [TopicRestore] = []
     /// Topics in the bucket that were deleted, or that share their name with a current one.
     private let omitted: [String]
-    private let existing: Set<String>
+    private let existingTopicNames: Set<String>
     private var groups = [String: [(TopicPartition, Offset)]]()
     private var shareGroups = [String: [(TopicPartition, Offset)]]()
     private var failures: [String] = []
@@ -59,7 +65,7 @@ struct ClusterRestore {
     private var session: Session { saved.session }
 
     private var isReadOnly: Bool { arguments.has("--read-only") }
-    private var rules: [AclBinding] { (description["acls"]?.items ?? []).compactMap(AclBinding.init(saved:)) }
+    private var rules: [AclBinding] { (savedMetadata["acls"]?.items ?? []).compactMap(AclBinding.init(saved:)) }
 
     @Sendable private static func run(_ arguments: Arguments) throws {
         let isReadOnly = arguments.has("--read-only")
@@ -69,7 +75,7 @@ struct ClusterRestore {
         let saved = SavedCluster(session: try Session(arguments, defaultTimeout: .seconds(60)))
         try checkOwner(saved, isReadOnly: isReadOnly)
         if arguments.has("--keep-local") {
-            let topicsByObjectId = try saved.session.objectIds()
+            let topicsByObjectId = try saved.session.tieredTopicNamesById()
             guard try saved.topics().contains(where: { $0.id.flatMap { topicsByObjectId[$0] } != nil }) else {
                 throw Failure(
                     """
@@ -123,17 +129,17 @@ struct ClusterRestore {
     private init(_ saved: SavedCluster, arguments: Arguments) throws {
         self.saved = saved
         self.arguments = arguments
-        existing = Set(try saved.session.topicNames())
-        description = try saved.clusterMetadata()
+        existingTopicNames = Set(try saved.session.topicNames())
+        savedMetadata = try saved.clusterMetadata()
         let all = try saved.topics()
-        let tiered = ClusterRestore.current(among: all, description: description)
+        let tiered = ClusterRestore.current(among: all, savedMetadata: savedMetadata)
         omitted = all.filter { tiered[$0.name]?.id != $0.id }.map(\.name)
-        let others = (description["topics"]?.items ?? []).compactMap { SavedTopic($0) }.filter {
+        let others = (savedMetadata["topics"]?.items ?? []).compactMap { SavedTopic($0) }.filter {
             tiered[$0.name] == nil
         }
         let objects = try tiered.compactMapValues { try $0.id.map(saved.objects) }
         history = try SavedHistory.choose(for: Array(objects.values), saved: saved, arguments: arguments)
-        let topicsByObjectId = try saved.session.objectIds()
+        let topicsByObjectId = try saved.session.tieredTopicNamesById()
         for topic in (tiered.values + others).sorted(by: { $0.name < $1.name }) {
             try add(
                 TopicRestore(
@@ -162,33 +168,35 @@ struct ClusterRestore {
 
     /// The topics that existed when the cluster was lost, by name. A clone of the cluster may have created others with
     /// the same names.
-    private static func current(among topics: [SavedTopic], description: Json) -> [String: SavedTopic] {
-        func ids(_ field: String) -> Set<Uuid?> { Set((description[field]?.items ?? []).map { Uuid($0.text ?? "") }) }
+    private static func current(among topics: [SavedTopic], savedMetadata: Json) -> [String: SavedTopic] {
+        func ids(_ field: String) -> Set<Uuid?> { Set((savedMetadata[field]?.items ?? []).map { Uuid($0.text ?? "") }) }
         let known = ids("tiered")
         let deleted = ids("deleted")
-        let live = topics.filter { $0.deleted == nil && !deleted.contains($0.id) }
+        let live = topics.filter { $0.deletedAt == nil && !deleted.contains($0.id) }
         return Dictionary(live.map { ($0.name, $0) }) { known.contains($0.id) ? $0 : $1 }
     }
 
-    /// Adds a topic to the plan if it can be created, or if an interrupted restore has created it.
+    /// Adds a topic to the plan if it can be created, or if an interrupted restore has created it. A topic with a nil
+    /// ID has no tiered data. A restored topic is recognized by a configured leader epoch above all epochs in the
+    /// bucket.
     private mutating func add(_ restore: TopicRestore, topicsByObjectId: [Uuid: String]) throws {
-        if let owner = restore.topic.id.flatMap({ topicsByObjectId[$0] }) {
+        if let localTopicName = restore.topic.id.flatMap({ topicsByObjectId[$0] }) {
             let key = TieringConfiguration.epochKey
             let settings: [String: [ConfigEntry]] = try session.admin {
-                $0.configs([.topic(owner)], keys: [key], completion: $1)
+                $0.configs([.topic(localTopicName)], keys: [key], completion: $1)
             }
-            guard settings[owner]?.first?.value.flatMap({ Int32($0) }) ?? 0 > restore.lastEpoch.rawValue else {
+            guard settings[localTopicName]?.first?.value.flatMap({ Int32($0) }) ?? 0 > restore.lastEpoch.rawValue else {
                 throw Failure(
                     """
-                    this cluster already has a local log for \(owner.printable), perhaps from a disk snapshot, \
+                    this cluster already has a local log for \(localTopicName.printable), perhaps from a disk snapshot, \
                     which may have diverged from the bucket. Restore on nodes with empty log directories, or keep \
                     this cluster's data with --keep-local
                     """
                 )
             }
         }
-        let isUsable = attempt("topic \(restore.name)") { [existing, arguments] session in
-            guard existing.contains(restore.name) else {
+        let isUsable = attempt("topic \(restore.name)") { [existingTopicNames, arguments] session in
+            guard existingTopicNames.contains(restore.name) else {
                 return try restore.create(arguments, session: session, validateOnly: true)
             }
             guard let id = restore.topic.id, topicsByObjectId[id] != restore.name else { return }
@@ -247,8 +255,8 @@ struct ClusterRestore {
             lost
             """
         )
-        let rules = description["acls"]?.items.count ?? 0
-        let quotas = description["quotas"]?.items.count ?? 0
+        let rules = savedMetadata["acls"]?.items.count ?? 0
+        let quotas = savedMetadata["quotas"]?.items.count ?? 0
         restoredItems.append(
             """
             cluster, topic and group settings; \(counted(rules, singular: "ACL")), \
@@ -260,12 +268,12 @@ struct ClusterRestore {
                 "pending delayed records, delegation tokens, and per-broker settings"
             ]
         let empty = topics.filter { $0.topic.id == nil }.map(\.name)
-        let users = (description["users"]?.items ?? []).compactMap(\.text)
+        let users = (savedMetadata["users"]?.items ?? []).compactMap(\.text)
         if !empty.isEmpty {
             lost.append("the records of topics without remote.storage.enable, which are created empty: \(names(empty))")
         }
         if !users.isEmpty { lost.append("passwords; set new ones with martlet user for \(names(users))") }
-        if case .bool(true)? = description["hasAmqp"] {
+        if case .bool(true)? = savedMetadata["hasAmqp"] {
             lost.append("AMQP exchanges, bindings and policies; restore them from an export with martlet amqp import")
         }
         if !omitted.isEmpty {
@@ -289,6 +297,7 @@ struct ClusterRestore {
         }
     }
 
+    /// Throws if a step has failed, unless `--force` is given.
     private func requireNoFailures() throws {
         guard !failures.isEmpty, !arguments.has("--force") else { return }
         throw Failure(
@@ -312,29 +321,31 @@ struct ClusterRestore {
     }
 
     private mutating func perform() throws {
-        if isReadOnly { try ClusterRestore.setOwner(TieringConfiguration.readOnlyOwner, saved: saved) }
+        if isReadOnly { try ClusterRestore.appendOwnerToken(TieringConfiguration.readOnlyOwner, saved: saved) }
         try saved.trust(history.writers)
-        let firstProducer = (description["nextProducerId"]?.integer ?? 0) &+ ClusterRestore.producerMargin
+        let firstProducer = (savedMetadata["nextProducerId"]?.integer ?? 0) &+ ClusterRestore.producerMargin
         set(
             .broker(nil),
-            values: (description["settings"]?.texts ?? []) + [
+            values: (savedMetadata["settings"]?.stringFields ?? []) + [
                 (TieringConfiguration.firstProducerKey, "\(firstProducer)")
             ])
         for topic in exchange(&topics, with: []) {
             let exists =
-                existing.contains(topic.name)
+                existingTopicNames.contains(topic.name)
                 || attempt("topic \(topic.name)") { [arguments] in try topic.create(arguments, session: $0) }
             if exists { topics.append(topic) }
-            if existing.contains(topic.name), topic.topic.id != nil {
+            if existingTopicNames.contains(topic.name), topic.topic.id != nil {
                 set(.topic(topic.name), values: try TopicRestore.overrides(arguments))
             }
         }
         for topic in topics where topic.topic.id != nil { attempt("topic \(topic.name)", step: topic.awaitLeaders) }
-        for (group, settings) in description["groups"]?.namedValues ?? [] { set(.group(group), values: settings.texts) }
+        for (group, settings) in savedMetadata["groups"]?.namedValues ?? [] {
+            set(.group(group), values: settings.stringFields)
+        }
         restoreOffsets()
-        for quota in description["quotas"]?.items ?? [] {
+        for quota in savedMetadata["quotas"]?.items ?? [] {
             let entity = Dictionary((quota["entity"]?.namedValues ?? []).map { ($0.name, $0.value.text) }) { $1 }
-            let values = Dictionary((quota["values"]?.texts ?? []).map { ($0.name, Double($0.value)) }) { $1 }
+            let values = Dictionary((quota["values"]?.stringFields ?? []).map { ($0.name, Double($0.value)) }) { $1 }
             attempt("a quota") { try $0.admin { $0.alterQuotas(of: entity, values: values, completion: $1) } as Void }
         }
         try requireNoFailures()
@@ -351,13 +362,13 @@ struct ClusterRestore {
         }
     }
 
-    private static func setOwner(_ value: String, saved: SavedCluster) throws {
+    private static func appendOwnerToken(_ value: String, saved: SavedCluster) throws {
         let change = ConfigChange(TieringConfiguration.ownerKey, operation: .append, value: value)
         try saved.session.admin { $0.alterConfigs(.broker(nil), changes: [change], completion: $1) } as Void
     }
 
-    /// Tells the brokers to replace the bucket's owner token and waits until they have. The old cluster, if still
-    /// running, may change the token first.
+    /// Tells the brokers to replace the bucket's owner token and waits up to the session's timeout until they have. The
+    /// old cluster, if still running, may change the token first, in which case the request is repeated.
     private static func takeOver(_ saved: SavedCluster) throws {
         let deadline = SystemClock().now + saved.session.timeout
         var requested: String?
@@ -370,7 +381,7 @@ struct ClusterRestore {
                 guard SystemClock().now < deadline else {
                     throw Failure("the brokers cannot write to it; see martlet cluster health")
                 }
-                if exchange(&requested, with: owner) != owner { try setOwner(prefix + owner, saved: saved) }
+                if exchange(&requested, with: owner) != owner { try appendOwnerToken(prefix + owner, saved: saved) }
                 saved.session.wait(.milliseconds(100))
             }
         } catch {
@@ -386,12 +397,12 @@ struct ClusterRestore {
     private mutating func restoreOffsets() {
         guard let first = groups.keys.first ?? shareGroups.keys.first else { return }
         let shared = session.coordinator(of: first)
-        for (isShared, all) in [(false, clampedOffsets(groups)), (true, clampedOffsets(shareGroups))] {
+        for (isShareGroup, all) in [(false, clampedOffsets(groups)), (true, clampedOffsets(shareGroups))] {
             for (group, offsets) in all.sorted(by: { $0.key < $1.key }) {
                 attempt("the offsets of group \(group)") { session in
                     let outcomes: [OffsetOutcome] = try session.admin { admin, done in
                         let coordinator = CoordinatorClient(beside: shared.value, key: group)
-                        guard !isShared else {
+                        guard !isShareGroup else {
                             return admin.alterShareOffsets(coordinator, offsets: offsets, completion: done)
                         }
                         admin.commitOffsets(

@@ -1,11 +1,15 @@
-// Computes the settings of a restored topic. Retention must not delete the restored records, regardless of their age or
-// the new brokers' defaults.
+// Computes the settings of a topic restored from tiered storage: its saved settings, the lost cluster's broker defaults
+// (`inherited`), and command-line overrides.
+//
+// If the saved `retention.ms` has already passed for the oldest records, it is extended to keep them for another seven
+// to eight days. A `retention.ms` override is honored even then, with a warning. Retention that was not saved becomes
+// unlimited (-1). A topic without tiered data (nil ID) gets only its saved settings, without overrides.
 
 import Basics
 import Configuration
 
 struct RestoredSettings {
-    private static let day: Int64 = 86_400_000
+    private static let millisecondsPerDay: Int64 = 86_400_000
 
     private(set) var values: [String: String]
     /// Tells the operator how retention differs from before.
@@ -35,7 +39,7 @@ struct RestoredSettings {
                 "retention.ms=\(retention) will delete restored records, the oldest from \(TimeExpression.text(oldest))"
             return
         }
-        let extended = (age / RestoredSettings.day + 8) * RestoredSettings.day
+        let extended = (age / RestoredSettings.millisecondsPerDay + 8) * RestoredSettings.millisecondsPerDay
         values["retention.ms"] = "\(extended)"
         if values["remote.log.copy.disable"].map(isTrue) ?? false {
             values["local.retention.ms"] = "-2"

@@ -1,4 +1,8 @@
-// Reads a cluster's backup (topics, settings and offsets) from the tiered storage bucket, through a broker.
+// Reads a cluster's backup (topics, settings and offsets) from the tiered storage bucket, for the restore commands. The
+// CLI does not access the bucket itself: it sends `list` and `get` queries to a broker as DescribeConfigs requests.
+//
+// A writer is a broker process that uploaded objects. A cluster ignores objects of writers that it does not trust, such
+// as those of a clone.
 
 import Basics
 import Bytes
@@ -18,7 +22,7 @@ struct SavedTopic {
     let settings: [(name: String, value: String)]
     /// The broker defaults that applied to the topic. Older releases did not save them.
     let inherited: [(name: String, value: String)]
-    let deleted: Timestamp?
+    let deletedAt: Timestamp?
 
     init?(_ value: Json, id: Uuid? = nil) {
         guard let name = value["name"]?.text, let count = value["partitions"]?.integer, count > 0 else { return nil }
@@ -26,9 +30,9 @@ struct SavedTopic {
         self.name = name
         partitionCount = Int32(clamping: count)
         replicaCount = Int(value["replicas"]?.integer ?? 1)
-        settings = value["settings"]?.texts ?? []
-        inherited = value["inherited"]?.texts ?? []
-        deleted = value["deleted"]?.integer.map { Timestamp(milliseconds: $0) }
+        settings = value["settings"]?.stringFields ?? []
+        inherited = value["inherited"]?.stringFields ?? []
+        deletedAt = value["deleted"]?.integer.map { Timestamp(milliseconds: $0) }
     }
 }
 
@@ -89,7 +93,7 @@ struct SavedCluster {
     func topics() throws -> [SavedTopic] {
         try list("topics/").compactMap { entry in
             try Uuid(String(entry.name)).flatMap { id in try json("topics/\(id)").flatMap { SavedTopic($0, id: id) } }
-        }.sorted { ($0.name, $0.deleted?.milliseconds ?? .max) < ($1.name, $1.deleted?.milliseconds ?? .max) }
+        }.sorted { ($0.name, $0.deletedAt?.milliseconds ?? .max) < ($1.name, $1.deletedAt?.milliseconds ?? .max) }
     }
 
     func objects(of id: Uuid) throws -> SavedObjects { SavedObjects(try list("log/\(id)/")) }
@@ -107,6 +111,8 @@ struct SavedCluster {
         return SavedCluster.writers(in: try session.value(result).compactMap(\.value).joined())
     }
 
+    /// Makes the running cluster read the objects of `writers`, by adding one cluster-wide setting per writer. Does
+    /// nothing if the broker does not support writer IDs.
     func trust(_ writers: Set<WriterId>) throws {
         let keys = try writers.subtracting(trustedWriters() ?? writers).map {
             TieringConfiguration.writerPrefix + "\($0)"
@@ -134,13 +140,16 @@ struct SavedCluster {
         try list("cluster/").last.flatMap { try json("cluster/\($0.name)") } ?? .null
     }
 
-    /// The values of `martlet.remote.owner`.
+    /// The running cluster's `martlet.remote.owner` values. It owns the bucket if they include the token in the
+    /// bucket's `owner` object.
     func ownerTokens() throws -> [String] {
         let settings: [ConfigEntry] = try session.admin { $0.describeConfigs(.broker(nil), completion: $1) }
         return splitList(settings.first { $0.name == TieringConfiguration.ownerKey }?.value ?? "")
     }
 
-    /// The saved consumer or share group offsets, by group. `ids` maps the restored topics to their IDs.
+    /// The saved consumer or share group offsets, by group. `ids` maps the restored topics to their IDs. A saved row is
+    /// either `[topic, topic ID]` or `[group, topic, partition, offset]`. Offsets saved for a different topic ID are
+    /// dropped.
     func offsets(ofShareGroups: Bool, in ids: [String: Uuid]) throws -> [String: [(TopicPartition, Offset)]] {
         var found: [String: [(TopicPartition, Offset)]] = [:]
         for entry in try list("offsets/") where entry.name.hasPrefix(ofShareGroups ? "shares-" : "groups-") {
@@ -159,7 +168,7 @@ struct SavedCluster {
 }
 
 extension Json {
-    var texts: [(name: String, value: String)] {
+    var stringFields: [(name: String, value: String)] {
         namedValues.compactMap { field in field.value.text.map { (field.name, $0) } }
     }
 }

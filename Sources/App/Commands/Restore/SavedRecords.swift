@@ -1,5 +1,9 @@
-// Determines from bucket object names which records of a topic can be restored. If a cluster was cloned, the bucket may
-// hold diverging histories, and one must be chosen.
+// Determines from the object names in the tiered storage bucket which records of a topic can be restored. No record
+// data is read.
+//
+// An object's name encodes its offset range, leader epoch, timestamp and writer (the broker process that uploaded it).
+// Objects from older releases have no writer and belong to every history. If a cluster was cloned, the bucket may hold
+// diverging histories, and one must be chosen.
 
 import Basics
 import Bytes
@@ -7,25 +11,25 @@ import ClientCore
 import CommandKit
 import Log
 
-/// The listing of one topic's objects.
+/// One topic's record objects and log start offset markers, by partition index.
 struct SavedObjects {
     private(set) var names: [Int32: [ObjectName]] = [:]
-    private(set) var marks: [Int32: [StartOffsetMarker]] = [:]
+    private(set) var startMarkers: [Int32: [StartOffsetMarker]] = [:]
 
     init(_ listing: [(name: Substring, size: Int)] = []) {
         for (path, size) in listing {
             let parts = path.split(separator: "/")
             guard parts.count == 2, let index = Int32(parts[0]) else { continue }
-            if let mark = StartOffsetMarker(parts[1]) { marks[index, default: []].append(mark) }
+            if let mark = StartOffsetMarker(parts[1]) { startMarkers[index, default: []].append(mark) }
             if let name = ObjectName(parts[1]), size > 0 { names[index, default: []].append(name) }
         }
     }
 
     var writers: Set<WriterId> {
-        Set(names.values.joined().compactMap(\.writer) + marks.values.joined().compactMap(\.writer))
+        Set(names.values.joined().compactMap(\.writer) + startMarkers.values.joined().compactMap(\.writer))
     }
     var lastEpoch: LeaderEpoch {
-        (names.values.joined().map(\.epoch) + marks.values.joined().map(\.epoch)).max() ?? LeaderEpoch(0)
+        (names.values.joined().map(\.epoch) + startMarkers.values.joined().map(\.epoch)).max() ?? LeaderEpoch(0)
     }
 }
 
@@ -41,13 +45,13 @@ struct SavedRecords {
 
     /// Each partition ends after the last object of its highest leader epoch, where a broker would resume.
     init(_ objects: SavedObjects, of writers: Set<WriterId>) {
-        for index in Set(objects.names.keys).union(objects.marks.keys).sorted() {
+        for index in Set(objects.names.keys).union(objects.startMarkers.keys).sorted() {
             let names = (objects.names[index] ?? []).filter { $0.writer.map(writers.contains) ?? true }
             let last = names.max { ($0.epoch, $0.end) < ($1.epoch, $1.end) }
             // Older releases wrote no log start marker when the start offset was on an object boundary.
             var start = last?.writer == nil ? names.first?.base ?? .zero : .zero
             // A start marker beyond a later leader's objects predates an unclean election and is ignored.
-            if let mark = objects.marks[index]?.last(where: { $0.writer.map(writers.contains) ?? true }),
+            if let mark = objects.startMarkers[index]?.last(where: { $0.writer.map(writers.contains) ?? true }),
                 last.map({ $0.epoch <= mark.epoch || $0.end >= mark.offset }) ?? true
             {
                 start = max(start, mark.offset)
@@ -100,6 +104,7 @@ struct SavedHistory {
     }
 
     /// Returns the writers whose objects will be restored, and a line for the printed plan about each omitted history.
+    /// Chooses the `--history` one, else that of the bucket's last owner, else the one with the newest records.
     static func choose(for topics: [SavedObjects], saved: SavedCluster, arguments: Arguments) throws -> (
         writers: Set<WriterId>, omitted: [String]
     ) {
@@ -111,9 +116,10 @@ struct SavedHistory {
             }
         }
         // Only a cluster with confirmed bucket ownership lists its writers in the saved metadata.
-        let owner = Set((try saved.clusterMetadata()["writers"]?.items ?? []).compactMap { WriterId($0.text ?? "") })
+        let ownerWriters = Set(
+            (try saved.clusterMetadata()["writers"]?.items ?? []).compactMap { WriterId($0.text ?? "") })
         var chosen =
-            candidates.first { $0.history.writers.isSubset(of: owner) }
+            candidates.first { $0.history.writers.isSubset(of: ownerWriters) }
             ?? candidates.max { ($0.newest, $0.count) < ($1.newest, $1.count) }
         if let requestedId = arguments.value("--history") {
             chosen = candidates.first { $0.history.id == requestedId }

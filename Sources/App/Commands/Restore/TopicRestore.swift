@@ -1,5 +1,9 @@
 // `martlet topic restore`: creates a topic that adopts the tiered records of a deleted or lost topic and appends after
-// them. No data is copied.
+// them. No data is copied. `ClusterRestore` also uses this type for each topic.
+//
+// A writer is a broker process that uploaded objects to the bucket, and a cluster reads only the objects of writers
+// that it trusts. A history is the set of writers of one cluster lineage; a bucket can have several if the cluster was
+// cloned.
 
 import AdminClient
 import Basics
@@ -69,7 +73,7 @@ struct TopicRestore {
         try arguments.all("-c").map { try SettingsCommand.topic.pair($0) }.map { ($0.name, $0.value) }
     }
 
-    private var missing: String? {
+    private var missingRecordsNote: String? {
         guard let first = records.holes.first else { return nil }
         return
             """
@@ -92,7 +96,7 @@ struct TopicRestore {
         try arguments.requireAtMost(1)
         let saved = SavedCluster(session: try Session(arguments, defaultTimeout: .seconds(60)))
         let all = try saved.topics()
-        let topicsByObjectId = try saved.session.objectIds()
+        let topicsByObjectId = try saved.session.tieredTopicNamesById()
         guard let name = arguments.positional.first else {
             return try list(all, topicsByObjectId: topicsByObjectId, arguments: arguments)
         }
@@ -100,7 +104,7 @@ struct TopicRestore {
             $0.name == name && (arguments.value("--id") ?? "\($0.id ?? .zero)") == "\($0.id ?? .zero)"
         }
         guard let topic = candidates.last(where: { topicsByObjectId[$0.id ?? .zero] == nil }) else {
-            guard let owner = candidates.last?.id.flatMap({ topicsByObjectId[$0] }) else {
+            guard let localTopicName = candidates.last?.id.flatMap({ topicsByObjectId[$0] }) else {
                 throw Failure(
                     """
                     the bucket has no topic \(name.printable) for this cluster; martlet topic restore lists the \
@@ -109,7 +113,7 @@ struct TopicRestore {
                     code: .notFound)
             }
             throw Failure(
-                "nothing to restore: the tiered records of \(name.printable) belong to the existing topic \(owner)"
+                "nothing to restore: the tiered records of \(name.printable) belong to the existing topic \(localTopicName)"
             )
         }
         let objects = try topic.id.map(saved.objects) ?? SavedObjects()
@@ -163,7 +167,7 @@ struct TopicRestore {
         let tiered = topics.filter { $0.topic.id != nil }
         let sections = [
             ("Will be restored", tiered.map(\.summary) + alsoRestored),
-            ("Will not be restored", tiered.compactMap(\.missing) + lost),
+            ("Will not be restored", tiered.compactMap(\.missingRecordsNote) + lost),
             (
                 "Retention changes",
                 tiered.compactMap { topic in topic.settings.warning.map { "\(topic.name.printable): \($0)" } }
@@ -179,9 +183,10 @@ struct TopicRestore {
             .both("ID", key: "id") { .string("\($0.id ?? .zero)") },
             .both("PARTITIONS", key: "partitions") { .int($0.partitionCount) },
             .both("STATE", key: "state") {
-                .string(topicsByObjectId[$0.id ?? .zero] != nil ? "in use" : $0.deleted == nil ? "unknown" : "deleted")
+                .string(
+                    topicsByObjectId[$0.id ?? .zero] != nil ? "in use" : $0.deletedAt == nil ? "unknown" : "deleted")
             },
-            .time("DELETED", key: "deleted") { topicsByObjectId[$0.id ?? .zero] == nil ? $0.deleted : nil }
+            .time("DELETED", key: "deleted") { topicsByObjectId[$0.id ?? .zero] == nil ? $0.deletedAt : nil }
         ).print(arguments)
     }
 
@@ -243,7 +248,7 @@ extension Session {
     func topicNames() throws -> [String] { try admin { $0.listTopics(completion: $1) }.map(\.name) }
 
     /// The names of tiered topics, keyed by the ID under which their objects are stored.
-    func objectIds() throws -> [Uuid: String] {
+    func tieredTopicNamesById() throws -> [Uuid: String] {
         let topics: [TopicInfo] = try admin { $0.listTopics(completion: $1) }
         let keys = [TieringConfiguration.enableKey, TieringConfiguration.idKey]
         let settings: [String: [ConfigEntry]] = try admin {

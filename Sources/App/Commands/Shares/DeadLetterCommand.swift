@@ -1,4 +1,9 @@
-// `martlet dlq …`: lists, inspects, redrives and purges the dead letters of share groups.
+// `martlet dlq …`: lists, inspects and purges the dead letters of share groups. `DeadLetterRedrive` implements
+// `redrive`, which republishes them.
+//
+// A dead letter holds a copy of the failed ("original") record or only a reference to it. It is pending until it is
+// redriven, and stays in its topic afterward. A partition's `redriven` is the offset below which all dead letters have
+// been redriven.
 
 import AdminClient
 import Basics
@@ -168,16 +173,16 @@ package enum DeadLetterCommand {
     @Sendable private static func runPurge(_ arguments: Arguments) throws {
         let session = try Session(arguments)
         let topic = try topic(arguments, session: session)
-        let isPartial = arguments.has("--redriven")
+        let onlyRedriven = arguments.has("--redriven")
         let ranges = topic.partitions.map {
-            (partition: $0.partition, start: $0.start, end: isPartial ? min($0.redriven, $0.end) : $0.end)
+            (partition: $0.partition, start: $0.start, end: onlyRedriven ? min($0.redriven, $0.end) : $0.end)
         }
         .filter { $0.end > $0.start }
         let count = ranges.reduce(0) { $0 + ($1.end - $1.start) }
         guard !ranges.isEmpty else {
             return session.printDiagnostic("there are no dead letters to delete in \(topic.name)")
         }
-        let pending = isPartial ? "" : ", of which \(topic.pendingCount) have not been redriven"
+        let pending = onlyRedriven ? "" : ", of which \(topic.pendingCount) have not been redriven"
         try arguments.confirm("Delete \(count) dead letters from \(topic.name)\(pending)?")
         let outcomes: [OffsetLookupResult] = try session.admin {
             $0.deleteRecords(ranges.map { ($0.partition, $0.end) }, completion: $1)

@@ -1,4 +1,9 @@
-// `martlet dlq redrive`: republishes dead letters to their source topics.
+// `martlet dlq redrive`: republishes a share group's dead letters to their source topics, or to the `--to` topic.
+// Without `--execute` it only counts them.
+//
+// `RedriveRun` does the work. It deletes no dead letters, but records its progress as the committed offsets of an
+// internal group. Dead letters redriven individually with `--at` are marked in the commit metadata, which has limited
+// space.
 
 import Basics
 import Bytes
@@ -42,7 +47,7 @@ enum DeadLetterRedrive {
         let count = try arguments.int("-n", in: 1...Int.max)
         let session = try Session(arguments)
         let topic = try DeadLetterCommand.topic(arguments, session: session)
-        let isExecuted = arguments.shouldExecute
+        let shouldExecute = arguments.shouldExecute
         var redriveRun = RedriveRun(topic, client: session)
         redriveRun.target = arguments.value("--to")
         redriveRun.skipsMissing = arguments.has("--skip-missing")
@@ -51,11 +56,11 @@ enum DeadLetterRedrive {
             if let position = arguments.value("--at") {
                 guard count == nil else { throw UsageError(description: "--at and -n cannot be combined") }
                 let deadLetter = try deadLetter(at: position, topic: topic, session: session)
-                guard try redriveRun.redrive(deadLetter, execute: isExecuted) || redriveRun.skipped > 0 else {
+                guard try redriveRun.redrive(deadLetter, execute: shouldExecute) || redriveRun.skipped > 0 else {
                     return session.printDiagnostic("\(deadLetter.name) was already redriven; nothing was written")
                 }
             } else {
-                _ = try redriveRun.run(execute: isExecuted)
+                _ = try redriveRun.run(execute: shouldExecute)
             }
         } catch let problem as RedriveRun.Problem {
             throw Failure(problem)
@@ -63,13 +68,13 @@ enum DeadLetterRedrive {
         try Listing(
             redriveRun.redrivenCounts.sorted(by: <), .table("FROM") { _ in topic.name },
             .both("TO", key: "topic") { .string($0.key) }, .both("RECORDS", key: "records") { .int($0.value) }
-        ).print(arguments) { .object([("from", .string(topic.name)), ("executed", .bool(isExecuted)), ("to", $0)]) }
+        ).print(arguments) { .object([("from", .string(topic.name)), ("executed", .bool(shouldExecute)), ("to", $0)]) }
         if redriveRun.skipped > 0 {
             session.printDiagnostic("skipped \(redriveRun.skipped) dead letters whose original record no longer exists")
         }
         if redriveRun.redrivenCounts.isEmpty {
             session.printDiagnostic("there are no dead letters to redrive in \(topic.name)")
-        } else if !isExecuted {
+        } else if !shouldExecute {
             session.printDiagnostic("nothing was redriven; --execute republishes the records")
         }
     }

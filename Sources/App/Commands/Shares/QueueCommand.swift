@@ -1,5 +1,9 @@
-// `martlet queue …`: manages queues. The queue `jobs` is backed by the topic and share group `queue.jobs`. Other queues
-// are reached through the management API (see `ResolvedQueue`).
+// `martlet queue …`: manages queues, and publishes and consumes their messages.
+//
+// The queue `jobs` is backed by a single-partition topic and a share group, both named `queue.jobs`, so the commands
+// use ordinary Kafka requests where they can. Temporary queues, which have no topic, and AMQP features need the
+// RabbitMQ-style management API, which is tunneled through the Kafka connection. A queue's `definition` is its
+// management API object, and its `report` holds the share group's message counts.
 
 import AdminClient
 import Basics
@@ -39,8 +43,7 @@ package enum QueueCommand {
 
     private static let describe = CommandSpec(
         name: "describe", summary: "Show a queue's message counts, consumers, settings and bindings.",
-        arguments: "QUEUE",
-        details: statesHelp, options: [CommandSpec.virtualHostOption, CommandSpec.outputOption],
+        arguments: "QUEUE", details: statesHelp, options: [CommandSpec.virtualHostOption, CommandSpec.outputOption],
         examples: [("martlet queue describe jobs", "describe the queue 'jobs'")], run: runDescribe)
 
     private static let publish = CommandSpec(
@@ -117,7 +120,8 @@ package enum QueueCommand {
         columns += ["consumers", "type"].map { name in
             .both(name.uppercased(), key: name) { $0.definition?[name] ?? .null }
         }
-        try Listing(rows, columns: columns + [.both("VHOST", key: "vhost") { .optional($0.host) }]).print(arguments)
+        try Listing(rows, columns: columns + [.both("VHOST", key: "vhost") { .optional($0.virtualHost) }]).print(
+            arguments)
         if rows.isEmpty { session.printDiagnostic("there are no queues; create one with martlet queue create NAME") }
     }
 
@@ -144,7 +148,8 @@ package enum QueueCommand {
         attributes += definitionFields.compactMap { name in queue.definition?[name].map { (name, $0) } }
         let bindings =
             queue.definition == nil
-            ? [] : try session.fetch(queue.path + ["bindings"]).items.filter { $0["source"]?.text != "" }
+            ? []
+            : try session.managementGet(queue.managementPath + ["bindings"]).items.filter { $0["source"]?.text != "" }
         let settings = QueueCreation.settings.map { setting in
             (
                 name: String(setting.option.names[0].dropFirst(2)), key: setting.key,
@@ -184,7 +189,7 @@ package enum QueueCommand {
                 throw UsageError(description: "\(option) cannot be used with --set or a temporary queue")
             }
             try found.fetchDefinition(session)
-            guard found.host == arguments.virtualHost else {
+            guard found.virtualHost == arguments.virtualHost else {
                 throw UsageError(
                     description: "--set requires the queue's name (not its topic) and its virtual host (-p)")
             }
@@ -218,6 +223,9 @@ package enum QueueCommand {
         try WorkJob(arguments, queue: (report.topic, count)).run()
     }
 
+    /// Purges an AMQP-declared queue through the management API, which keeps unacked messages. Any other queue,
+    /// including one whose definition the user may not read, loses all records up to the high watermark (offset -1 in
+    /// DeleteRecords).
     @Sendable private static func runPurge(_ arguments: Arguments) throws {
         let session = try Session(arguments)
         var queue = try queue(arguments, session: session, isExact: true)
@@ -237,7 +245,7 @@ package enum QueueCommand {
             let outcomes: [OffsetLookupResult] = try session.admin { $0.deleteRecords(all, completion: $1) }
             if let error = outcomes.first?.error { throw Failure(error) }
         } else {
-            try session.send(.delete, path: queue.path + ["contents"])
+            try session.sendManagementRequest(.delete, path: queue.managementPath + ["contents"])
         }
         session.printDiagnostic("deleted \(count) messages from queue \(queue.name.printable)")
     }
@@ -259,7 +267,7 @@ package enum QueueCommand {
             if let topic = queue.backingTopic?.name {
                 try deleteBackingTopic(topic, session: session)
             } else {
-                try session.send(.delete, path: queue.path)
+                try session.sendManagementRequest(.delete, path: queue.managementPath)
             }
             session.printDiagnostic("deleted queue \(queue.name.printable)")
         }

@@ -1,5 +1,5 @@
-// `martlet queue create`: creates a queue's topic, configures its share group, and optionally creates a dead-letter
-// topic.
+// `martlet queue create`: creates a queue's single-partition topic `queue.NAME`, configures the share group of the same
+// name, and optionally creates a dead-letter topic. It uses only Kafka admin requests.
 
 import AdminClient
 import Basics
@@ -88,14 +88,15 @@ struct QueueCreation {
 
     private let arguments: Arguments
     private let session: Session
-    private let replicas: Int16
+    /// -1 lets the controller choose.
+    private let replicationFactor: Int16
     private var topicSettings = [QueueConfiguration.queueKey: "true"]
     private var groupSettings: [String: String] = [:]
 
     init(_ arguments: Arguments) throws {
         _ = try arguments.required(0, name: "QUEUE")
         self.arguments = arguments
-        replicas = try arguments.replicationFactor() ?? -1
+        replicationFactor = try arguments.replicationFactor() ?? -1
         var pairs = QueueCreation.settings.compactMap { option, key in
             arguments.value(option.names[0]).map { "\(key)=\(option.value == nil ? "true" : $0)" }
         }
@@ -137,7 +138,8 @@ struct QueueCreation {
         }
     }
 
-    /// Validates everything the broker could reject before creating anything.
+    /// Validates the group and the queue's topic before creating anything. The steps are not atomic, and a later
+    /// failure is not rolled back. The dead-letter topic has unlimited retention and accepts batches of up to 18 MiB.
     private func create(_ topic: String, coordinator: Confined<CoordinatorClient>, hasGroup: Bool) throws {
         var settings = groupSettings
         let deadLetterTopicName = QueueCreation.deadLetterTopic(of: topic)
@@ -195,7 +197,7 @@ struct QueueCreation {
     {
         var topic = NewTopic(name)
         topic.partitions = 1
-        topic.replicationFactor = replicas
+        topic.replicationFactor = replicationFactor
         topic.configs = settings.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
         let outcomes: [Admin.Outcome] = try session.admin { [topic] in
             $0.createTopics([topic], validateOnly: validateOnly, completion: $1)

@@ -1,4 +1,6 @@
-// `martlet scheduled …`: lists and cancels pending delayed records.
+// `martlet scheduled …`: lists and cancels delayed records, which brokers hold in internal delay logs until they are
+// due. If a delay log's leader does not respond, the commands report the partial result and then fail. Messages delayed
+// by AMQP exchanges are counted under an empty topic name.
 
 import AdminClient
 import Basics

@@ -1,4 +1,5 @@
-// The subcommands `settings`, `set` and `unset` for topics, groups and brokers.
+// The subcommands `settings`, `set` and `unset` for topics, groups and brokers. A change that would make retention
+// delete existing records needs confirmation. `.broker(nil)` is the cluster-wide default for all brokers.
 
 import AdminClient
 import Basics
@@ -163,7 +164,7 @@ struct SettingsCommand: Sendable {
         try session.admin { $0.alterConfigs(resource, changes: changes, completion: $1) }
         session.printDiagnostic("changed \(name(resource)): \(texts(changes))")
         guard noun == "group", !session.isQuiet else { return }
-        if let hint = session.typeHint(resource.name, changes: changes) { session.printDiagnostic(hint) }
+        if let hint = session.groupTypeWarning(resource.name, changes: changes) { session.printDiagnostic(hint) }
         if let topic = changes.first(where: { $0.name == DeadLetterTopic.nameKey })?.value, !topic.isEmpty {
             if let hint = session.deadLetterHint(topic) { session.printDiagnostic(hint) }
         }
@@ -203,6 +204,7 @@ struct SettingsCommand: Sendable {
             session: session)
     }
 
+    /// Prints the settings. Source 5 is DEFAULT_CONFIG in Kafka's DescribeConfigs response.
     private func show(_ arguments: Arguments) throws {
         _ = try arguments.wantsJson()
         var (resource, operands) = try target(arguments)
@@ -227,7 +229,7 @@ struct SettingsCommand: Sendable {
 
 extension Session {
     /// Returns a warning if a changed setting does not apply to the group's protocol.
-    fileprivate func typeHint(_ group: String, changes: [ConfigChange]) -> String? {
+    fileprivate func groupTypeWarning(_ group: String, changes: [ConfigChange]) -> String? {
         let coordinator = coordinator(of: group)
         let found: DescribedGroup? = try? admin { $0.describeGroup(coordinator.value, completion: $1) }
         // An empty group's type is decided by the next member that joins.

@@ -1,4 +1,5 @@
-// `martlet topic …`: creates and deletes topics and adds partitions. `SettingsCommand` handles topic settings.
+// `martlet topic …`: creates and deletes topics and adds partitions. Other types implement the remaining subcommands.
+// As in Kafka, a partition count or replication factor of -1 selects the broker default.
 
 import Basics
 import ClientCore

@@ -74,7 +74,7 @@ enum TopicDeleteRecords {
             cutoffs = try scope.partitions(session).compactMap { partition in before.map { (partition, $0) } }
         }
         let deletions = try deletions(cutoffs, session: session)
-        let isExecuted = arguments.shouldExecute
+        let shouldExecute = arguments.shouldExecute
         let nonEmpty = deletions.filter { $0.count > 0 }
         try Listing(
             deletions,
@@ -83,20 +83,21 @@ enum TopicDeleteRecords {
             .both("BEGIN", key: "begin") { .int($0.currentStart.rawValue) },
             .both("NEW-BEGIN", key: "newBegin") { .int($0.newStart.rawValue) },
             .both("COUNT", key: "count") { .int($0.count) }
-        ).print(arguments) { .object([("executed", .bool(isExecuted)), ("partitions", $0)]) }
+        ).print(arguments) { .object([("executed", .bool(shouldExecute)), ("partitions", $0)]) }
         guard !nonEmpty.isEmpty else {
             session.printDiagnostic("there are no records to delete")
             return 0
         }
-        if isExecuted { return try delete(nonEmpty, session: session) }
+        if shouldExecute { return try delete(nonEmpty, session: session) }
         session.printDiagnostic("nothing was deleted; --execute deletes the records")
         return 0
     }
 
+    /// Reads the `--from-file` offsets. In Kafka's JSON format, -1 (`Offset.none`) means the end of the partition.
     private static func offsets(ofFile path: String) throws -> OffsetTable {
-        let table = try OffsetTable(path: path, allowsEnd: true)
+        let table = try OffsetTable(path: path, allowsDeleteRecordsJson: true)
         // Reject group offsets: other groups may not have read that far.
-        guard let group = table.names.first(where: { !$0.isEmpty }) else { return table }
+        guard let group = table.groupIds.first(where: { !$0.isEmpty }) else { return table }
         throw Failure(
             "\(path) contains group offsets, such as for '\(group.printable)'; expected topic,partition,offset",
             code: .usage

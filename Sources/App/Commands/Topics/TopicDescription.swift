@@ -42,6 +42,7 @@ struct TopicDescription {
             + overrides.filter { !TopicDescription.commonSettings.contains($0.name) }
     }
 
+    /// The settings set on the topic itself. Source 1 is DYNAMIC_TOPIC_CONFIG in Kafka's DescribeConfigs response.
     private var overrides: [ConfigEntry] { (settings ?? []).filter { $0.source == 1 } }
 
     private func list(_ nodes: [NodeId]) -> String { nodes.map { "\($0)" }.joined(separator: ",") }

@@ -36,13 +36,14 @@ struct TopicScope {
     }
 
     var isEmpty: Bool { items.isEmpty }
-    var namesPartitions: Bool { items.contains { $0.partitions != nil } }
+    var hasExplicitPartitions: Bool { items.contains { $0.partitions != nil } }
 
     func contains(_ partition: TopicPartition) -> Bool {
         items.contains { $0.topic == partition.topic && $0.partitions?.contains(partition.partition) ?? true }
     }
 
-    /// Returns all selected partitions.
+    /// Looks up the topics in the cluster and returns the selected partitions, sorted and without duplicates. Throws if
+    /// a topic or partition does not exist. An empty scope selects nothing.
     func partitions(_ session: Session) throws -> [TopicPartition] {
         var found: [TopicPartition] = []
         for (topic, numbers) in items {

@@ -19,7 +19,7 @@ enum DisplayFormat {
         "\(count(number)) \(number == 1 ? singular : plural ?? singular + "s")"
     }
 
-    /// `1 record waits`, `2 records wait`
+    /// `1 record is pending`, `2 records are pending`.
     static func waiting(_ records: some BinaryInteger) -> String {
         count(records, singular: "record is pending", plural: "records are pending")
     }

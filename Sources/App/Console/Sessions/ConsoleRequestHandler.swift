@@ -119,7 +119,7 @@ struct ConsoleRequestHandler {
         case .failure(let rejection):
             return (
                 LoginForm.response(next: form["next"], user: form["user"], rejection: rejection.text),
-                sessionStore.delayAfterRejection(from: request.peer)
+                sessionStore.recordFailedLogin(from: request.peer)
             )
         }
     }

@@ -1,4 +1,5 @@
-// Console login sessions. They are kept only in memory and do not survive a restart.
+// Console login sessions. They are kept only in memory and do not survive a restart. The admin port and the management
+// port (RabbitMQ's management API) each have their own store.
 
 import Basics
 import ClientCore
@@ -84,7 +85,9 @@ final class SessionStore: Sendable {
 
     // MARK: Authentication
 
-    /// Authenticates to the node as an ordinary client and returns the new session ID, or a user-facing error.
+    /// Authenticates the user and returns the new session ID, or a user-facing error. On the admin port, SASL
+    /// authentication must succeed. On the management port, the management API must accept the user, and SASL is
+    /// optional and only adds Kafka access.
     func logIn(_ user: String, password: String, request: HttpRequest) -> Result<String, LoginRejection> {
         guard !user.isEmpty, !password.isEmpty else {
             return .failure(LoginRejection(text: "Enter your username and password."))
@@ -109,7 +112,7 @@ final class SessionStore: Sendable {
             let userSession = UserSession(
                 endpoint, environment: environment, account: SaslAccount(mechanism, user: user, password: password),
                 management: management)
-            guard let failure = userSession.connectionFailure() else { return .success(begin(userSession)) }
+            guard let failure = userSession.connect() else { return .success(begin(userSession)) }
             userSession.disconnect()
             if !failure.isAuthenticationFailure {
                 rejection = LoginRejection(text: "The broker cannot be reached: \(failure)")
@@ -138,8 +141,9 @@ final class SessionStore: Sendable {
         return key
     }
 
-    /// The response delay for a failed login from `address`. It grows with each failure to slow password guessing.
-    func delayAfterRejection(from address: String) -> Duration {
+    /// Records a failed login from `address` and returns the response delay. From the third failure on, the delay
+    /// doubles from 1 up to 16 seconds, to slow password guessing.
+    func recordFailedLogin(from address: String) -> Duration {
         let now = environment.clock.now
         return state.withLock { $0.loginThrottle.delay(for: address, at: now) }
     }

@@ -60,7 +60,7 @@ final class UserSession: BlockingClient {
     }
 
     /// Connects to the broker. Returns the error, or nil on success.
-    func connectionFailure() -> ClientError? {
+    func connect() -> ClientError? {
         let timeout = timeout
         let failure: ClientError? = call { client, done in
             client.onConnectionFailure = { done(.channel($0)) }

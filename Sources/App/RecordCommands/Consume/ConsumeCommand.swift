@@ -248,6 +248,7 @@ private final class ConsumeJob {
             "waiting for new records" + (range.from == .end ? "; --offset start reads from the beginning" : ""))
     }
 
+    /// Prints the records below the partition's stop offset. Returns true once `maxRecords` is reached.
     private func print(_ records: FetchedRecords) throws -> Bool {
         var iterator = FetchedRecordIterator(records)
         let stop = stopOffsets[records.partition] ?? Offset(.max)

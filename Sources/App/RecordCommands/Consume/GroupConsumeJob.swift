@@ -1,7 +1,8 @@
 // `martlet consume -g GROUP TOPIC…`: consumes as a member of a consumer group.
 //
-// An offset is committed only after its record has been written to standard output. On exit, the command commits the
-// printed records and leaves the group.
+// An offset is committed only after its record has been written to standard output: releasing a batch to the consumer
+// marks it as processed. On exit, the command commits the printed records (unless `--no-commit` is given) and closes
+// the consumer.
 
 import Basics
 import ClientCore
@@ -152,6 +153,7 @@ final class GroupConsumeJob {
         loop.post { _ = loop.schedule(at: loop.now + GroupConsumeJob.assignmentTimeout) { events.put(.unassigned) } }
     }
 
+    /// Prints and releases a batch. Returns true once `maxRecords` is reached.
     private func print(_ records: FetchedRecords) throws -> Bool {
         let consumer = consumer
         idle?.recordArrived()

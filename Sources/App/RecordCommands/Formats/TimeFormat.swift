@@ -68,7 +68,8 @@ package struct TimeFormat: Sendable {
     }
 
     func text(_ time: Timestamp) -> String {
-        // Fields are sliced from the 24-character ISO 8601 form. A timestamp that has no such form ignores the pattern.
+        // Fields are sliced from the 24-character ISO 8601 form. A timestamp outside the years 1970 to 9999 has no such
+        // form and ignores the pattern.
         let isoText = TimeExpression.text(time)
         guard isoText.utf8.count == 24 else { return isoText }
         return parts.map { part in

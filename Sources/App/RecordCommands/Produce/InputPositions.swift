@@ -1,5 +1,5 @@
-// Tracks the input line or file of each record. Records carry a sequential tag, which is mapped back to a location for
-// error messages.
+// Tracks the input line or file of each record in `martlet produce`. Each record carries a tag: its sequence number
+// across all inputs, starting at 1 (0 means none). Tags are mapped back to locations for error messages.
 
 import Basics
 import ClientCore

@@ -1,7 +1,10 @@
 // `martlet produce TOPIC`: produces one record per input line, JSON line or file.
 //
 // The main thread reads and splits the input; the event loop batches, compresses and sends the records (see
-// `ProduceFeeder`). On exit, the command reports how much of the input was stored.
+// `ProduceFeeder`). Each record carries a tag, its sequence number in the input, so that errors can name its line.
+//
+// After invalid input or a signal, the command sends the records it has already read and reports how many were stored.
+// With `--transactional-id`, it then aborts the open transaction, so only earlier commits (`--commit-every`) remain.
 
 import Basics
 import Bytes
@@ -69,6 +72,8 @@ package final class ProduceJob {
     /// The number of lines without the key separator, and the tag of the first one.
     private var keyless = (count: 0, first: 0)
 
+    /// `queue` is set by `martlet queue publish`: the queue's backing topic and the maximum number of records per
+    /// batch.
     package init(_ arguments: Arguments, isImport: Bool = false, queue: (topic: String, batchRecords: Int)? = nil)
         throws
     {
@@ -98,7 +103,7 @@ package final class ProduceJob {
 
     package func run() throws {
         // Check the topic before reading any input, so a wrong name fails immediately.
-        if !isImport { partitionCount = try findTopic().partitions.count }
+        if !isImport { partitionCount = try findOrCreateTopic().partitions.count }
         let feeder = ProduceFeeder(session, topic: topic, settings: settings, report: report)
         if settings.transactionalId != nil {
             try feeder.beginTransactions(commitEvery: try arguments.int("--commit-every", in: 1...Int.max))
@@ -108,7 +113,8 @@ package final class ProduceJob {
         do {
             summary = try feed(feeder)
         } catch {
-            // Store the records that precede the error, so the user can fix the input and send only the rest.
+            // Send the records that precede the error, so the user can fix the input and send only the rest. In
+            // transactional mode, this aborts the open transaction instead of committing it.
             let summary = feeder.finish(isInputComplete: false)
             if summary.read > 0 { Diagnostics.print("martlet produce: \(positions.text(of: summary))") }
             throw error
@@ -125,7 +131,8 @@ package final class ProduceJob {
         throw failure
     }
 
-    private func findTopic() throws -> TopicInfo {
+    /// Returns the topic's metadata. Requests auto-creation of a missing topic unless the client properties forbid it.
+    private func findOrCreateTopic() throws -> TopicInfo {
         let name = topic
         let found: Result<TopicInfo, ClientError> = session.result { $0.topic(name, completion: $1) }
         guard case .failure(.refused(.unknownTopicOrPartition, _)) = found else { return try session.value(found) }
@@ -143,7 +150,8 @@ package final class ProduceJob {
         return topic
     }
 
-    /// A signal stops reading; records already read are still stored. A second signal exits immediately.
+    /// The first SIGINT or SIGTERM stops reading, waits for the records already read, aborts any open transaction and
+    /// exits with 128 plus the signal number. A second signal, or one after the end of the input, exits immediately.
     private func handleSignals(_ feeder: ProduceFeeder) throws {
         let positions = positions
         try session.runtime.onSignal { signal in
@@ -220,7 +228,7 @@ package final class ProduceJob {
                     if isImport, partitionCount == 0 {
                         let exported = ExportedTopic(line)
                         try exported?.create(topic, arguments: arguments, session: session)
-                        partitionCount = try findTopic().partitions.count
+                        partitionCount = try findOrCreateTopic().partitions.count
                         if exported != nil { continue }
                     }
                     guard var record = try parser.record(line) else { continue }

@@ -1,8 +1,9 @@
-// Passes blocks of records from the main thread to the producer on the event loop, and counts the results.
+// Passes blocks of records from the main thread of `martlet produce` to the producer on the event loop, and counts the
+// results. A tag is a record's sequence number in the input.
 //
 // Memory is bounded: at most `maxBlocks` blocks are queued, and the loop forwards one only when the producer has buffer
-// capacity. A signal stops reading but not sending, so records already read are stored and the summary shows where to
-// resume.
+// capacity. A signal stops reading but not sending, and the summary shows where to resume. In transactional mode, a
+// signal or an error aborts the open transaction, and all its records count as failed.
 
 import Basics
 import Bytes
@@ -122,8 +123,8 @@ final class ProduceFeeder: Sendable {
 
     // MARK: Event loop
 
-    /// Stops accepting records and calls `completion` once every accepted record has a result. Returns false if the
-    /// feeder is already stopping or finishing.
+    /// Stops accepting records, waits until every accepted record has a result, aborts any open transaction and calls
+    /// `completion`. Returns false, without calling it, if the feeder is already stopping or finishing.
     func stop(_ completion: @escaping @Sendable (ProduceSummary) -> Void) -> Bool {
         let isFirst = state.withLock { state in
             guard !state.isStopped, !state.isFinishing else { return false }

@@ -30,6 +30,7 @@ package struct InputRecordParser: Sendable {
     private static let probableSeconds: Range<Int64> = 1_000_000_000..<10_000_000_000
     private static let hasWarnedOfSeconds = Atomic(false)
 
+    /// Parses one line or file. Returns nil for a blank line of JSON input.
     package func record(_ line: ByteSlice) throws -> ProducerRecord? {
         if readsJson { return try fromJson(line) }
         var key = fixedKey

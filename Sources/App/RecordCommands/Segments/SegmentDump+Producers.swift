@@ -1,4 +1,5 @@
-// Dumps producer state snapshots (.snapshot) and aborted transaction indexes (.txnindex).
+// Dumps producer state snapshots (.snapshot) and aborted transaction indexes (.txnindex) for `martlet offsets
+// --segment`. `reportProblem` prints a decoding error as an output line and makes the command exit with 1.
 
 import Basics
 import Bytes

@@ -1,5 +1,6 @@
 // `martlet topic export` and `martlet topic import`: save and restore a topic as JSON lines. The first line holds the
-// partition count and settings. The remaining lines are records in the lossless format of `martlet consume -o json`.
+// partition count and the topic-level settings. The remaining lines are the committed records, in the format of
+// `martlet consume -o json`. An import assigns new offsets.
 
 import Basics
 import Bytes

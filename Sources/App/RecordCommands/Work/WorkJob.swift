@@ -44,7 +44,7 @@ package final class WorkJob {
     private let settings: ShareConsumerSettings
     private let command: String?
     private let parallelism: Int
-    private let count: Int?
+    private let recordLimit: Int?
     private let timeLimit: Duration
     private let idleTimeout: Duration?
     private let printer: RecordPrinter
@@ -61,13 +61,14 @@ package final class WorkJob {
     /// The error that is stopping the worker early, if any.
     private var failure: Failure?
 
-    /// With `queue`, consumes `count` records from that topic and stops early when idle.
+    /// `queue` is set by `martlet queue get`: the job consumes that many records from the queue's backing topic, and by
+    /// default stops after five idle seconds.
     package init(_ arguments: Arguments, queue: (topic: String, count: Int)? = nil) throws {
         self.arguments = arguments
         idleTimeout = try arguments.duration("--idle") ?? (queue == nil ? nil : .seconds(5))
         command = arguments.value("--exec")
         parallelism = try arguments.int("--parallel", in: 1...1000) ?? 1
-        count = try queue?.count ?? arguments.int("-n", in: 1...Int.max)
+        recordLimit = try queue?.count ?? arguments.int("-n", in: 1...Int.max)
         timeLimit = try arguments.duration("--time-limit") ?? .seconds(3600)
         printer = RecordPrinter(try arguments.recordFormat(), isJson: try arguments.wantsJson())
         let topics = try queue.map { [$0.topic] } ?? arguments.names(or: "-t")
@@ -81,12 +82,12 @@ package final class WorkJob {
         var settings = ShareConsumerSettings(group: group, topics: topics)
         if command != nil {
             // Acquire only as many records as can run now, so none waits here while another worker is idle.
-            settings.maxRecords = min(parallelism, count ?? parallelism)
+            settings.maxRecords = min(parallelism, recordLimit ?? parallelism)
             settings.usesRecordLimitMode = true
             settings.fetchesEagerly = true
             settings.maxLockDuration = timeLimit + WorkJob.terminationGracePeriod + .seconds(5)
-        } else if let count {
-            settings.maxRecords = min(settings.maxRecords, count)
+        } else if let recordLimit {
+            settings.maxRecords = min(settings.maxRecords, recordLimit)
             settings.usesRecordLimitMode = true
         }
         self.settings = settings
@@ -261,7 +262,7 @@ package final class WorkJob {
             return
         }
         var printed: [ClosedRange<Int64>] = []
-        for item in content.items where tally.accepted < count ?? .max {
+        for item in content.items where tally.accepted < recordLimit ?? .max {
             try printer.print(item.record, of: records.partition)
             tally.accepted += 1
             let offset = item.record.offset.rawValue
@@ -279,11 +280,11 @@ package final class WorkJob {
     /// Enforces `-n`. Must run before acknowledging, which frees fetch capacity: a record fetched beyond the limit
     /// would waste a delivery attempt.
     private func enforceRecordLimit() {
-        guard let count else { return }
-        if tally.acknowledged >= count {
+        guard let recordLimit else { return }
+        if tally.acknowledged >= recordLimit {
             stop()
         } else {
-            setLimit(min(settings.maxRecords, count - tally.acknowledged))
+            setLimit(min(settings.maxRecords, recordLimit - tally.acknowledged))
         }
     }
 

@@ -1,4 +1,4 @@
-// A member of a classic group: JoinGroup, SyncGroup, heartbeats and LeaveGroup.
+// The client side of the classic group protocol: sends JoinGroup, SyncGroup, Heartbeat and LeaveGroup for one consumer.
 //
 // With an eager assignor, the member revokes all partitions before it rejoins. With a cooperative assignor, it revokes
 // only the partitions that move, and then rejoins (KIP-429).
@@ -14,7 +14,8 @@ final class ClassicMembership: Membership {
     let client: ClusterClient
     let coordinator: CoordinatorClient
     let settings: GroupConsumerSettings
-    weak var owner: (any MembershipOwner)?
+    /// The local consumer, which is notified of assigned and revoked partitions, and of fatal errors.
+    weak var delegate: (any MembershipDelegate)?
     private(set) var identity: MemberIdentity
     private var owned: [TopicPartition] = []
     private var assignor: ClassicAssignor?
@@ -30,7 +31,7 @@ final class ClassicMembership: Membership {
         /// The member has this generation's assignment and sends heartbeats. The payload is set only on the group
         /// leader.
         case stable(Leadership?)
-        /// The member sends heartbeats while its owner revokes partitions; then it rejoins.
+        /// The member sends heartbeats while its delegate revokes partitions; then it rejoins.
         case revoking
         /// The member has left the group or has failed.
         case left
@@ -70,7 +71,7 @@ final class ClassicMembership: Membership {
 
     // MARK: Joining
 
-    /// Joins or rejoins. With an eager assignor the owner revokes all partitions first.
+    /// Joins or rejoins. With an eager assignor, the delegate revokes all partitions first.
     func join(reason: String) {
         guard !hasLeft else { return }
         state = .joining
@@ -78,7 +79,7 @@ final class ClassicMembership: Membership {
         guard !owned.isEmpty, !isCooperative else { return sendJoin(reason) }
         let revoked = owned
         owned = []
-        owner?.revoke(revoked, isLost: false) { [weak self] in self?.sendJoin(reason) }
+        delegate?.revoke(revoked, isLost: false) { [weak self] in self?.sendJoin(reason) }
     }
 
     private func sendJoin(_ reason: String) {
@@ -199,11 +200,11 @@ final class ClassicMembership: Membership {
         let revoked = owned.filter { !after.contains($0) }
         owned = partitions
         let added = partitions.filter { !before.contains($0) }
-        if !added.isEmpty || revoked.isEmpty { owner?.assign(added) }
+        if !added.isEmpty || revoked.isEmpty { delegate?.assign(added) }
         guard !revoked.isEmpty, !hasLeft else { return }
         state = .revoking
         let attempt = attempt
-        owner?.revoke(revoked, isLost: false) { [weak self] in
+        delegate?.revoke(revoked, isLost: false) { [weak self] in
             guard let self, attempt == self.attempt, isRevoking else { return }
             join(reason: "revoked partitions")
         }
@@ -234,14 +235,14 @@ final class ClassicMembership: Membership {
         stopHeartbeats()
         let lost = owned
         owned = []
-        owner?.revoke(lost, isLost: true) { [weak self] in self?.join(reason: reason) }
+        delegate?.revoke(lost, isLost: true) { [weak self] in self?.join(reason: reason) }
     }
 
     private func fail(_ error: ClientError) {
         attempt += 1
         stopHeartbeats()
         state = .left
-        owner?.membershipFailed(error)
+        delegate?.membershipFailed(error)
     }
 
     func handleFencingError(_ code: ErrorCode) {

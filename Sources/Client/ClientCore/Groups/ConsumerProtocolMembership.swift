@@ -17,7 +17,7 @@ final class ConsumerProtocolMembership: Membership {
     private enum State {
         /// The member is joining or has joined the group.
         case active(Session)
-        /// The coordinator has removed the member. It joins again when its owner has dropped the partitions.
+        /// The coordinator has removed the member. It joins again when its delegate has dropped the partitions.
         case rejoining
         /// The member has left the group or has failed.
         case left
@@ -26,7 +26,8 @@ final class ConsumerProtocolMembership: Membership {
     private let client: ClusterClient
     private let coordinator: CoordinatorClient
     private let settings: GroupConsumerSettings
-    weak var owner: (any MembershipOwner)?
+    /// The local consumer, which is notified of assigned and revoked partitions, and of fatal errors.
+    weak var delegate: (any MembershipDelegate)?
     private(set) var identity: MemberIdentity
     private var state = State.active(Session())
     private var interval = Duration.seconds(5)
@@ -184,7 +185,7 @@ final class ConsumerProtocolMembership: Membership {
             return assign(target, session: session)
         }
         session.reconciliation = .revoking(target, next: nil)
-        owner?.revoke(revoked, isLost: false) { [weak self] in
+        delegate?.revoke(revoked, isLost: false) { [weak self] in
             guard let self, isCurrent(session), case .revoking(let target, let next) = session.reconciliation else {
                 return
             }
@@ -200,8 +201,8 @@ final class ConsumerProtocolMembership: Membership {
     private func assign(_ target: [TopicPartition], session: Session) {
         let before = Set(session.owned)
         session.owned = target
-        owner?.assign(target.filter { !before.contains($0) })
-        // The owner may have ended the membership.
+        delegate?.assign(target.filter { !before.contains($0) })
+        // The delegate may have ended the membership.
         guard isCurrent(session) else { return }
         send(.ownedPartitions, session: session)
         reconcile(session)
@@ -214,7 +215,7 @@ final class ConsumerProtocolMembership: Membership {
         guard case .active(let session) = state else { return }
         end(session, next: .rejoining)
         identity.generation = ConsumerProtocolMembership.joinEpoch
-        owner?.revoke(session.owned, isLost: true) { [weak self] in
+        delegate?.revoke(session.owned, isLost: true) { [weak self] in
             guard let self, case .rejoining = state else { return }
             let session = Session()
             state = .active(session)
@@ -231,7 +232,7 @@ final class ConsumerProtocolMembership: Membership {
     private func fail(_ error: ClientError) {
         if case .active(let session) = state { end(session, next: .left) }
         state = .left
-        owner?.membershipFailed(error)
+        delegate?.membershipFailed(error)
     }
 
     func handleFencingError(_ code: ErrorCode) {

@@ -89,11 +89,11 @@ package final class GroupConsumer {
         case .classic:
             let classic = ClassicMembership(client, coordinator: coordinator, settings: settings)
             membership = classic
-            classic.owner = self
+            classic.delegate = self
         case .consumer:
             let member = ConsumerProtocolMembership(client, coordinator: coordinator, settings: settings)
             membership = member
-            member.owner = self
+            member.delegate = self
         }
     }
 
@@ -208,7 +208,7 @@ package final class GroupConsumer {
     }
 }
 
-extension GroupConsumer: MembershipOwner {
+extension GroupConsumer: MembershipDelegate {
     /// How long a revocation waits for readers. A classic member may not be sending heartbeats during that time, so the
     /// wait must be shorter than the session timeout.
     private var revocationTimeout: Duration {

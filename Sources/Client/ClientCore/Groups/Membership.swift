@@ -11,8 +11,9 @@ package struct MemberIdentity: Hashable, Sendable {
     package var instanceId: String?
 }
 
-/// The consumer that owns the membership. All methods are called on the client's event loop.
-protocol MembershipOwner: AnyObject {
+/// The local consumer (`GroupConsumer`), which starts and stops fetching as the membership directs. All methods are
+/// called on the client's event loop.
+protocol MembershipDelegate: AnyObject {
     /// Revokes `partitions`, and calls `done` once consumption has stopped and the offsets are committed. Lost
     /// partitions may already belong to other members.
     func revoke(_ partitions: [TopicPartition], isLost: Bool, done: @escaping () -> Void)

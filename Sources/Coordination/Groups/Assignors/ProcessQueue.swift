@@ -1,4 +1,5 @@
-// A priority queue of a streams group's processes, least loaded first.
+// A priority queue of Kafka Streams processes (application instances, identified by index), least loaded first. Used by
+// `StickyAssignment`.
 //
 // Ties break as in Kafka, so that both brokers assign the same tasks to the same members. In Kafka, the order results
 // from hash table iteration, followed by a binary heap that does not move equal entries.

@@ -30,6 +30,7 @@ struct RackAwarePlacement {
     private var availableMembers: [MemberHeap] = []
     /// The number of free slots of each member.
     private var freeSlots: [Int] = []
+    /// How many more members may own one partition above their quota.
     private var extras: Int
     private var usesExtras = false
 
@@ -115,7 +116,8 @@ struct RackAwarePlacement {
     private mutating func place(_ index: Int, isVisited: inout [Bool]) {
         var queue = rackSets[rackSetIndexes[index]].filter { !isVisited[$0] }
         // Each rack's predecessor on the augmenting path; nil if the new partition can go there directly.
-        var origins = [(rack: Int, area: Int)?](repeating: nil, count: availableMembers.count)
+        // `rackSetIndex` is the index in `rackSets` of the partition that would move.
+        var origins = [(rack: Int, rackSetIndex: Int)?](repeating: nil, count: availableMembers.count)
         for rack in queue { isVisited[rack] = true }
         var next = 0
         while next < queue.count {
@@ -146,11 +148,11 @@ struct RackAwarePlacement {
     }
 
     /// Moves partitions along the augmenting path. The new partition takes the last slot that is vacated.
-    private mutating func shift(_ index: Int, into rack: Int, member: Int, origins: [(rack: Int, area: Int)?]) {
+    private mutating func shift(_ index: Int, into rack: Int, member: Int, origins: [(rack: Int, rackSetIndex: Int)?]) {
         var rack = rack
         var member = member
-        while let origin = origins[rack], let moved = movable[origin.rack][origin.area].popLast() {
-            movable[rack][origin.area].append(moved)
+        while let origin = origins[rack], let moved = movable[origin.rack][origin.rackSetIndex].popLast() {
+            movable[rack][origin.rackSetIndex].append(moved)
             (owners[moved], member) = (member, owners[moved])
             rack = origin.rack
         }

@@ -3,6 +3,8 @@
 // An active task stays with its member while the member is below its quota. Otherwise it goes to a member that has the
 // task's state, or else to the least loaded process. Standby tasks are placed in the same way, each on a process that
 // does not have the task yet. A process's load is its number of tasks per member.
+//
+// A process is one application instance, and its members are its stream threads. Both are identified by index.
 
 package struct StickyAssignment {
     package struct Member {

@@ -1,5 +1,8 @@
 // JoinGroup in a classic group: for new, known and static members (KIP-345), in each state of the group. A new dynamic
 // member first gets a member ID, and joins with it (KIP-394).
+//
+// A request is parked when its reply token is saved so that the response can be sent later. A pending member has
+// received its ID but has not joined with it yet. `result` collects responses and `__consumer_offsets` records.
 
 import Basics
 import Bytes
@@ -73,7 +76,7 @@ extension ClassicGroup {
             return add(request, memberId: memberId, client: client, token: token, context: context, result: &result)
         }
         pendingMembers.insert(memberId)
-        expectHeartbeat(memberId, within: .milliseconds(Int64(request.sessionTimeoutMs)), moment: context.moment)
+        restartSessionTimer(memberId, within: .milliseconds(Int64(request.sessionTimeoutMs)), moment: context.moment)
         result.respond(token, reply: .error(memberId, code: .memberIdRequired))
     }
 
@@ -89,7 +92,7 @@ extension ClassicGroup {
         recordJoin(of: member, reason: request.reason, moment: context.moment)
         // The member has no generation yet, so it cannot send heartbeats. If its client gives up, it rejoins as another
         // member.
-        expectHeartbeat(memberId, within: ClassicGroup.newMemberTimeout, moment: context.moment)
+        restartSessionTimer(memberId, within: ClassicGroup.newMemberTimeout, moment: context.moment)
         rebalanceOrCompleteJoin(context, result: &result)
     }
 
@@ -153,7 +156,7 @@ extension ClassicGroup {
         history.record(
             .memberJoined, member: memberId, reason: "it replaced static member \(old.id)", moment: context.moment)
         if wasPendingSync { pendingSync.insert(memberId) }
-        expectHeartbeat(memberId, moment: context.moment)
+        restartSessionTimer(memberId, moment: context.moment)
         update(memberId, from: request)
         switch state {
         case .stable where electedProtocol() == protocolName:

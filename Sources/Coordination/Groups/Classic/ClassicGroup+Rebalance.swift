@@ -1,4 +1,8 @@
 // Classic group rebalancing: the join phase, the initial rebalance delay, and removal of members that time out.
+//
+// A member has joined once its JoinGroup request is parked (`parkedJoin`), waiting for the join phase to end.
+// `pendingSync` holds the members that still owe a SyncGroup. `emit` persists the group; `history` is only for
+// diagnostics.
 
 import Basics
 import CoordinatorKit
@@ -97,7 +101,7 @@ extension ClassicGroup {
                 $0.parkedJoin = nil
                 $0.isNew = false
             }
-            expectHeartbeat(member.id, moment: context.moment)
+            restartSessionTimer(member.id, moment: context.moment)
             pendingSync.insert(member.id)
         }
         deadlines.set(.syncing, instant: context.moment.now + rebalanceTimeout)
@@ -115,6 +119,7 @@ extension ClassicGroup {
 
     // MARK: Session timeouts
 
+    /// Handles the session timeout of a member, or of a pending member that never joined with its new ID.
     mutating func expire(_ memberId: String, context: GroupContext, result: inout GroupResult) {
         guard let member = members[memberId] else {
             remove(memberId)

@@ -1,4 +1,8 @@
 // SyncGroup, Heartbeat, LeaveGroup and offset commit validation for classic groups.
+//
+// A parked request gets its response later. While an operator has paused a group of consumers
+// (`martlet.paused.until.ms`), the leader's assignments are replaced with empty ones. `history` is an in-memory event
+// log for diagnostics.
 
 package import Basics
 import Bytes
@@ -11,7 +15,8 @@ extension ClassicGroup {
 
     // MARK: SyncGroup
 
-    /// Handles a SyncGroup request. The request is parked until the leader sends the assignments.
+    /// Handles a SyncGroup request. While the group is completing a rebalance, the request is parked until the leader
+    /// sends the assignments. A stable group responds with the member's current assignment.
     package mutating func sync(
         _ request: SyncGroupRequest, token: ReplyToken<SyncGroupResponse>, context: GroupContext,
         result: inout GroupResult
@@ -54,8 +59,9 @@ extension ClassicGroup {
         }
     }
 
-    /// Applies the leader's assignments, and responds to all parked SyncGroup requests. A member that the leader has
-    /// left out gets an empty assignment.
+    /// Persists the leader's assignments, and responds to all parked SyncGroup requests. A member that the leader has
+    /// left out gets an empty assignment. If the group's record would be too large, the requests fail and the group
+    /// rebalances.
     private mutating func assign(_ request: SyncGroupRequest, context: GroupContext, result: inout GroupResult) {
         var assignments = members.mapValues { _ in ByteSlice.empty }
         for entry in request.assignments where assignments[entry.memberId] != nil {
@@ -68,8 +74,9 @@ extension ClassicGroup {
             }
         }
         let record = GroupRecord.classicGroup(GroupMetadataKey { $0.group = id }, recordValue(assignments))
-        let maxSize = recordValue(assignments).encodedSize(version: 3) + id.utf8.count + ClassicGroup.recordOverhead
-        guard context.settings.fits([record], maxSize: maxSize) else {
+        let sizeUpperBound =
+            recordValue(assignments).encodedSize(version: 3) + id.utf8.count + ClassicGroup.recordOverhead
+        guard context.settings.fits([record], sizeUpperBound: sizeUpperBound) else {
             failSyncs(.unknownServerError, context: context, result: &result)
             return prepareRebalance(context, result: &result)
         }
@@ -78,7 +85,7 @@ extension ClassicGroup {
             guard let syncing = member.parkedSync else { continue }
             result.respond(syncing, reply: syncResponse(member.assignment))
             update(member.id) { $0.parkedSync = nil }
-            expectHeartbeat(member.id, moment: context.moment)
+            restartSessionTimer(member.id, moment: context.moment)
         }
         transition(.stable, moment: context.moment)
         history.recordRebalanceEnd("generation \(generation) with \(members.count) members", moment: context.moment)
@@ -89,7 +96,7 @@ extension ClassicGroup {
         for member in sortedMembers {
             if let syncing = member.parkedSync {
                 result.respond(syncing, reply: SyncGroupResponse { $0.errorCode = code })
-                expectHeartbeat(member.id, moment: context.moment)
+                restartSessionTimer(member.id, moment: context.moment)
             }
             update(member.id) {
                 $0.parkedSync = nil
@@ -98,7 +105,7 @@ extension ClassicGroup {
         }
     }
 
-    /// Removes the members that did not send SyncGroup in time.
+    /// Removes the members that did not send SyncGroup within the rebalance timeout, and starts a rebalance.
     mutating func handleSyncTimeout(_ context: GroupContext, result: inout GroupResult) {
         guard state == .completingRebalance || state == .stable, !pendingSync.isEmpty else { return }
         for memberId in pendingSync.sorted() {
@@ -122,7 +129,7 @@ extension ClassicGroup {
         if let code = memberError(request.memberId, instance: request.groupInstanceId) { return code }
         if request.generationId != generation { return .illegalGeneration }
         if isEmpty { return .unknownMemberId }
-        expectHeartbeat(request.memberId, moment: moment)
+        restartSessionTimer(request.memberId, moment: moment)
         history.recordHeartbeat(request.memberId, moment: moment)
         return state == .preparingRebalance ? .rebalanceInProgress : .none
     }
@@ -171,7 +178,8 @@ extension ClassicGroup {
 
     // MARK: Offsets
 
-    /// Returns the error for this member's offset commit, or nil if it is valid. A commit also acts as a heartbeat.
+    /// Returns the error for this member's offset commit, or nil if it is valid. A valid non-transactional commit also
+    /// acts as a heartbeat. A negative generation identifies a client that is not a member.
     package mutating func validateCommit(
         _ memberId: String, instance: String?, generation received: Int32, isTransactional: Bool, context: GroupContext
     ) -> ErrorCode? {
@@ -186,7 +194,7 @@ extension ClassicGroup {
         }
         if isTransactional { return nil }
         if state == .completingRebalance { return .rebalanceInProgress }
-        expectHeartbeat(memberId, moment: context.moment)
+        restartSessionTimer(memberId, moment: context.moment)
         history.recordHeartbeat(memberId, moment: context.moment)
         return nil
     }

@@ -50,9 +50,12 @@ package struct ClassicGroup: Sendable {
     package private(set) var members: [String: ClassicMember] = [:]
     /// Member IDs by instance ID.
     private(set) var staticMembers: [String: String] = [:]
+    /// Member IDs that were issued with MEMBER_ID_REQUIRED but have not been used to join yet (KIP-394).
     var pendingMembers: Set<String> = []
+    /// The members that have not sent SyncGroup in this generation.
     var pendingSync: Set<String> = []
-    /// The number of members with a parked JoinGroup request: `0 <= joiningCount <= members.count`.
+    /// The number of members whose JoinGroup request is parked (waiting for the join phase to end): `0 <= joiningCount
+    /// <= members.count`.
     private(set) var joiningCount = 0 {
         didSet { precondition(joiningCount >= 0, "the number of joining members must not be negative") }
     }
@@ -63,10 +66,11 @@ package struct ClassicGroup: Sendable {
     var deadlines = DeadlineQueue<Deadline>()
     /// The initial rebalance delay of a new group: the length of the current wait, and the time left for further ones.
     var initialDelay: (step: Duration, remaining: Duration)?
+    /// Whether a member joined during the current step of the initial rebalance delay, which extends the delay.
     var hasNewMember = false
     private var nextOrder: UInt64 = 0
     package internal(set) var history = GroupHistory()
-    /// The group's pause setting as of the last check.
+    /// Whether an operator had paused the group (`martlet.paused.until.ms`) at the last check.
     var isPaused = false
 
     /// Creates a group without members and without a protocol.
@@ -173,13 +177,13 @@ package struct ClassicGroup: Sendable {
     }
 
     /// Restarts the member's session timer.
-    mutating func expectHeartbeat(_ memberId: String, within timeout: Duration, moment: Moment) {
+    mutating func restartSessionTimer(_ memberId: String, within timeout: Duration, moment: Moment) {
         deadlines.set(.member(memberId), instant: moment.now + timeout)
     }
 
-    mutating func expectHeartbeat(_ memberId: String, moment: Moment) {
+    mutating func restartSessionTimer(_ memberId: String, moment: Moment) {
         guard let member = members[memberId] else { return }
-        expectHeartbeat(memberId, within: .milliseconds(Int64(member.sessionTimeout)), moment: moment)
+        restartSessionTimer(memberId, within: .milliseconds(Int64(member.sessionTimeout)), moment: moment)
     }
 
     /// Validates a request's member and instance IDs. Returns nil for a current member.
@@ -245,11 +249,11 @@ package struct ClassicGroup: Sendable {
     /// The next time to call `tick`; nil if no timeout is pending.
     package var nextDeadline: Instant? { deadlines.earliest }
 
-    /// Starts the sessions of all members after the group was loaded.
+    /// Starts the sessions of all members after the group was loaded. A group over `group.max.size` rebalances.
     package mutating func loaded(_ context: GroupContext, result: inout GroupResult) {
         if !members.isEmpty { history.recordLoadedMembers(context.moment) }
         for member in sortedMembers {
-            expectHeartbeat(member.id, moment: context.moment)
+            restartSessionTimer(member.id, moment: context.moment)
             history.recordHeartbeat(member.id, moment: context.moment)
         }
         if members.count > context.settings.maxSize { prepareRebalance(context, result: &result) }

@@ -1,4 +1,6 @@
 // A member of a classic group: the fields of its JoinGroup request, its assignment, and its parked requests.
+//
+// A parked request waits for a rebalance phase to end before it gets its response. Timeouts are in milliseconds.
 
 import Basics
 package import Bytes

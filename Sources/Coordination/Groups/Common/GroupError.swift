@@ -26,7 +26,7 @@ package struct GroupError: Error, Hashable, Sendable {
         }
     }
 
-    static func wrongGroupType(_ groupId: String, than kind: String) -> GroupError {
+    static func wrongGroupType(_ groupId: String, expected kind: String) -> GroupError {
         GroupError(.groupIdNotFound, message: "Group \(groupId) is not a \(kind) group.")
     }
 

@@ -1,7 +1,8 @@
-// Member timeouts for server-assigned groups. They are not persisted, and restart when a coordinator loads the group.
+// Member timeouts for consumer, share and streams groups. They are not persisted, and restart when a coordinator loads
+// the group.
 //
 // `next` is a lower bound on the earliest deadline, because keeping it exact would require a scan on every heartbeat.
-// If it is too early, `due` returns nothing and recomputes it.
+// If it is too early, `takeExpired` returns nothing and recomputes it.
 
 package import Basics
 
@@ -70,11 +71,11 @@ package struct MemberTimers: Sendable, Equatable {
     }
 
     /// Removes and returns the timeouts that have passed, sorted by member.
-    mutating func due(_ now: Instant) -> [Key] {
+    mutating func takeExpired(_ now: Instant) -> [Key] {
         guard let next, next <= now else { return [] }
-        let due = deadlines.filter { $0.value <= now }.keys.sorted()
-        for key in due { deadlines[key] = nil }
+        let takeExpired = deadlines.filter { $0.value <= now }.keys.sorted()
+        for key in takeExpired { deadlines[key] = nil }
         self.next = deadlines.values.min()
-        return due
+        return takeExpired
     }
 }

@@ -32,7 +32,7 @@ extension ServerAssignedGroup {
         targetEpoch < epoch && moment.mayAssign(after: targetTimestamp, interval: interval)
     }
 
-    /// Deletes a member's records, timeouts and history. The caller bumps the group epoch.
+    /// Deletes a member's records, timeouts and last heartbeat time. The caller bumps the group epoch.
     mutating func removeMember(_ memberId: String, result: inout GroupResult) {
         emitRemoval(of: memberId, result: &result)
         timers.forget(memberId)

@@ -4,6 +4,9 @@
 // The member epoch serves as the generation ID. JoinGroup reports the member's owned partitions and runs one
 // reconciliation step. SyncGroup returns the current assignment. Heartbeat returns REBALANCE_IN_PROGRESS when another
 // step is due. There is no leader and no group-wide barrier.
+//
+// A member in the `unrevoked` state must still give up partitions; one in the `unreleased` state waits for other
+// members to do so.
 
 import Basics
 import Bytes
@@ -171,7 +174,7 @@ extension ConsumerGroup {
             }
             timers.cancel(.sync, memberId: member.id)
             recordHeartbeat(member.id, context: context)
-            expectHeartbeat(of: member, context: context)
+            restartSessionTimer(of: member, context: context)
             let version = classic.supportedProtocols.first.flatMap { ConsumerProtocol.version(of: $0.metadata) }
             let response = SyncGroupResponse {
                 $0.protocolType = request.protocolType
@@ -194,7 +197,7 @@ extension ConsumerGroup {
         do throws(GroupError) {
             let (member, _) = try classicMember(
                 request.memberId, instance: request.groupInstanceId, generation: request.generationId)
-            expectHeartbeat(of: member, context: context)
+            restartSessionTimer(of: member, context: context)
             recordHeartbeat(member.id, context: context)
             if isRefreshDue(context) { refreshTopics(bumpsEpoch: false, context: context, result: &result) }
             updateTarget(context, result: &result)
@@ -218,11 +221,13 @@ extension ConsumerGroup {
         return (member, classic)
     }
 
-    private mutating func expectHeartbeat(of member: ConsumerGroupMember, context: GroupContext) {
+    private mutating func restartSessionTimer(of member: ConsumerGroupMember, context: GroupContext) {
         timers.set(
             .session, memberId: member.id, deadline: context.moment.now + sessionTimeout(of: member, context: context))
     }
 
+    /// Starts the timer that removes the member unless it rejoins within its rebalance timeout. A running timer is
+    /// kept.
     private mutating func expectJoin(of member: ConsumerGroupMember, context: GroupContext) {
         if timers.has(.join, memberId: member.id) { return }
         timers.set(.join, memberId: member.id, deadline: context.moment.now + rebalanceTimeout(of: member))

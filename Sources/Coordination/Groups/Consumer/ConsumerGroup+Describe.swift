@@ -29,6 +29,7 @@ extension ConsumerGroup {
 
     private typealias Described = ConsumerGroupDescribeResponse.Member
 
+    /// `memberType` is 0 for the classic protocol and 1 for the consumer protocol.
     private func described(_ member: ConsumerGroupMember, image: ClusterImage) -> Described {
         Described {
             $0.memberId = member.id

@@ -4,6 +4,9 @@
 // A heartbeat updates the member and group epoch, then the target assignment, then the member's current assignment.
 // Each step sees the previous step's records. The response includes the assignment on join, for a full request (sent
 // after an error, for example), or when the assignment changed.
+//
+// A member epoch of 0 joins, -1 leaves, and -2 leaves temporarily (static members). The `emit` methods add a
+// `__consumer_offsets` record to `result` and apply it to the group immediately. A pattern is a regex subscription.
 
 import Basics
 import ClusterImage
@@ -130,7 +133,7 @@ extension ConsumerGroup {
         if let replaced { replace(replaced, with: before, result: &result) }
         recordMemberChange(member, before: before, replaced: replaced, context: context)
         if member != before || members[member.id] == nil { emitMember(member, result: &result) }
-        let hasNewTopics = patternChanged(
+        let hasNewTopics = updatePatternSubscription(
             from: before.pattern, to: member.pattern, subject: client.subject, context: context, result: &result)
         let bumpsEpoch =
             member.topics != before.topics || member.rackId != before.rackId || hasNewTopics

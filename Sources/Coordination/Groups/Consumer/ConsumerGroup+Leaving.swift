@@ -79,7 +79,8 @@ extension ConsumerGroup {
 
     // MARK: Timeouts
 
-    /// The next time to call `tick`; nil if no timeout is pending.
+    /// The next time to call `tick`; nil if no timeout is pending. While regex subscriptions are being resolved
+    /// (`matching`), a tick is always due.
     package var nextDeadline: Instant? {
         guard matching == nil else { return Instant(nanoseconds: .min) }
         guard let nextPauseCheck else { return timers.next }
@@ -119,11 +120,12 @@ extension ConsumerGroup {
         return .milliseconds(Int64(classic.sessionTimeoutMs))
     }
 
-    /// Handles all expired timeouts. Returns the remaining members if the group was downgraded to classic.
+    /// Removes the members whose timeouts have expired, checks whether the group's pause has ended, and continues
+    /// resolving regex subscriptions. Returns the remaining members if the group was downgraded to classic.
     package mutating func tick(_ context: GroupContext, result: inout GroupResult) -> ClassicMembers? {
         let context = context.forGroup(id)
         if let nextPauseCheck, nextPauseCheck <= context.moment.now { applyPause(context, result: &result) }
-        for due in timers.due(context.moment.now) {
+        for due in timers.takeExpired(context.moment.now) {
             if due.kind == .firstJoin { reservedMemberIds.remove(due.memberId) }
             guard let member = members[due.memberId] else { continue }
             // The member advanced to a new epoch before the timeout.

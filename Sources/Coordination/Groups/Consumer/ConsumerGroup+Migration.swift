@@ -103,7 +103,7 @@ extension ConsumerGroup {
         do throws(GroupError) {
             if let error = requestError(for: request, version: client.version, settings: settings) { throw error }
             guard request.memberEpoch == ConsumerGroupMember.joinEpoch else {
-                throw .wrongGroupType(groupId, than: "consumer")
+                throw .wrongGroupType(groupId, expected: "consumer")
             }
             try checkUpgrade(groupId, classic: classic, settings: settings)
             var group = try converted(groupId, classic: classic, context: context, result: &staged)

@@ -23,7 +23,8 @@ extension ConsumerGroup {
     ) -> CommitPermission {
         // Admin clients and consumers with manual assignment send no epoch.
         if received < 0, members.isEmpty { return .granted }
-        // An admin commit is safe while the group is paused and owns no partitions, because no member can overwrite it.
+        // While an operator has paused the group and its members own no partitions, an admin commit is safe, because no
+        // member can overwrite it.
         if received < 0, memberId.isEmpty, instance == nil, isPaused, ownsNothing { return .granted }
         if isTransactional, received == -1, memberId.isEmpty, instance == nil { return .granted }
         if let instance, let owner = staticMembers[instance], owner != memberId,

@@ -5,6 +5,9 @@
 // Regexes are re-evaluated periodically and when topics are created, but at most every ten seconds. As in Kafka,
 // internal topics match too. With an authorizer, a topic matches only if the client whose heartbeat triggered the
 // matching may describe it.
+//
+// `patternCounts` holds the number of members that use each regex, and `patterns` the stored results. A version is a
+// metadata log offset; `newTopicsVersion` is the latest one that added topics.
 
 import Acl
 import Basics
@@ -42,9 +45,9 @@ extension ConsumerGroup {
     /// The minimum interval between a group's regex refreshes, in milliseconds.
     static let minMatchingInterval: Int64 = 10_000
 
-    /// Handles a change to a member's regex and starts matching if necessary. Returns whether the member's subscribed
-    /// topics changed.
-    mutating func patternChanged(
+    /// Called for every member update, even if the regex is unchanged. Starts matching if a regex is new or a refresh
+    /// is due. Returns whether the member's subscribed topics changed.
+    mutating func updatePatternSubscription(
         from old: String, to new: String, subject: AccessSubject?, context: GroupContext, result: inout GroupResult
     ) -> Bool {
         var hasNewTopics = false

@@ -1,5 +1,8 @@
 // Writes a consumer group's records, in the same order as Kafka. Tombstone order matters: first the current assignment,
 // then the target assignment, then the member.
+//
+// The records only go into `result`; the coordinator runtime appends them to `__consumer_offsets`. A nil value is a
+// tombstone.
 
 import Basics
 import CoordinatorKit
@@ -66,6 +69,7 @@ extension ConsumerGroup {
         emit(.member(.init(id, memberId: memberId), nil), result: &result)
     }
 
+    /// Deletes the legacy partition metadata record that older Kafka versions wrote, if there is one.
     mutating func emitPartitionMetadataRemoval(_ result: inout GroupResult) {
         guard hasPartitionMetadata else { return }
         emit(.partitionMetadata(ConsumerGroupPartitionMetadataKey { $0.groupId = id }, nil), result: &result)

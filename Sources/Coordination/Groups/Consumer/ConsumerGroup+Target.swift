@@ -28,7 +28,8 @@ extension ConsumerGroup {
         emitPartitionMetadataRemoval(&result)
     }
 
-    /// Handles topic changes in a new metadata image. Returns whether the next heartbeat must refresh topic metadata.
+    /// Handles topic changes in a new metadata image. Returns whether the next heartbeat may need to refresh topic
+    /// metadata or regex subscriptions.
     @discardableResult
     package mutating func topicsChanged(_ changes: TopicChanges, image: ClusterImage) -> Bool {
         let isAffected = changes.names.contains { subscribedTopics[$0] != nil }
@@ -55,7 +56,7 @@ extension ConsumerGroup {
         computeTargetAssignment(context, result: &result)
     }
 
-    /// Computes a target assignment for the group epoch. It is empty in a paused group.
+    /// Computes a target assignment for the group epoch. It is empty while an operator has paused the group.
     mutating func computeTargetAssignment(_ context: GroupContext, result: inout GroupResult) {
         let now = context.moment.wallClock.milliseconds
         let assignor = ServerAssignor(rawValue: preferredAssignor(context.settings)) ?? .uniform

@@ -73,7 +73,8 @@ package struct ConsumerGroup: Sendable {
     /// The offset of the latest metadata image that added topics.
     var newTopicsVersion: Int64 = 0
     package internal(set) var history = GroupHistory()
-    /// The group's pause setting as of the last check. `nextPauseCheck` is the time of the next check.
+    /// Whether an operator had paused the group (`martlet.paused.until.ms`) at the last check. `nextPauseCheck` is the
+    /// time of the next check.
     var isPaused = false
     var nextPauseCheck: Instant?
 

@@ -33,6 +33,7 @@ extension ShareGroup {
         }
     }
 
+    /// The diagnostics for `martlet group explain`.
     func explained(_ context: GroupContext) -> GroupExplanation {
         GroupExplanation(
             type: "share", state: stateName, isPaused: false,

@@ -25,7 +25,8 @@ package struct ShareInitialization: Hashable, Sendable {
 }
 
 extension ShareGroup {
-    /// The heartbeat interval of a member that waits for its first partitions.
+    /// The maximum heartbeat interval while share state is being initialized or deleted, or a member without partitions
+    /// waits for the next target assignment.
     private static let shortInterval: Duration = .milliseconds(500)
 
     /// Handles a heartbeat. The request has passed `requestError`.
@@ -129,7 +130,7 @@ extension ShareGroup {
     /// Removes members whose sessions have expired.
     mutating func tick(_ context: GroupContext, result: inout GroupResult) {
         let timeout = context.forGroup(id).settings.share.sessionTimeout.wholeMilliseconds
-        for key in timers.due(context.moment.now) where members[key.memberId] != nil {
+        for key in timers.takeExpired(context.moment.now) where members[key.memberId] != nil {
             let reason = "it sent no heartbeat within its session timeout of \(timeout) ms"
             history.record(.memberFenced, member: key.memberId, reason: reason, moment: context.moment)
             remove(key.memberId, context: context, result: &result)

@@ -1,11 +1,16 @@
 // AlterShareGroupOffsets and DeleteShareGroupOffsets in a share group without members.
+//
+// The offsets are part of the share-partition state, which the share coordinator stores. These methods only record the
+// group's intent and return the work for `ShareStateInitializer`. `partitions` tracks which partitions have state, and
+// `beginAttempt` temporarily stops heartbeats from initializing them.
 
 import Basics
 import ClusterImage
 import CoordinatorKit
 
 extension ShareGroup {
-    /// Resets the start offsets of partitions. Bumps the epoch to fence partition leaders that hold the old state.
+    /// Begins resetting the start offsets of partitions; a nil offset leaves the choice to `share.auto.offset.reset`.
+    /// Bumps the epoch to fence partition leaders that hold the old state.
     mutating func alterOffsets(
         _ startOffsets: [Uuid: [Int32: Int64?]], context: GroupContext, result: inout GroupResult
     ) -> ShareInitialization {
@@ -45,6 +50,7 @@ extension ShareGroup {
         return toDelete
     }
 
+    /// Ends the deletion attempt for `topics`. Those not in `succeeded` stay marked as being deleted.
     mutating func endDeletion(of topics: Set<Uuid>, succeeded: Set<Uuid>, result: inout GroupResult) {
         for id in topics { attempts[id] = nil }
         var next = partitions

@@ -1,4 +1,5 @@
-// The records of a share group, in Kafka's order.
+// Writes a share group's records, in the same order as Kafka. They only go into `result`; the coordinator runtime
+// appends them to `__consumer_offsets`. A nil value is a tombstone.
 
 import Basics
 import CoordinatorKit
@@ -41,6 +42,7 @@ extension ShareGroup {
         emit(.shareGroup(ShareGroupMetadataKey { $0.groupId = id }, value), result: &result)
     }
 
+    /// Records which partitions have state at the share coordinator, if that has changed.
     mutating func emitPartitions(_ partitions: ShareGroupPartitions, result: inout GroupResult) {
         guard partitions != self.partitions else { return }
         emit(

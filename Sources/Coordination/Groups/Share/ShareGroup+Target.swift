@@ -2,6 +2,10 @@
 //
 // The epoch increases when members, subscriptions or topics change, and when partitions are initialized. A heartbeat
 // computes the new target assignment once the assignment interval has passed.
+//
+// Only partitions whose state the share coordinator has initialized are assigned; `partitions` tracks them. `attempts`
+// holds the initializations and deletions in progress, which time out after `shareInitializeRetryInterval`. A nil
+// `refreshAt` makes the next heartbeat check the topics.
 
 import Basics
 import ClusterImage
@@ -25,8 +29,8 @@ extension ShareGroup {
 
     /// Bumps the epoch if any input to the assignment has changed.
     mutating func refresh(hasNewTopics: Bool, context: GroupContext, result: inout GroupResult) {
-        let bumpsEpoch = hasNewTopics || targetEpoch >= epoch && mustCompareTargets && hasUnassignedPartitions
-        if targetEpoch >= epoch { mustCompareTargets = false }
+        let bumpsEpoch = hasNewTopics || targetEpoch >= epoch && needsUnassignedCheck && hasUnassignedPartitions
+        if targetEpoch >= epoch { needsUnassignedCheck = false }
         guard bumpsEpoch || refreshAt.map({ $0 <= context.moment.now }) ?? true else { return }
         let hash = SubscriptionHash.of(subscribedTopics.keys, in: context.image)
         if bumpsEpoch || hash != metadataHash {

@@ -28,7 +28,7 @@ package struct ShareGroup: Sendable {
 
     // Whether a record was applied since the last check for initialized but unassigned partitions. This and the
     // following properties are not persisted.
-    var mustCompareTargets = true
+    var needsUnassignedCheck = true
     var timers = MemberTimers()
     /// Partitions whose state is being initialized or deleted.
     var attempts: [Uuid: [Int32: StateAttempt]] = [:]
@@ -69,7 +69,7 @@ package struct ShareGroup: Sendable {
 
     /// Applies a record of this group. Records of other kinds change nothing.
     package mutating func replay(_ record: GroupRecord) {
-        mustCompareTargets = true
+        needsUnassignedCheck = true
         switch record {
         case .shareGroup(_, let value):
             isDeleted = value == nil

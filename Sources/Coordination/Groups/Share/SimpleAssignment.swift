@@ -1,8 +1,9 @@
-// The `simple` assignor for share groups. Every partition gets at least one member, and every member at least one
-// partition.
+// The `simple` assignor for share groups. Every subscribed partition gets at least one member, and every subscriber at
+// least one partition.
 //
-// Members' partition counts differ by at most one, and existing assignments are kept where that allows. With more
-// members than partitions, each partition is shared by enough members that none is idle.
+// If all members have the same subscription, their partition counts differ by at most one; otherwise that holds per
+// topic. Existing assignments are kept where balance allows. With more members than partitions, each partition is
+// shared by enough members that none is idle.
 
 package import Basics
 

@@ -47,7 +47,8 @@ struct ConfiguredTopology: Sendable {
     /// The metadata hash of the required topics, used to detect changes.
     let hash: Int64
 
-    /// Throws if the topology is invalid regardless of which topics exist.
+    /// Throws if the topology is invalid regardless of which topics exist. Missing or mismatched topics only set
+    /// `problem`.
     init(_ topology: Topology, image: ClusterImage) throws(GroupError) {
         try topology.validateSubtopologies()
         hash = SubscriptionHash.of(topology.requiredTopics, in: image)

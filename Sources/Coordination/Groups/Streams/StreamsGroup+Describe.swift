@@ -1,4 +1,7 @@
 // Streams group descriptions for admin tools and metrics.
+//
+// `configured` is the topology resolved against the cluster's topics. The group is not ready while topics are missing
+// or have the wrong partition counts.
 
 package import Basics
 import ClusterImage
@@ -41,6 +44,7 @@ extension StreamsGroup {
         return sample
     }
 
+    /// The diagnostics for `martlet group explain`.
     func explained(_ context: GroupContext) -> GroupExplanation {
         var explanation = GroupExplanation(
             type: "streams", state: stateName, isPaused: context.isPaused, ownsNothing: owners.isEmpty,

@@ -2,6 +2,10 @@
 //
 // After validation, a heartbeat updates the member and group epoch, then the target assignment, then the member's
 // current assignment. Each step sees the previous step's records.
+//
+// A member epoch of 0 joins, and a negative one leaves. `configured` is the topology resolved against the cluster's
+// topics. `endpointEpoch` versions the map from interactive query endpoints to partitions, which is sent only when the
+// member's copy is outdated.
 
 import Basics
 import CoordinatorKit
@@ -81,6 +85,7 @@ extension StreamsGroup {
         emit(.memberCurrent(member.id, member.currentAssignmentRecord), result: &result)
     }
 
+    /// Makes heartbeat responses tell all members to shut down, until the group is empty.
     mutating func requestShutdown(by memberId: String, context: GroupContext) {
         guard shutdownRequester == nil else { return }
         shutdownRequester = memberId

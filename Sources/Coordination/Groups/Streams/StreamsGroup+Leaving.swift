@@ -105,9 +105,10 @@ extension StreamsGroup {
         }
     }
 
-    /// Handles all expired timeouts.
+    /// Removes the members whose session or rebalance timeout has expired. When the initial rebalance delay ends,
+    /// updates the target assignment.
     mutating func tick(_ context: GroupContext, result: inout GroupResult) {
-        for due in timers.due(context.moment.now) {
+        for due in timers.takeExpired(context.moment.now) {
             guard let member = members[due.memberId] else { continue }
             let reason =
                 due.kind == .session

@@ -15,7 +15,8 @@ extension StreamsGroup {
         // Admin clients send no epoch.
         if received < 0, members.isEmpty { return .granted }
         if received < 0, commit.memberId.isEmpty, commit.instance == nil {
-            // An admin commit is safe while the group is paused and owns no tasks, because no member can overwrite it.
+            // A transactional commit may omit the member. An admin commit is safe while an operator has paused the
+            // group and its members own no tasks, because no member can overwrite it.
             if isTransactional && received == -1 || isPaused && owners.isEmpty { return .granted }
         }
         guard let member = members[commit.memberId] else { return .rejected(.unknownMemberId) }

@@ -6,6 +6,8 @@
 // members share its state files. A member owns a task until it acknowledges the revocation, and keeps its epoch until
 // then so that its commits remain valid. A task that only changes role on the same member is not closed and keeps its
 // state.
+//
+// `owned` is the set of tasks that the member reported in its heartbeat, or nil if it omitted them.
 
 import Basics
 import CoordinatorKit
@@ -28,6 +30,7 @@ extension StreamsGroup {
         return next.assigned != member.assigned
     }
 
+    /// Starts the timer that removes the member unless it revokes its tasks within its rebalance timeout.
     mutating func expectRevocation(by member: StreamsMember, context: GroupContext) {
         timers.set(
             .rebalance, memberId: member.id,

@@ -7,7 +7,7 @@ package struct StreamsHeartbeatReply: Sendable {
     package var response: StreamsGroupHeartbeatResponse
     /// Internal topics to create on the client's behalf. `endTopicCreation` handles the result.
     package var topicsToCreate: [CreateTopicsRequest.CreatableTopic] = []
-    /// Set if the connection may repeat the response.
+    /// Set if the connection may repeat the response to identical heartbeats, without involving the coordinator.
     package var lease: HeartbeatLease?
 }
 

@@ -4,6 +4,9 @@
 // target assignment for a new epoch, but not during the initial delay of a group that was empty, and not before the
 // assignment interval has passed since the last one. A group that is not ready, or is paused, has an empty target. Only
 // the differences from the last target are written.
+//
+// `configured` is the topology resolved against the cluster's topics. The group is not ready if topics are missing or
+// mismatched, and its `validatedTopologyEpoch` is then -1. An operator pauses a group with `martlet.paused.until.ms`.
 
 import Basics
 import CoordinatorKit

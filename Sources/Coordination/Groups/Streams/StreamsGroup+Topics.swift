@@ -41,7 +41,8 @@ extension StreamsGroup {
         hasTopicChanges = false
     }
 
-    /// Returns the group's not-ready status, and the internal topics to create now on this client's behalf.
+    /// Returns the group's not-ready status, and the internal topics to create now on this client's behalf. Returning
+    /// topics starts the retry interval. None are returned if the client lacks permission to create any one of them.
     mutating func topicProblem(
         for client: GroupClient, context: GroupContext
     ) -> (StreamsStatus?, [CreateTopicsRequest.CreatableTopic]) {
@@ -78,6 +79,7 @@ extension StreamsGroup {
 }
 
 extension Topology.TopicInfo {
+    /// A replication factor of 0 in the topology selects the broker default, which is -1 in CreateTopics.
     fileprivate var creatable: CreateTopicsRequest.CreatableTopic {
         CreateTopicsRequest.CreatableTopic {
             $0.name = name

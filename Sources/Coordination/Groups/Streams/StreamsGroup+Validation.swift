@@ -1,4 +1,5 @@
-// Validation of StreamsGroupHeartbeat requests. The order of the checks and the messages match Kafka's.
+// Validation of StreamsGroupHeartbeat requests. Apart from Martlet's own limits, the order of the checks and the
+// messages follow Kafka's.
 
 import Basics
 import KafkaProtocol
@@ -153,7 +154,8 @@ extension StreamsGroup {
 
     // MARK: Topology validation
 
-    /// Returns the topology in effect after the request, resolved against the current topics.
+    /// Returns the group's topology, or the request's if the group has none, resolved against the current topics.
+    /// Topology updates are not supported: this throws for a newer epoch, or for different content in the same epoch.
     func topology(
         after request: StreamsGroupHeartbeatRequest, context: GroupContext
     ) throws(GroupError) -> (topology: Topology, configured: ConfiguredTopology) {

@@ -56,7 +56,7 @@ package struct StreamsGroup: Sendable {
     var endpointEpoch: Int32 = 0
     var taskOffsets: SharedDictionary<String, TaskOffsets> = [:]
     var history = GroupHistory()
-    /// The group's pause setting as of the last check.
+    /// Whether an operator had paused the group (`martlet.paused.until.ms`) at the last check.
     var isPaused = false
 
     init(id: String) { self.id = id }

@@ -1,6 +1,7 @@
-// AMQP authentication and virtual host access. Cluster users authenticate against SCRAM credentials, PLAIN listener
-// passwords or a certificate. There are also AMQP-only users, stored as definitions, and one default user, `guest`
-// unless configured otherwise. A secured node has no implicit `guest`: see `GuestAccess`.
+// AMQP authentication and virtual host access. Cluster users, which Kafka clients share, authenticate against SCRAM
+// credentials, PLAIN listener passwords or a certificate. There are also AMQP-only users, stored as AMQP definitions in
+// the cluster metadata, and one default user, `guest` unless configured otherwise. A secured node (one with an
+// authorizer or a listener that requires authentication) has no implicit `guest`: see `GuestAccess`.
 //
 // Thread-safe.
 
@@ -43,7 +44,7 @@ struct Accounts: Sendable {
     private var defaultUser: String {
         configuredDefaultUser == "guest" && guestAccess == .disabled ? "" : configuredDefaultUser
     }
-    var defaultHost: ShortString { ShortString(configuration[BrokerKeys.amqpDefaultVhost].utf8) }
+    var defaultVirtualHost: ShortString { ShortString(configuration[BrokerKeys.amqpDefaultVhost].utf8) }
 
     var guestAccess: GuestAccess {
         guard configuration.isSecured else { return .unsecuredNode }
@@ -58,7 +59,7 @@ struct Accounts: Sendable {
         guard configuredDefaultUser == "guest" else { return false }
         guard let access = replicas.node.access else { return true }
         return access.policy.superUsers.contains(Principal(user: "guest"))
-            || ["/", defaultHost].contains { hasPermissions("guest", in: $0) }
+            || ["/", defaultVirtualHost].contains { hasPermissions("guest", in: $0) }
     }
 
     /// A SCRAM or PLAIN user named `guest` was created on purpose, and is never disabled.
@@ -66,7 +67,9 @@ struct Accounts: Sendable {
         user == "guest" && guestAccess == .disabled && !hasClusterPassword(user)
     }
 
-    /// `principal` comes from TLS. `isLocal` is true if the client is on the node's machine.
+    /// Checks a password against only the first source that has the user: SCRAM, PLAIN, the AMQP definition, then the
+    /// default user. An explicitly configured default password overrides the definition. `principal` comes from TLS.
+    /// `isLocal` is true for a loopback client.
     func authenticate(_ credentials: ClientCredentials, principal: Principal, isLocal: Bool) -> AuthenticationOutcome {
         guard case .password(let user, let password) = credentials else {
             return principal == .anonymous
@@ -99,7 +102,7 @@ struct Accounts: Sendable {
         }
         guard
             defaultPasswords.isEmpty || isTrusted(user)
-                || ["/", defaultHost].contains(where: { hasPermissions(user, in: $0) })
+                || ["/", defaultVirtualHost].contains(where: { hasPermissions(user, in: $0) })
         else {
             return .refused(
                 """
@@ -169,8 +172,9 @@ struct Accounts: Sendable {
         replicas.image.amqpDefinition(DefinitionKey(.rights, host: host, name: user).text) != nil
     }
 
+    /// `/` and the default virtual host always exist.
     func exists(host: ShortString) -> Bool {
-        host == "/" || host == defaultHost
+        host == "/" || host == defaultVirtualHost
             || replicas.image.amqpDefinition(DefinitionKey(.host, host: host).text) != nil
     }
 

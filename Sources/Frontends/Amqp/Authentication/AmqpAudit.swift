@@ -27,6 +27,7 @@ struct AmqpAudit: Sendable {
     let user: ShortString
     let source: AuditSource
 
+    /// `rule` is the reason for the decision.
     func record(_ operation: String, resource: Resource, request: String, isAllowed: Bool, rule: String) {
         let (type, name, virtualHost): (String, String, ShortString?) =
             switch resource {
@@ -70,6 +71,7 @@ enum AuditedMethod: String {
     case basicPublish = "basic.publish"
     case basicGet = "basic.get"
 
-    /// Whether clients send the method for every message. Each connection audits only its first use on a resource.
+    /// Whether clients send the method for every message. An allowed use is then audited only until the connection has
+    /// cached the permission. Denials are always audited.
     var isPerMessage: Bool { self == .basicPublish || self == .basicGet }
 }

@@ -1,4 +1,5 @@
-// Whether a node admits the well-known `guest` user, and why.
+// Whether a node admits RabbitMQ's well-known `guest` user, and why. A node is secured if it has an authorizer or a
+// client listener that requires authentication.
 
 package enum GuestAccess: Sendable {
     /// No client has to authenticate on this node, so `guest` works as it does on a new RabbitMQ node.

@@ -1,5 +1,5 @@
-// The AMQP connection handshake: connection.start (authentication), connection.tune (limits) and connection.open
-// (virtual host).
+// The state machine of the AMQP connection handshake: connection.start (authentication), connection.tune (limits) and
+// connection.open (virtual host). `AmqpSession` feeds it methods, verifies the credentials and sends the responses.
 
 import Authorization
 import Basics
@@ -61,8 +61,8 @@ struct Handshake {
                 "cluster_name": .text(cluster),
                 "capabilities": .table(FieldTable(capabilities.map { FieldTable.Field(name: $0, value: .bool(true)) })),
             ])
-            $0.write(long: Array(("PLAIN AMQPLAIN ANONYMOUS" + (hasCertificate ? " EXTERNAL" : "")).utf8))
-            $0.write(long: Array("en_US".utf8))
+            $0.write(longString: Array(("PLAIN AMQPLAIN ANONYMOUS" + (hasCertificate ? " EXTERNAL" : "")).utf8))
+            $0.write(longString: Array("en_US".utf8))
         }
     }
 
@@ -105,7 +105,7 @@ struct Handshake {
                 throw error.at(command.method.id)
             }
             expected = .nothing
-            return .send(Frame.method(command.method.responseId, on: 0) { $0.write(name: "") })
+            return .send(Frame.method(command.method.responseId, on: 0) { $0.write(shortString: "") })
         default:
             throw AmqpError(.commandInvalid, explanation: "unexpected method before the connection is open").at(
                 command.method.id)
@@ -123,7 +123,7 @@ struct Handshake {
         self.properties =
             properties.summary + ["capabilities": .table(properties["capabilities"]?.table?.summary ?? [:])]
         let clientInfo = (["connection_name", "product", "version"] as [ShortString]).map {
-            properties[$0]?.name?.description ?? ""
+            properties[$0]?.shortString?.description ?? ""
         }
         software = ClientSoftware(clientId: clientInfo[0], name: clientInfo[1], version: clientInfo[2])
         source.clientId = clientInfo[0]
@@ -144,6 +144,7 @@ struct Handshake {
         }
     }
 
+    /// Audits a failed authentication and returns the client's error, which does not reveal `reason`.
     mutating func refuse(_ reason: String) -> AmqpError {
         refusalReason = reason
         AmqpAudit(log: auditLog, user: claimedUser, source: source).recordRefusedLogin(
@@ -162,7 +163,7 @@ struct Handshake {
                 ? .password(user: ShortString(parts[1]), Array(parts[2])) : nil
         case "AMQPLAIN":
             var reader = FieldReader(ByteSlice(response))
-            guard let fields = try? reader.fields(), let user = fields["LOGIN"]?.name,
+            guard let fields = try? reader.fields(), let user = fields["LOGIN"]?.shortString,
                 case .text(let password) = fields["PASSWORD"]
             else {
                 return nil

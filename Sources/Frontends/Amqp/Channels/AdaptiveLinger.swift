@@ -1,5 +1,6 @@
-// Decides whether a channel's publishes may linger (see `Linger`) by comparing its rate in time windows with and
-// without lingering. A publisher that waits for confirms or replies slows down when its messages linger.
+// Decides whether a channel's publishes may linger (wait a few milliseconds to share a batch) by comparing its rate in
+// time windows with and without lingering. A publisher that waits for confirms or replies slows down when its messages
+// linger, so lingering stops if the rate falls below 90% of the baseline, and is tried again after a backoff.
 //
 // Channels of one application may depend on each other, so all use the same windows, and only a window in which no
 // channel lingers is a valid baseline.

@@ -1,4 +1,8 @@
 // The consuming side of a channel: consumers, prefetch, deliveries and acknowledgements.
+//
+// The queue leader, possibly on another broker and reached through a `QueueHandle`, enforces each consumer's prefetch
+// (`prefetch.each`). The channel enforces the global prefetch (`prefetch.all`) by parking excess deliveries. Consumer
+// ID 0 stands for basic.get. Settling a message as `.unsent` requeues it without counting a delivery.
 
 import Basics
 import Bytes
@@ -25,13 +29,15 @@ extension AmqpChannel {
         deliverParked()
     }
 
+    /// Handles basic.consume. The leader returns a start position (a stream offset, or the consumer's place in the
+    /// subscription order), which is kept for resubscribing after a failover.
     func consume(_ subscription: Subscription, method: ClientMethod) throws(AmqpError) {
         let tag = subscription.tag.isEmpty ? engine.makeName("amq.ctag-") : subscription.tag
         guard consumers[tag] == nil, replyConsumer?.tag != tag else {
             throw AmqpError(.notAllowed, explanation: "attempt to reuse consumer tag '\(tag)'")
         }
         guard subscription.queue != AmqpChannel.replyQueue else {
-            return try consumeReplies(subscription, tag: tag, method: method)
+            return try consumeDirectReplies(subscription, tag: tag, method: method)
         }
         let queue = try queue(subscription.queue, for: .basicConsume)
         let consumer = try Consumer(subscription, tag: tag, channel: self, queue: queue)
@@ -51,11 +57,13 @@ extension AmqpChannel {
             consumers[tag] = consumer
             engine.definitionMemory.used += Consumer.memoryBytes
             consumer.handle.add(consumer)
-            respond(to: method) { $0.write(name: tag) }
+            respond(to: method) { $0.write(shortString: tag) }
         }
     }
 
-    private func consumeReplies(_ subscription: Subscription, tag: ShortString, method: ClientMethod) throws(AmqpError)
+    /// Registers the channel's direct reply-to consumer.
+    private func consumeDirectReplies(_ subscription: Subscription, tag: ShortString, method: ClientMethod)
+        throws(AmqpError)
     {
         guard !subscription.needsAcknowledgements else {
             throw AmqpError(.preconditionFailed, explanation: "reply consumer cannot acknowledge")
@@ -66,19 +74,22 @@ extension AmqpChannel {
         let address = engine.makeName("\(AmqpChannel.replyPrefix)\(engine.nodeId).")
         replyConsumer = (tag, address)
         virtualHost.replyChannels[address] = self
-        respond(to: method) { $0.write(name: tag) }
+        respond(to: method) { $0.write(shortString: tag) }
     }
 
     func cancelReplyConsumer() {
         if let address = replyConsumer.take()?.address { virtualHost.replyChannels[address] = nil }
     }
 
-    /// Handles basic.cancel. Unacked deliveries stay with the channel. An unknown tag is not an error.
+    /// Handles basic.cancel, responding once the leader has applied it or after five seconds. Unacked deliveries stay
+    /// with the channel. An unknown tag is not an error.
     func cancel(_ tag: ShortString, method: ClientMethod) {
         if replyConsumer?.tag == tag { cancelReplyConsumer() }
-        guard let consumer = consumers[tag] else { return respond(to: method) { $0.write(name: tag) } }
+        guard let consumer = consumers[tag] else { return respond(to: method) { $0.write(shortString: tag) } }
         remove(consumer)
-        let finish = suspend(method) { [self] (_: QueueHandle.Reply) in respond(to: method) { $0.write(name: tag) } }
+        let finish = suspend(method) { [self] (_: QueueHandle.Reply) in
+            respond(to: method) { $0.write(shortString: tag) }
+        }
         consumer.handle.sendRequest(.sync, within: .seconds(5), completion: finish)
     }
 
@@ -93,7 +104,7 @@ extension AmqpChannel {
         for tag in exchange(&pendingCancelTags, with: []) where isOpen && consumers[tag] == nil {
             client.send(
                 Frame.method(.basicCancel, on: number) {
-                    $0.write(name: tag)
+                    $0.write(shortString: tag)
                     $0.write(bits: true)
                 })
         }
@@ -104,16 +115,16 @@ extension AmqpChannel {
         engine.definitionMemory.used -= Consumer.memoryBytes
         consumer.handle.remove(consumer: consumer.options.id)
         markUnflushed(consumer.handle)
-        for (entry, _) in parked.filter({ $0.consumer === consumer }) {
+        for (entry, _) in parkedDeliveries.filter({ $0.consumer === consumer }) {
             client.countParked(-entry.message.memoryBytes)
             consumer.handle.settle(entry.id, consumer: consumer.options.id, disposition: .unsent)
         }
-        parked.removeAll { $0.consumer === consumer }
+        parkedDeliveries.removeAll { $0.consumer === consumer }
     }
 
     // MARK: Deliveries
 
-    private var hasCapacity: Bool { prefetch.all == 0 || consumerUnackedCount < prefetch.all }
+    private var isBelowGlobalPrefetch: Bool { prefetch.all == 0 || consumerUnackedCount < prefetch.all }
 
     /// Handles a delivery from the queue leader, parking it if the channel's global prefetch is reached.
     func receive(_ entry: QueuedMessage, for consumer: Consumer) {
@@ -123,13 +134,13 @@ extension AmqpChannel {
                 return consumer.handle.settle(entry.id, consumer: consumer.options.id, disposition: .acknowledged)
             }
         }
-        guard consumer.needsAcknowledgements, !hasCapacity else { return deliver(entry, to: consumer) }
-        parked.append((entry, consumer))
+        guard consumer.needsAcknowledgements, !isBelowGlobalPrefetch else { return deliver(entry, to: consumer) }
+        parkedDeliveries.append((entry, consumer))
         client.countParked(entry.message.memoryBytes)
     }
 
     private func deliverParked() {
-        while hasCapacity, let (entry, consumer) = parked.popFirst() {
+        while isBelowGlobalPrefetch, let (entry, consumer) = parkedDeliveries.popFirst() {
             client.countParked(-entry.message.memoryBytes)
             deliver(entry, to: consumer)
         }
@@ -142,7 +153,7 @@ extension AmqpChannel {
             .basicDeliver, message: entry.message,
             properties: properties(of: entry, in: consumer.handle.queue)
         ) {
-            $0.write(name: consumer.tag)
+            $0.write(shortString: consumer.tag)
             writeDeliveryFields(of: entry.message, isRedelivered: entry.isRedelivered, to: &$0)
         }
     }
@@ -171,11 +182,11 @@ extension AmqpChannel {
     }
 
     /// Delivers a direct reply at most once. The reply is dropped if the client is not reading its socket.
-    func deliverReply(_ message: Message) {
-        guard let replyConsumer, client.acceptsReplies else { return }
+    func deliverDirectReply(_ message: Message) {
+        guard let replyConsumer, client.canDeliverDirectReply else { return }
         lastTag += 1
         send(.basicDeliver, message: message) {
-            $0.write(name: replyConsumer.tag)
+            $0.write(shortString: replyConsumer.tag)
             writeDeliveryFields(of: message, isRedelivered: false, to: &$0)
         }
     }
@@ -200,16 +211,16 @@ extension AmqpChannel {
             guard let entry = response.entry else {
                 engine.count(.getEmpty)
                 if isOpen {
-                    client.send(Frame.method(.basicGetEmpty, on: number) { $0.write(name: "") })
+                    client.send(Frame.method(.basicGetEmpty, on: number) { $0.write(shortString: "") })
                 }
                 return
             }
-            let handle = engine.handle(of: queue)
+            let handle = engine.queueHandle(of: queue)
             guard isOpen else { return handle.settle(entry.id, consumer: 0, disposition: .unsent) }
             handle.trackUnacked(entry.ref, consumer: 0)
             recordDelivery(entry, of: handle, consumer: 0, needsAck: needsAcknowledgement)
             let encoded: ByteSlice? = properties(of: entry, in: queue)
-            client.reply(
+            client.sendInternalReply(
                 .fetched(entry, properties: encoded ?? entry.message.properties, readyCount: response.readyCount))
             send(.basicGetOk, message: entry.message, properties: encoded) {
                 writeDeliveryFields(of: entry.message, isRedelivered: entry.isRedelivered, to: &$0)
@@ -221,8 +232,8 @@ extension AmqpChannel {
     private func writeDeliveryFields(of message: Message, isRedelivered: Bool, to writer: inout ByteWriter) {
         writer.writeInteger(lastTag)
         writer.write(bits: isRedelivered)
-        writer.write(name: message.exchange)
-        writer.write(name: message.keys[0])
+        writer.write(shortString: message.exchange)
+        writer.write(shortString: message.keys[0])
     }
 
     /// Adds `x-delivery-count` for quorum queues and `x-stream-offset` for streams. Returns nil if nothing changes.

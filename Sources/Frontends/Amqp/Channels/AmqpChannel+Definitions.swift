@@ -1,5 +1,10 @@
 // Declares and deletes exchanges, queues and bindings. After committing a change, a declare runs again: another broker
 // may have won a race, so the stored definition must be checked for equivalence.
+//
+// Definitions are stored in the cluster metadata. A temporary queue (exclusive, or auto-delete and non-durable) lives
+// in the memory of its `temporaryHome` broker; every other queue is a topic. `garbage` holds orphaned definitions that
+// await removal. `DefinitionWriter.remove` matches only the value that this broker has seen, so following it with
+// `setIfMissing` is a compare-and-swap.
 
 import Basics
 import Bytes
@@ -11,13 +16,15 @@ import ReplicaManagement
 import ShareGroups
 
 extension AmqpChannel {
+    /// Suspends the channel while the controller commits the change. A method that needs more than five commits is
+    /// racing with deletions, and fails.
     private func commit(
         _ change: DefinitionChange, method: ClientMethod, completion: @escaping () throws(AmqpError) -> Void
     )
         throws(AmqpError)
     {
-        commitCount += 1
-        guard commitCount <= 5 else {
+        definitionCommitCount += 1
+        guard definitionCommitCount <= 5 else {
             throw AmqpError(
                 .resourceError,
                 explanation: "the declaration failed because the resource keeps being deleted concurrently")
@@ -98,7 +105,7 @@ extension AmqpChannel {
 
     func respond(to method: ClientMethod, declared name: ShortString, response: QueueResponse) {
         respond(to: method) {
-            $0.write(name: name)
+            $0.write(shortString: name)
             $0.writeInteger(UInt32(clamping: response.readyCount))
             $0.writeInteger(UInt32(clamping: response.consumerCount))
         }
@@ -132,6 +139,8 @@ extension AmqpChannel {
         try create(declaration, settings: settings, requested: requested, method: method, didCreate: false)
     }
 
+    /// Sends declare-ok with the leader's counts, which also restarts `x-expires`. Declares again if the queue was
+    /// deleted meanwhile.
     private func respondWithCounts(_ queue: QueueDefinition, requested: QueueDeclaration, method: ClientMethod) {
         sendRequest(.count, of: queue, method: method) { [self] response throws(AmqpError) in
             guard isOpen else { return }
@@ -246,7 +255,7 @@ extension AmqpChannel {
             guard !ifUnused || counts.consumerCount == 0 else {
                 throw AmqpError(.preconditionFailed, explanation: "\(queue.title) in use")
             }
-            queue.deletionEpoch = queue.home == nil ? nil : queue.deletionEpoch
+            queue.deletionEpoch = queue.temporaryHome == nil ? nil : queue.deletionEpoch
             try commit(engine.writer.removal(of: [queue]), method: method) { [self] in
                 engine.count(.queueDeleted)
                 respond(to: method) {
@@ -259,7 +268,7 @@ extension AmqpChannel {
         let finish = suspend(method) { (reply: QueueHandle.Reply) throws(AmqpError) in
             if case .responded(let response) = reply { try delete(response) } else { try delete(nil) }
         }
-        engine.handle(of: queue).sendRequest(.count, within: .seconds(5), completion: finish)
+        engine.queueHandle(of: queue).sendRequest(.count, within: .seconds(5), completion: finish)
     }
 
     // MARK: Bindings

@@ -1,4 +1,5 @@
-// The publishing side of a channel: validation, routing, publisher confirms and transactions.
+// The publishing side of a channel: validation, routing, publisher confirms and transactions. A publish may linger,
+// which means waiting a few milliseconds to share a record batch with others.
 
 import Basics
 import Bytes
@@ -19,7 +20,7 @@ struct RoutedMessage {
 
 /// Tracks a channel's outstanding publisher confirms.
 struct ConfirmTracker {
-    /// One entry per tag, starting at `first`: nil while pending, true once confirmed.
+    /// One entry per tag, starting at `firstTag`: nil while pending, true once acked or nacked.
     private var states: Deque<Bool?> = []
     private var firstTag: UInt64 = 1
     /// Completed publishes whose confirms have not been sent.
@@ -173,10 +174,10 @@ extension AmqpChannel {
                     """
             )
         }
-        return keys.compactMap(\.name)
+        return keys.compactMap(\.shortString)
     }
 
-    /// The broker that owns the direct reply-to `address`, or nil if it is unknown or unreachable.
+    /// The broker that owns the direct reply-to `address`, or nil if it is unknown or fenced.
     private func replyBroker(_ address: ShortString) -> NodeId? {
         guard virtualHost.replyChannels[address] == nil else { return engine.nodeId }
         let node = address.description.split(separator: ".").dropFirst(3).first.flatMap { Int32($0) }.map { NodeId($0) }
@@ -197,24 +198,26 @@ extension AmqpChannel {
         engine.clusterQueries.send(query, of: replyBroker(address).map { [$0] } ?? [], completion: finish)
     }
 
-    /// Publishes or returns the message, and reports the worst outcome. A failure in one queue does not undo the
-    /// others.
+    /// Publishes the message and reports the worst outcome across its queues. A failure in one queue does not undo the
+    /// others. A direct reply is forwarded best-effort, and an unroutable message is returned (if mandatory) or
+    /// dropped; all of these report success.
     private func enqueue(
         _ routed: RoutedMessage, mayLinger: Bool = false, completion: @escaping (PublishOutcome) -> Void
     ) {
         let message = routed.message
         if routed.route.isEmpty, message.exchange.isEmpty, message.keys[0].hasPrefix(AmqpChannel.replyPrefix) {
             if let node = replyBroker(message.keys[0]), engine.peerTransport.hasCapacity(for: node) {
-                engine.peerTransport.send(.reply(host: virtualHost.name, address: message.keys[0], message), to: node)
+                engine.peerTransport.send(
+                    .directReply(host: virtualHost.name, address: message.keys[0], message), to: node)
             }
         } else if routed.route.isEmpty, !routed.isMandatory {
             engine.count(.dropped)
         } else if routed.route.isEmpty {
             engine.count(.returned)
-            client.reply(.returned)
+            client.sendInternalReply(.returned)
             send(.basicReturn, message: message) {
                 $0.writeInteger(UInt16(312))
-                for name in ["NO_ROUTE", message.exchange, message.keys[0]] { $0.write(name: name) }
+                for name in ["NO_ROUTE", message.exchange, message.keys[0]] { $0.write(shortString: name) }
             }
         }
         pendingPublishCount += 1

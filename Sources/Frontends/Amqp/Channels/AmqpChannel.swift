@@ -8,6 +8,7 @@ import Bytes
 import Environment
 
 final class AmqpChannel {
+    /// The estimated memory use of one channel.
     static let memoryBytes = 640
     /// How long closing waits for publishes and acknowledgements to be stored.
     private static let closeTimeout = Duration.seconds(10)
@@ -22,6 +23,7 @@ final class AmqpChannel {
     }
 
     let number: UInt16
+    /// The connection that the channel belongs to.
     let client: AmqpConnectionState
     let engine: AmqpEngine
     let virtualHost: VirtualHost
@@ -47,7 +49,7 @@ final class AmqpChannel {
     /// Unacked deliveries to consumers, including those with uncommitted acknowledgements.
     var consumerUnackedCount = 0
     /// Deliveries beyond the global prefetch, which leaders cannot enforce because each sees only its own queue.
-    var parked: Deque<(entry: QueuedMessage, consumer: Consumer)> = []
+    var parkedDeliveries: Deque<(entry: QueuedMessage, consumer: Consumer)> = []
     /// Enforces the consumer timeout.
     private(set) lazy var consumerTimeoutTimer = EarliestTimer(on: engine.loop) { [weak self] in
         guard let self, !engine.isClosed else { return }
@@ -57,7 +59,7 @@ final class AmqpChannel {
     /// The last declared queue, used when a method has an empty queue name.
     var lastDeclaredQueue: ShortString?
     /// Definition changes committed by the current method.
-    var commitCount = 0
+    var definitionCommitCount = 0
     /// Commands queued behind a suspended method.
     var backlog: [Command] = []
     private var suspendCount = 0
@@ -86,7 +88,7 @@ final class AmqpChannel {
             if case .closeChannelOk = method.kind { client.remove(self) }
             return true
         }
-        commitCount = 0
+        definitionCommitCount = 0
         switch method.kind {
         case .publish(let publication): return try publish(publication, command: command)
         case .acknowledge(let acknowledgement): try acknowledge(acknowledgement)
@@ -126,7 +128,7 @@ final class AmqpChannel {
 
     private func sendResponse(to method: ClientMethod, fields: (inout ByteWriter) -> Void = { _ in }) {
         client.send(Frame.method(method.responseId, on: number, fields: fields))
-        client.reply(.completed(method.responseId))
+        client.sendInternalReply(.completed(method.responseId))
     }
 
     /// Sends a method with the content of `message`.
@@ -159,7 +161,8 @@ final class AmqpChannel {
         }
     }
 
-    /// Sends a request to the queue leader. The response is nil if the queue has been deleted.
+    /// Suspends the channel and sends a request to the queue leader. The response is nil if the queue has been deleted.
+    /// A timeout closes the connection.
     func sendRequest(
         _ request: QueueRequest, of queue: QueueDefinition, method: ClientMethod,
         completion: @escaping (QueueResponse?) throws(AmqpError) -> Void
@@ -177,7 +180,7 @@ final class AmqpChannel {
                         """)
             }
         }
-        engine.handle(of: queue).sendRequest(request, completion: finish)
+        engine.queueHandle(of: queue).sendRequest(request, completion: finish)
     }
 
     /// Records that the next `flush` must wait for this queue.
@@ -224,13 +227,14 @@ final class AmqpChannel {
             })
     }
 
-    /// Closes the channel and calls back once other clients can see the effects.
+    /// Closes the channel and calls back once other clients can see the effects, or after `closeTimeout`.
     func end(completion: @escaping (()) -> Void) {
         release()
         flush(within: AmqpChannel.closeTimeout) { _ in completion(()) }
     }
 
-    /// Cancels the consumers and requeues all unacked messages.
+    /// Marks the channel as closed, rolls back its transaction, cancels the consumers and requeues all unacked
+    /// messages.
     func release() {
         guard isOpen else { return }
         isOpen = false

@@ -1,7 +1,12 @@
 // The engine's side of an open AMQP connection: pending commands, channels, permission checks, flow control, and the
-// output for its `AmqpSession`.
+// output for its `AmqpSession`, which owns the socket.
 //
-// Owner: the queue loop.
+// Commands wait while the connection is blocked (a publish met a resource alarm), postponed (it has yielded the event
+// loop) or has too much unsent output. A suspended channel, which awaits a queue leader or the controller, queues only
+// its own commands. Queue leaders deliver a limited number of bytes to each connection; the connection returns that
+// credit only while the client keeps reading.
+//
+// Owner: the queue loop, the event loop that runs all AMQP queues.
 
 import Authorization
 import Basics
@@ -60,7 +65,8 @@ struct ClientOutput: Sendable {
     /// Bytes of completed commands.
     var handledBytes = 0
     var isBlocked = false
-    /// The last two publishes went to different queues.
+    /// The last two publishes went to different queues. The session then reads further ahead, to fill each queue's
+    /// batch.
     var targetsMultipleQueues = false
     var end: End?
 }
@@ -99,7 +105,7 @@ final class AmqpConnectionState {
     private var channelsWithConfirms: [AmqpChannel] = []
     /// Bytes for the client that the session has not reported as sent.
     private var unsentBytes = 0
-    /// Bytes of deliveries parked by the channels.
+    /// Bytes of deliveries that channels hold back because their global prefetch limit is reached.
     private var parkedBytes = 0
     /// Bytes of pending publishes. After the connection closes, they count against the engine's message memory.
     private var publishingBytes = 0
@@ -125,10 +131,15 @@ final class AmqpConnectionState {
         virtualHost = engine.table.host(parameters.virtualHost)
     }
 
-    var acceptsReplies: Bool { unsentBytes < AmqpConnectionState.maxUnsentBytes }
+    /// Whether a direct reply-to message may be delivered. These bypass credit, so they are dropped while output is
+    /// backed up.
+    var canDeliverDirectReply: Bool { unsentBytes < AmqpConnectionState.maxUnsentBytes }
     var sortedChannels: [AmqpChannel] { channels.values.sorted { $0.number < $1.number } }
 
-    func owns(_ queue: QueueDefinition) -> Bool { queue.home?.node == engine.nodeId && queue.home?.owner == id }
+    /// Whether `queue` is an exclusive queue of this connection.
+    func owns(_ queue: QueueDefinition) -> Bool {
+        queue.temporaryHome?.node == engine.nodeId && queue.temporaryHome?.owner == id
+    }
 
     /// Whether frames may still be sent on the channel.
     func canSendOn(_ channel: AmqpChannel) -> Bool {
@@ -137,7 +148,7 @@ final class AmqpConnectionState {
 
     // MARK: Permissions
 
-    /// Throws unless the user has the permission, and writes the decision to the audit log.
+    /// Throws unless the user has the permission. Writes the decision to the audit log, unless it is a cached grant.
     func require(_ kind: Permissions.Kind, subject: Destination, for method: AuditedMethod) throws(AmqpError) {
         let granted = virtualHost.permissions[parameters.user]
         let isAudited = parameters.audit?.log.isConfigured ?? false
@@ -167,7 +178,8 @@ final class AmqpConnectionState {
         if method.isPerMessage || !isAudited { permissionCache.permissions.insert(permission) }
     }
 
-    /// Throws unless the user may publish or bind with these keys.
+    /// Checks RabbitMQ topic permissions: throws unless the user may publish or bind with these routing keys on
+    /// exchange `name`.
     func require(_ kind: Permissions.Kind, keys: [ShortString], of name: ShortString, for method: AuditedMethod)
         throws(AmqpError)
     {
@@ -213,11 +225,14 @@ final class AmqpConnectionState {
         exclusiveQueues.contains(where: queues.contains) || consumers.contains { queues.contains($0.handle.queue.id) }
     }
 
-    func holdsMessage(of handle: QueueHandle, from offset: Int64) -> Bool {
+    /// Whether a channel has an unacked or parked delivery from the queue at or after `offset`.
+    func holdsMessage(of handle: QueueHandle, atOrAfter offset: Int64) -> Bool {
         channels.values.contains { channel in
             let deliveries = channel.unacked.values + channel.uncommittedAcknowledgements.flatMap(\.deliveries)
             return deliveries.contains { $0.handle === handle && $0.id >= offset }
-                || channel.parked.contains { entry, consumer in consumer.handle === handle && entry.id >= offset }
+                || channel.parkedDeliveries.contains { entry, consumer in
+                    consumer.handle === handle && entry.id >= offset
+                }
         }
     }
 
@@ -227,7 +242,7 @@ final class AmqpConnectionState {
             || consumers.contains { consumer in
                 let queue = consumer.handle.queue
                 return consumer.options.isExclusive || queue.declaration.isAutoDelete
-                    || queue.home?.node == engine.nodeId
+                    || queue.temporaryHome?.node == engine.nodeId
             }
     }
 
@@ -241,7 +256,7 @@ final class AmqpConnectionState {
     func countSent(_ count: Int) {
         unsentBytes -= count
         processCommands()
-        returnCredit(from: AmqpConnectionState.creditStep)
+        returnCredit(atLeast: AmqpConnectionState.creditStep)
     }
 
     /// Closes the connection, requeues its unacked messages and deletes its exclusive queues.
@@ -252,7 +267,7 @@ final class AmqpConnectionState {
         engine.messageMemory.used += publishingBytes
         for channel in sortedChannels { remove(channel) }
         discardQueues {}
-        returnCredit(from: 1)
+        returnCredit(atLeast: 1)
         engine.remove(self)
         if let reason { updateOutput { $0.end = reason } }
     }
@@ -262,7 +277,7 @@ final class AmqpConnectionState {
             exchange(&exclusiveQueues, with: []).compactMap { engine.table.queues[$0] }, completion: completion)
     }
 
-    /// Sends close-ok once the connection's effects are visible to other clients.
+    /// Sends close-ok once the connection's effects are visible to other clients, or waiting for that has timed out.
     private func close(_ method: ClientMethod) {
         isClosing = true
         gather(sortedChannels) { channel, done in
@@ -368,7 +383,7 @@ final class AmqpConnectionState {
         engine.definitionMemory.used += AmqpChannel.memoryBytes
         channels[number] = AmqpChannel(number, client: self)
         if !isInternal { engine.count(.channelOpened) }
-        send(Frame.method(.channelOpenOk, on: number) { $0.write(long: []) })
+        send(Frame.method(.channelOpenOk, on: number) { $0.write(longString: []) })
     }
 
     /// Closes the channel for a soft error, and the connection for any other.
@@ -377,7 +392,7 @@ final class AmqpConnectionState {
         channel.sendConfirms()
         channel.release()
         send(Frame.close(error, on: channel.number))
-        reply(.channelClosed(error))
+        sendInternalReply(.channelClosed(error))
     }
 
     /// Releases the channel and frees its number.
@@ -404,7 +419,7 @@ final class AmqpConnectionState {
     }
 
     /// Returns credit to each leader that is owed at least `minimum` bytes, unless output is backed up.
-    private func returnCredit(from minimum: Int) {
+    private func returnCredit(atLeast minimum: Int) {
         guard
             unsentBytes < AmqpConnectionState.creditPauseBytes && parkedBytes < CommandAssembler.maxBodyBytes
                 || hasEnded
@@ -424,7 +439,7 @@ final class AmqpConnectionState {
             fail(channel, error: AmqpChannel.transactionTooLarge.at(.basicPublish))
         }
         if parameters.supportsBlockedNotify {
-            send(Frame.method(.connectionBlocked, on: 0) { $0.write(name: reason) })
+            send(Frame.method(.connectionBlocked, on: 0) { $0.write(shortString: reason) })
         }
         engine.block(self)
     }
@@ -441,8 +456,8 @@ final class AmqpConnectionState {
     func send(_ frame: ByteSlice) { send([.bytes(frame)]) }
 
     /// Passes a typed reply to an `InternalChannel`. Does nothing on a network connection.
-    func reply(_ reply: @autoclosure () -> InternalChannel.Reply) {
-        if isInternal { updateOutput { $0.replies.append(reply()) } }
+    func sendInternalReply(_ sendInternalReply: @autoclosure () -> InternalChannel.Reply) {
+        if isInternal { updateOutput { $0.replies.append(sendInternalReply()) } }
     }
 
     /// Queues frames for the socket. Does nothing on an internal connection.
@@ -452,6 +467,7 @@ final class AmqpConnectionState {
         updateOutput { $0.chunks += chunks }
     }
 
+    /// Modifies the pending output and schedules `flush`. An empty `body` only schedules the flush.
     private func updateOutput(_ body: (inout ClientOutput) -> Void) {
         if output == nil { engine.markDirty(self) }
         var changed = output.take() ?? ClientOutput()
@@ -466,7 +482,7 @@ final class AmqpConnectionState {
 
     func flush() {
         for channel in exchange(&channelsWithConfirms, with: []) { channel.sendConfirms() }
-        returnCredit(from: AmqpConnectionState.creditStep)
+        returnCredit(atLeast: AmqpConnectionState.creditStep)
         guard var pending = output.take() else { return }
         pending.isBlocked = isBlocked
         pending.chunks = AmqpConnectionState.coalesced(pending.chunks)

@@ -4,6 +4,7 @@ import Basics
 import MetadataService
 
 final class Consumer {
+    /// The estimated memory use of one consumer.
     static let memoryBytes = 512
     private static let streamArguments: [ShortString] = [
         "x-stream-offset", "x-stream-filter", "x-stream-match-unfiltered",
@@ -29,7 +30,7 @@ final class Consumer {
         let kind = queue.declared.kind
         self.tag = tag
         self.channel = channel
-        handle = channel.engine.handle(of: queue)
+        handle = channel.engine.queueHandle(of: queue)
         self.arguments = FieldTable(Array(arguments.summary.fields.prefix(4)))
         needsAcknowledgements = subscription.needsAcknowledgements
         ownPrefetch = channel.prefetch.each
@@ -66,6 +67,7 @@ final class Consumer {
         matchesUnfiltered = arguments["x-stream-match-unfiltered"]?.isTrue ?? false
     }
 
+    /// Parses `x-stream-offset`, or returns nil if it is invalid. Type code `T` is an AMQP timestamp in seconds.
     private static func start(_ value: FieldValue?, now: Timestamp) -> StreamStart? {
         switch value {
         case nil: .next
@@ -76,7 +78,7 @@ final class Consumer {
         case .opaque(let bytes, UInt8(ascii: "T")):
             .time(Timestamp(milliseconds: Int64(min(bytes.reduce(UInt64(0)) { $0 << 8 | UInt64($1) }, 1 << 40)) * 1000))
         default:
-            value?.name.flatMap(QueueSettings.parseMaxAge).map {
+            value?.shortString.flatMap(QueueSettings.parseMaxAge).map {
                 .time(Timestamp(milliseconds: now.milliseconds - Int64($0)))
             }
         }

@@ -28,7 +28,7 @@ final class Linger {
         maxTime = .milliseconds(engine.node.configuration[BrokerKeys.amqpLingerMs])
     }
 
-    /// The round gets longer with each additional queue, because each queue needs its own batch.
+    /// A round lasts 3 ms plus 0.25 ms per additional queue, because each queue needs its own batch, up to `maxTime`.
     private var deadline: Instant { start + min(maxTime, .microseconds(2750 + 250 * handles.count)) }
     private var isFull: Bool { count >= 16 + 4 * handles.count || memoryBytes >= QueueAppender.maxBatchBytes }
 

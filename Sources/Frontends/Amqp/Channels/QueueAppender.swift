@@ -1,5 +1,7 @@
-// An idempotent producer from one broker to one queue. One batch is in flight at a time, and later messages accumulate
-// in the next. A batch is retried with the same producer ID and sequence until a leader reports its outcome.
+// An idempotent producer from one broker to one queue, driven by its `QueueHandle`. One batch is in flight at a time,
+// and later messages accumulate in the next. A batch is retried with the same producer ID and sequence until a leader
+// reports its outcome, or nothing has completed for 30 seconds. A temporary in-memory queue (one with a
+// `temporaryHome`) needs no producer ID, because its leader deduplicates by batch number.
 //
 // Rule: after abandoning a batch that may have been stored, get a new producer ID. Reusing it would make the log
 // discard the next batch as a duplicate.
@@ -29,7 +31,7 @@ final class InFlightByteLimiter {
     private var waiting: [NodeId: [QueueHandle]] = [:]
 
     /// If this returns false, `handle` is flushed once capacity is available.
-    func hasCapacity(for node: NodeId, else handle: QueueHandle) -> Bool {
+    func checkCapacity(for node: NodeId, orWake handle: QueueHandle) -> Bool {
         guard bytesInFlight[node, default: 0] >= InFlightByteLimiter.maxBytes else { return true }
         if !exchange(&handle.isAwaitingCapacity, with: true) { waiting[node, default: []].append(handle) }
         return false
@@ -77,7 +79,7 @@ final class QueueAppender {
     private(set) var finishedCount = 0
     /// The value of `addedCount` at the last `flushWithoutLinger`. Messages up to that count must not linger.
     private var urgentCount = 0
-    /// The leader cannot store the batch now.
+    /// The last attempt to store a batch or get a producer ID failed and is being retried.
     private(set) var isStalled = false
 
     init(_ handle: QueueHandle) { self.handle = handle }
@@ -101,11 +103,12 @@ final class QueueAppender {
         engine.inFlightLimiter.release(sent.memoryBytes, for: receiver)
     }
 
+    /// Sends or resends one batch, unless a response is pending or all waiting messages are still lingering.
     func flush() {
         guard inFlight != nil || finishedCount < urgentCount else { return }
         guard let leader = handle.leader, !isPaused, inFlight?.receiver == nil else { return }
-        guard handle.queue.home != nil || producerId != nil else { return fetchProducerId() }
-        guard engine.inFlightLimiter.hasCapacity(for: leader, else: handle) else { return }
+        guard handle.queue.temporaryHome != nil || producerId != nil else { return fetchProducerId() }
+        guard engine.inFlightLimiter.checkCapacity(for: leader, orWake: handle) else { return }
         var next = inFlight ?? InFlightBatch(number: engine.nextSerial(), items: takeBatch())
         let memoryBytes = next.memoryBytes
         engine.inFlightLimiter.acquire(memoryBytes, for: leader)
@@ -121,7 +124,7 @@ final class QueueAppender {
         guard let batch = try? builder.finish() else {
             preconditionFailure("a message batch must not exceed the maximum batch size")
         }
-        handle.send(.append(number: next.number, batch, isRepeated: next.mayBeStored))
+        handle.send(.append(number: next.number, batch, isRetry: next.mayBeStored))
         earlierAttemptMayBeStored = next.mayBeStored
         next.receiver = leader
         next.mayBeStored = true
@@ -159,6 +162,8 @@ final class QueueAppender {
         }
     }
 
+    /// Handles the leader's response to batch `number`. A full queue stores nothing: the messages that would fit are
+    /// resent and the others are rejected.
     func receive(_ result: QueueAppendResult, for number: Int64) {
         guard let items = inFlight?.items, inFlight?.number == number else { return }
         cancelAttempt()
@@ -209,7 +214,7 @@ final class QueueAppender {
     private func takeAll() -> [Item] { (inFlight?.items ?? []) + exchange(&waiting, with: []) }
 
     /// Fails all messages if none has completed within the timeout.
-    func expire() {
+    func failIfTimedOut() {
         guard hasMessages, engine.loop.now - lastProgress >= QueueHandle.timeout else { return }
         failBatch(takeAll(), reason: "the queue has no leader, or fewer in-sync replicas than min.insync.replicas")
     }

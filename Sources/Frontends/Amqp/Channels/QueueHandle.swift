@@ -1,6 +1,9 @@
 // A broker's proxy for one queue, wherever its leader is. The handle tracks this broker's consumers, unacked messages
-// and unstored acknowledgements, and replays them to each new leader, so that all three survive a failover. Each such
-// attachment is identified by a term.
+// and not yet durable dispositions (acks and rejects). It attaches to each new leader by sending all three, so that
+// they survive a failover. Each attachment gets a new attachment epoch, unrelated to the leader epoch, and messages
+// from earlier attachments are ignored.
+//
+// A queue with a `temporaryHome` is temporary: it lives in that broker's memory and persists nothing.
 //
 // Owner: the queue loop.
 
@@ -22,8 +25,9 @@ final class QueueHandle {
     private struct PendingRequest {
         let number: Int64
         let request: QueueRequest
-        /// Number of publishes that must complete first, so clients read their own writes.
-        let position: Int
+        /// Number of publishes that must complete first, so clients read their own writes. Ignored while the appender
+        /// is stalled.
+        let precedingPublishCount: Int
         let deadline: Instant
         let completion: (Reply) -> Void
         var isSent = false
@@ -35,14 +39,15 @@ final class QueueHandle {
     /// The latest known leader.
     private var location: QueueLocation?
     /// Nil while the handle is not attached.
-    private var term: Int64?
+    private var attachmentEpoch: Int64?
     /// The consumers that the leader has accepted.
     private var consumers: [Int64: Consumer] = [:]
     private var unacked: [UnackedKey: MessageRef] = [:]
     /// The leader epoch of the last delivery. That leader has accepted all earlier `unacked`.
     private var deliveryEpoch: LeaderEpoch?
-    /// Dispositions not yet confirmed as stored. `storedCount` earlier ones were confirmed in this term.
-    private var unstored: Deque<(id: Int64, Disposition)> = []
+    /// Acks and rejects not yet confirmed as stored. `storedCount` earlier ones were confirmed in this attachment
+    /// epoch.
+    private var unpersistedDispositions: Deque<(id: Int64, Disposition)> = []
     private var storedCount = 0
     /// Consecutive identical dispositions, batched into one peer message.
     private var dispositionBatch: (ids: [Int64], consumer: Int64, disposition: Disposition)?
@@ -70,7 +75,7 @@ final class QueueHandle {
     }
 
     /// Nil while the handle is not attached.
-    var leader: NodeId? { term == nil ? nil : location?.node }
+    var leader: NodeId? { attachmentEpoch == nil ? nil : location?.node }
 
     /// Nil unless publishes are waiting for the leader.
     var stall: QueueStall? {
@@ -86,7 +91,7 @@ final class QueueHandle {
         guard !isDeleted else { return completion(.stored) }
         appender.add(message, completion: completion)
         // A temporary queue has no write or sync to amortize, and a length-limited queue may not fit a whole round.
-        if mayLinger, queue.home == nil, queue.settings.maxLength == .max, queue.settings.maxBytes == .max {
+        if mayLinger, queue.temporaryHome == nil, queue.settings.maxLength == .max, queue.settings.maxBytes == .max {
             engine.linger.add(message, of: self)
         } else {
             flushWithoutLinger()
@@ -106,14 +111,15 @@ final class QueueHandle {
             _ = engine.after(.zero) { completion(.queueDeleted) }
             return
         }
-        let position: Int =
+        let precedingPublishCount: Int =
             switch request {
             case .sync, .flush: 0
             default: appender.addedCount
             }
         pendingRequests.append(
             PendingRequest(
-                number: engine.nextSerial(), request: request, position: position, deadline: engine.loop.now + timeout,
+                number: engine.nextSerial(), request: request, precedingPublishCount: precedingPublishCount,
+                deadline: engine.loop.now + timeout,
                 completion: completion))
         flushWithoutLinger()
     }
@@ -136,8 +142,8 @@ final class QueueHandle {
     func settle(_ id: Int64, consumer: Int64, disposition: Disposition) {
         guard !isDeleted else { return }
         unacked[UnackedKey(id: id, consumer: consumer)] = nil
-        if disposition.mustBeStored, queue.home == nil, queue.declared.kind != .stream {
-            unstored.append((id, disposition))
+        if disposition.mustBeStored, queue.temporaryHome == nil, queue.declared.kind != .stream {
+            unpersistedDispositions.append((id, disposition))
         }
         if dispositionBatch?.consumer != consumer || dispositionBatch?.disposition != disposition {
             sendDispositions()
@@ -149,6 +155,7 @@ final class QueueHandle {
 
     // MARK: To the leader
 
+    /// Schedules `flush` for the engine's next step.
     func markDue() {
         guard !isDue else { return }
         isDue = true
@@ -158,8 +165,8 @@ final class QueueHandle {
     /// Drops the call if the handle is detached, because the next attachment carries its effect.
     func send(_ call: QueueCall) {
         sendDispositions()
-        if let term, let location {
-            engine.peerTransport.send(.call(queue: queue.id, term: term, call), to: location.node)
+        if let attachmentEpoch, let location {
+            engine.peerTransport.send(.call(queue: queue.id, attachmentEpoch: attachmentEpoch, call), to: location.node)
         }
     }
 
@@ -170,41 +177,48 @@ final class QueueHandle {
     }
 
     private var needsAttachment: Bool {
-        !consumers.isEmpty || !unacked.isEmpty || !unstored.isEmpty || !pendingRequests.isEmpty || appender.hasMessages
+        !consumers.isEmpty || !unacked.isEmpty || !unpersistedDispositions.isEmpty || !pendingRequests.isEmpty
+            || appender.hasMessages
     }
 
+    /// Attaches if needed, then sends the pending dispositions, publishes and requests.
     func flush() {
         isDue = false
         guard !isDeleted else { return }
-        if term == nil, !isBackingOff, needsAttachment, let location { attach(to: location) }
+        if attachmentEpoch == nil, !isBackingOff, needsAttachment, let location { attach(to: location) }
         sendDispositions()
         appender.flush()
-        for index in pendingRequests.indices where term != nil && !pendingRequests[index].isSent {
-            guard pendingRequests[index].position <= appender.finishedCount || appender.isStalled else { continue }
+        for index in pendingRequests.indices where attachmentEpoch != nil && !pendingRequests[index].isSent {
+            guard pendingRequests[index].precedingPublishCount <= appender.finishedCount || appender.isStalled else {
+                continue
+            }
             pendingRequests[index].isSent = true
             send(.request(number: pendingRequests[index].number, pendingRequests[index].request))
         }
         scheduleTimeoutCheck()
     }
 
-    /// Begins a new term, unless a later leader is known.
+    /// Sends this broker's state under a new attachment epoch, unless a later leader is known. An idle handle only
+    /// records the location, unless `force` is set.
     func attach(to newLocation: QueueLocation, force: Bool = false) {
         guard newLocation.epoch >= location?.epoch ?? .none else { return }
         isAwaitingCapacity = false
         location = newLocation
-        term = nil
+        attachmentEpoch = nil
         dispositionBatch = nil
         appender.cancelAttempt()
         guard needsAttachment || force else { return }
         guard engine.peerTransport.canSend(newLocation.node) else { return detach() }
-        term = engine.nextSerial()
+        attachmentEpoch = engine.nextSerial()
         storedCount = 0
         send(
             .attach(
                 Attachment(
                     consumers: consumers.values.map(\.options).sorted { $0.id < $1.id },
-                    claims: unacked.map { ($0.value, $0.key.consumer) }.sorted { ($0.0.id, $0.1) < ($1.0.id, $1.1) },
-                    unstored: Array(unstored),
+                    unackedDeliveries: unacked.map { ($0.value, $0.key.consumer) }.sorted {
+                        ($0.0.id, $0.1) < ($1.0.id, $1.1)
+                    },
+                    unpersistedDispositions: Array(unpersistedDispositions),
                     deliveryEpoch: engine.peerTransport.supportsQueueRecovery(newLocation.node) ? deliveryEpoch : nil)))
         for index in pendingRequests.indices { pendingRequests[index].isSent = false }
         markDue()
@@ -217,10 +231,11 @@ final class QueueHandle {
     }
 
     /// Detaches if the leader is on `node`, which has dropped its state for this broker.
-    func handlePeerReset(_ node: NodeId) { if location?.node == node, term != nil { detach() } }
+    func handlePeerReset(_ node: NodeId) { if location?.node == node, attachmentEpoch != nil { detach() } }
 
+    /// Drops the attachment. `flush` attaches again after an exponential backoff.
     private func detach() {
-        term = nil
+        attachmentEpoch = nil
         appender.cancelAttempt()
         guard !isBackingOff else { return }
         isBackingOff = true
@@ -241,7 +256,7 @@ final class QueueHandle {
             // Reattach, so that the leader drops any consumers or deliveries created by the expired requests.
             if expired.contains(where: \.isSent), let location { attach(to: location, force: true) }
             for request in expired { request.completion(.timedOut) }
-            appender.expire()
+            appender.failIfTimedOut()
             isTimeoutCheckScheduled = false
             markDue()
         }
@@ -249,8 +264,8 @@ final class QueueHandle {
 
     // MARK: From the leader
 
-    func receive(_ event: QueueEvent, term: Int64) {
-        guard term == self.term else { return }
+    func receive(_ event: QueueEvent, attachmentEpoch: Int64) {
+        guard attachmentEpoch == self.attachmentEpoch else { return }
         if case .detached = event { return detach() }
         backoff = .zero
         switch event {
@@ -267,10 +282,10 @@ final class QueueHandle {
                 pendingRequests.remove(at: index).completion(.responded(response))
             }
         case .truncated(let end): dropTruncatedMessages(from: end)
-        case .displaced(let id):
+        case .consumerDisplaced(let id):
             consumers[id]?.channel.client.forceClose("another consumer has taken over \(queue.title)")
-        case .stored(let count):
-            unstored.removeFirst(max(0, count - storedCount))
+        case .dispositionsStored(let count):
+            unpersistedDispositions.removeFirst(max(0, count - storedCount))
             storedCount = max(storedCount, count)
         }
     }
@@ -279,19 +294,19 @@ final class QueueHandle {
     /// connections that hold such a message are closed.
     private func dropTruncatedMessages(from end: Int64) {
         detach()
-        for client in engine.allClients where client.holdsMessage(of: self, from: end) {
+        for client in engine.allClients where client.holdsMessage(of: self, atOrAfter: end) {
             client.forceClose("\(queue.title) has lost messages that this connection has not acknowledged")
         }
         unacked = unacked.filter { $0.key.id < end }
-        unstored.removeAll { $0.id >= end }
+        unpersistedDispositions.removeAll { $0.id >= end }
     }
 
     /// Cancels all consumers and requests. Channels may still hold unacked messages from the deleted queue.
     func handleQueueDeleted() {
         isDeleted = true
-        term = nil
+        attachmentEpoch = nil
         unacked = [:]
-        unstored = []
+        unpersistedDispositions = []
         appender.handleQueueDeleted()
         for (_, consumer) in exchange(&consumers, with: [:]).sorted(by: { $0.key < $1.key }) {
             consumer.channel.handleQueueDeleted(consumer)

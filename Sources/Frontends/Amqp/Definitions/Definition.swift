@@ -14,6 +14,9 @@
 //
 // Every other queue is a topic whose `martlet.amqp.declaration` setting holds its table. A binding is valid only while
 // its IDs match the current source and destination, so it never outlives either.
+//
+// HOST is a virtual host. A temporary queue records its broker's ID (home), that broker's epoch and, if exclusive, its
+// connection (owner). An auto-delete exchange gets a new stamp with each bind, which defeats a concurrent deletion.
 
 import Basics
 import Bytes
@@ -115,6 +118,7 @@ struct DefinitionKey {
 }
 
 extension FieldTable {
+    /// The stored form: the AMQP wire encoding in Base64.
     var text: String {
         var writer = ByteWriter(capacity: 128)
         writer.write(table: self)
@@ -134,7 +138,7 @@ extension FieldTable {
 extension ExchangeDeclaration {
     init(_ key: DefinitionKey, table: FieldTable) {
         self.init(
-            host: key.host, name: key.name, type: table["type"]?.name ?? "", isDurable: table.isSet("durable"),
+            host: key.host, name: key.name, type: table["type"]?.shortString ?? "", isDurable: table.isSet("durable"),
             isAutoDelete: table.isSet("auto_delete"), isInternal: table.isSet("internal"),
             arguments: table["arguments"]?.table ?? [:])
     }
@@ -150,7 +154,7 @@ extension ExchangeDeclaration {
 extension QueueDeclaration {
     init(_ table: FieldTable) {
         self.init(
-            host: table["vhost"]?.name ?? "/", name: table["name"]?.name ?? "", isPassive: false,
+            host: table["vhost"]?.shortString ?? "/", name: table["name"]?.shortString ?? "", isPassive: false,
             isDurable: table.isSet("durable"), isExclusive: table["owner"] != nil,
             isAutoDelete: table.isSet("auto_delete"),
             arguments: table["arguments"]?.table ?? [:])
@@ -184,7 +188,8 @@ extension QueueDeclaration {
     static let topicPrefix = "queue."
 }
 
-/// A set of definition changes to send to the controller.
+/// A set of definition changes for the controller, carried in IncrementalAlterConfigs under a private resource type.
+/// There, APPEND means "set if missing" and SUBTRACT means "delete if the value matches".
 struct DefinitionChange {
     /// The topic to create, if the entries are its settings.
     private var topic = ""

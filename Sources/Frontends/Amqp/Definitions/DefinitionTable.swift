@@ -1,8 +1,10 @@
-// The definitions of all virtual hosts at one metadata offset, updated incrementally.
+// The AMQP definitions (exchanges, queues, bindings, users, policies and permissions) of all virtual hosts at one
+// metadata log offset, updated incrementally. A queue is either a topic, or a temporary queue in the memory of its
+// `home` broker.
 //
-// Orphaned definitions are garbage: they have no effect, and `DefinitionWriter` removes them from the log. These are
-// bindings without a source or destination, temporary queues whose broker was fenced or restarted, and auto-delete
-// exchanges that lost their last binding.
+// Orphaned definitions are garbage, which `DefinitionWriter` removes from the metadata. These are bindings without a
+// source or destination, temporary queues whose broker was fenced or restarted, and auto-delete exchanges that lost
+// their last binding. Such an exchange stays usable until it is removed; the others have no effect.
 //
 // Owner: the queue loop.
 
@@ -51,6 +53,8 @@ final class DefinitionTable {
     func object(_ key: DefinitionKey) -> FieldTable? { stored[key.text]?.object }
     func objects(_ kind: DefinitionKey.Kind) -> [FieldTable] { keys(kind).compactMap(object) }
 
+    /// Applies the difference to the last image. The metadata groups definitions into shards, and only changed shards
+    /// are compared.
     func apply(_ view: ClusterView) -> Changes {
         let previous = exchange(&image, with: view.image)
         // A node's first views are not consecutive, so their difference must be computed.
@@ -148,7 +152,7 @@ final class DefinitionTable {
             for binding in exchange.bindings + (host.bindingsByDestination[.exchange(name)] ?? []) {
                 unbind(binding, in: host)
             }
-        case .queue: if let queue = host.queues[name], queue.home != nil { remove(queue) }
+        case .queue: if let queue = host.queues[name], queue.temporaryHome != nil { remove(queue) }
         case .binding: if let binding = entry.key.binding { unbind(binding, in: host) }
         }
         garbage[entry.text] = nil
@@ -182,7 +186,9 @@ final class DefinitionTable {
     // MARK: Queues
 
     private func hasLiveHomeBroker(_ queue: QueueDefinition) -> Bool {
-        queue.home.map { home in image?.brokers[home.node].map { !$0.isFenced && $0.epoch == home.epoch } ?? false }
+        queue.temporaryHome.map { home in
+            image?.brokers[home.node].map { !$0.isFenced && $0.epoch == home.epoch } ?? false
+        }
             ?? true
     }
 
@@ -191,20 +197,21 @@ final class DefinitionTable {
         markGarbage(queue.key)
     }
 
+    /// Adds, updates or removes the queue that a topic backs. `name` is nil if the topic was deleted.
     private func updateTopic(_ id: Uuid, name: String?) {
         let created = name.flatMap { name in
             name.hasPrefix("queue")
                 ? QueueDefinition(topic: name, id: id, values: image?.configuration(.topic, name: name) ?? [:]) : nil
         }
         if let existing = queues[id] {
-            guard let created, created.declared.kind == existing.declared.kind, existing.home == nil else {
+            guard let created, created.declared.kind == existing.declared.kind, existing.temporaryHome == nil else {
                 return remove(existing)
             }
             existing.declared = created.declared
             host(existing.declaration.host).applyPolicy(to: existing)
             changes.queues.insert(id)
         } else if let created {
-            // Two brokers declared the same name concurrently.
+            // Two brokers declared the same name concurrently. The topic-backed queue wins.
             if let conflicting = host(created.declaration.host).queues[created.name] { abandon(conflicting) }
             insert(created)
         }

@@ -1,5 +1,8 @@
-// Commits definition changes through the controller and waits until every broker has applied them. Otherwise a publish
-// on another broker right after bind-ok could be silently lost.
+// Commits changes to AMQP definitions through the controller and waits until every broker has applied them. Otherwise a
+// publish on another broker right after bind-ok could be silently lost. If another broker does not confirm in time, the
+// change still succeeds, with a warning.
+//
+// Also sweeps garbage: orphaned definitions, such as the bindings of a deleted queue.
 //
 // Owner: the queue loop.
 
@@ -45,7 +48,7 @@ final class DefinitionWriter {
 
     private var table: DefinitionTable { engine.table }
 
-    /// Calls back once the change is applied and the definitions it orphaned are removed.
+    /// Calls back once the change is applied, after a best-effort sweep of the definitions that it orphaned.
     func commit(_ change: DefinitionChange, completion: @escaping (AmqpError?) -> Void) {
         // The request encoding would truncate a longer string.
         guard change.entries.allSatisfy({ max($0.name.utf8.count, $0.value?.utf8.count ?? 0) <= Int16.max }) else {
@@ -67,6 +70,7 @@ final class DefinitionWriter {
         }
     }
 
+    /// Sends the change to the controller and waits until this broker has applied it. Reports the metadata end offset.
     private func write(_ change: DefinitionChange, completion: @escaping (Result<Offset, AmqpError>) -> Void) {
         engine.node.sendToController(change.request, timeout: DefinitionWriter.timeout, on: engine.loop) {
             [self, engine] result in
@@ -157,17 +161,18 @@ final class DefinitionWriter {
 
     // MARK: Removal
 
-    /// The change that deletes queues with their bindings. Bindings beyond a limit become garbage.
+    /// The change that deletes up to 500 of the queues with their bindings. Bindings beyond `maxRemovals` become
+    /// garbage. A queue without a `temporaryHome` broker is deleted by deleting its topic.
     func removal(of queues: [QueueDefinition]) -> DefinitionChange {
         var change = DefinitionChange()
         for queue in queues.prefix(DefinitionWriter.maxRemovals / 8) where table.queues[queue.id] === queue {
-            if queue.home == nil {
+            if queue.temporaryHome == nil {
                 change.removeTopic(queue.id, in: queue.deletionEpoch)
             } else {
                 remove(queue.key, in: &change)
             }
             // Keep the bindings if the deletion is conditional on the leader epoch, because the controller may skip it.
-            guard queue.home != nil || !queue.isPendingDeletion else { continue }
+            guard queue.temporaryHome != nil || !queue.isPendingDeletion else { continue }
             let host = table.host(queue.declaration.host)
             let keys = (host.bindingsByDestination[.queue(queue.name)] ?? []).map {
                 DefinitionKey($0, in: host.name).text
@@ -182,7 +187,8 @@ final class DefinitionWriter {
         if let value = table.value(key) { change.remove(key, value: value) }
     }
 
-    /// Deletes queues that are no longer needed, retrying until they are gone. Calls back after the first attempt.
+    /// Deletes queues that are no longer needed, retrying until they are gone or their leader changes. Calls back after
+    /// the first attempt.
     func discard(_ queues: [QueueDefinition], completion: @escaping () -> Void = {}) {
         guard !queues.isEmpty, !engine.isClosed else { return completion() }
         engine.count(.queueDeleted, count: queues.count)

@@ -47,7 +47,8 @@ struct Policy {
         keys.contains(key) || ignoredKeys.contains(key) || key.hasPrefix("ha-")
     }
 
-    /// Merges an operator policy into a definition. For numbers the lower value wins; otherwise the operator's does.
+    /// Merges an operator policy into a definition. Of two non-negative numbers the lower wins; otherwise the
+    /// operator's value does.
     static func merged(_ definition: FieldTable, limits: FieldTable) -> FieldTable {
         limits.fields.reduce(into: definition) { merged, limit in
             if let current = merged[limit.name]?.number, let maximum = limit.value.number,
@@ -75,7 +76,7 @@ struct Policy {
                 let minimum = name == "delivery-limit" ? -1 : name == "expires" || name == "consumer-timeout" ? 1 : 0
                 if value.number ?? -2 < minimum { return "\(name) must be an integer of at least \(minimum)" }
             case "dead-letter-exchange", "dead-letter-routing-key", "alternate-exchange":
-                if value.name == nil { return "\(name) must be a string of at most 255 bytes" }
+                if value.shortString == nil { return "\(name) must be a string of at most 255 bytes" }
             case "overflow":
                 if value.string.flatMap(QueueSettings.Overflow.init) == nil {
                     return "overflow must be drop-head, reject-publish or reject-publish-dlx"
@@ -85,7 +86,7 @@ struct Policy {
                     return "\(name) must be at-most-once or at-least-once"
                 }
             case "max-age":
-                if value.name.flatMap(QueueSettings.parseMaxAge) == nil {
+                if value.shortString.flatMap(QueueSettings.parseMaxAge) == nil {
                     return "max-age must be a duration such as 7D or 12h"
                 }
             default:

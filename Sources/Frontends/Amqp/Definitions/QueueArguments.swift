@@ -29,23 +29,25 @@ struct QueueArguments {
         }
         guard !range.contains(number) else { return number }
         let tooLarge = range.upperBound == 255 ? "max_value_exceeded" : "value_too_large"
-        let term = number < 0 ? "value_negative" : number == 0 ? "value_zero" : tooLarge
+        let errorTag = number < 0 ? "value_negative" : number == 0 ? "value_zero" : tooLarge
         let expected =
             range.upperBound == .max ? "at least \(range.lowerBound)" : "\(range.lowerBound) to \(range.upperBound)"
-        throw invalid(name, reason: "{\(term),\(number)}; expected \(expected)")
+        throw invalid(name, reason: "{\(errorTag),\(number)}; expected \(expected)")
     }
 
+    /// The string value of an argument, or nil if it is absent.
     func name(_ name: ShortString) throws(AmqpError) -> ShortString? {
         guard let value = values[name] else { return nil }
-        guard let text = value.name else {
+        guard let text = value.shortString else {
             throw invalid(name, reason: "{unacceptable_type,\(value.typeName)}; expected a string of at most 255 bytes")
         }
         return text
     }
 
-    func require(_ key: ShortString, in allowed: [String], else term: String) throws(AmqpError) {
+    /// Throws if the argument is present and has none of the allowed values.
+    func require(_ key: ShortString, in allowed: [String], else errorTag: String) throws(AmqpError) {
         guard let text = try name(key), !allowed.contains(text.description) else { return }
-        throw invalid(key, reason: "\(term); expected \(allowed.joined(separator: " or "))")
+        throw invalid(key, reason: "\(errorTag); expected \(allowed.joined(separator: " or "))")
     }
 
     func requireBool(_ name: ShortString) throws(AmqpError) {
@@ -53,6 +55,8 @@ struct QueueArguments {
         throw invalid(name, reason: "{unacceptable_type,\(value.typeName)}; expected true or false")
     }
 
+    /// Parses `x-queue-type`. Only classic queues may be server-named (`isNamed` is false), auto-delete, exclusive or
+    /// non-durable.
     func kind(isNamed: Bool) throws(AmqpError) -> QueueSettings.Kind {
         let type = try name("x-queue-type") ?? "classic"
         guard let kind = QueueSettings.Kind(rawValue: type.description) else {

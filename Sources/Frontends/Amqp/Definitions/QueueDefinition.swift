@@ -1,4 +1,5 @@
-// A queue's identity, declaration and effective settings, known to every broker.
+// An AMQP queue's identity, declaration and effective settings, known to every broker. A temporary queue (exclusive, or
+// auto-delete and non-durable) lives in one broker's memory. Every other queue or stream is backed by a topic.
 
 import Basics
 import Configuration
@@ -16,9 +17,9 @@ final class QueueDefinition {
     let id: Uuid
     let declaration: QueueDeclaration
     /// Nil for a topic-backed queue.
-    let home: Home?
+    let temporaryHome: Home?
     /// Whether the queue was declared over AMQP. False for a queue created with `martlet queue create`.
-    let wasDeclared: Bool
+    let wasDeclaredOverAmqp: Bool
     /// The settings before policies are applied.
     var declared: QueueSettings
     /// The effective settings, including policies.
@@ -35,8 +36,8 @@ final class QueueDefinition {
         if let topic { declared.apply(topic) }
         self.id = id
         self.declaration = declaration
-        self.home = home
-        wasDeclared = topic?.isDeclared ?? true
+        self.temporaryHome = home
+        wasDeclaredOverAmqp = topic?.isDeclared ?? true
         self.declared = declared
         settings = declared
     }
@@ -51,7 +52,8 @@ final class QueueDefinition {
         self.init(id, declaration: QueueDeclaration(table), home: home, topic: nil)
     }
 
-    /// Returns nil if the topic is not a queue. `values` are the topic's setting overrides.
+    /// Returns nil if the topic is not a valid queue or stream. `values` are the topic's setting overrides. A stream
+    /// has an AMQP declaration but not the topic's queue flag, and other queue types must have that flag.
     convenience init?(topic name: String, id: Uuid, values: [String: String]) {
         let queue = QueueConfiguration(values)
         let queueName = ShortString(name.utf8.dropFirst(QueueDeclaration.topicPrefix.utf8.count))
@@ -76,6 +78,7 @@ final class QueueDefinition {
 
     var isPendingDeletion: Bool { deletionEpoch != nil }
     var name: ShortString { declaration.name }
+    /// The metadata key under which a temporary queue is stored.
     var key: String { DefinitionKey(.queue, host: declaration.host, name: name).text }
     var memoryBytes: Int { 2048 + declaration.arguments.memoryBytes }
     /// The queue's description in error messages.

@@ -66,9 +66,10 @@ struct QueueSettings {
     private(set) var overflow = Overflow.dropHead
     private(set) var deadLetterExchange: ShortString?
     private(set) var deadLetterKey: ShortString?
+    /// The highest priority level; 0 disables priorities. Quorum queues use 27, for priorities 5 to 31.
     private(set) var maxPriority = 0
     private(set) var hasSingleActiveConsumer = false
-    /// How many times a message may be requeued.
+    /// How many times a message may be requeued. Quorum queues default to 20, and a negative argument means unlimited.
     private(set) var deliveryLimit = Int.max
     private var hasDefaultDeliveryLimit = false
     private var requestsAtLeastOnce = false
@@ -130,6 +131,7 @@ struct QueueSettings {
         _ = try validator.number("x-stream-max-segment-size-bytes", in: 0...Int.max)
     }
 
+    /// Quorum queues do not support reject-publish-dlx and fall back to drop-head.
     private mutating func set(_ requested: Overflow) {
         overflow = requested == .rejectPublishDLX && kind == .quorum ? .dropHead : requested
     }
@@ -152,7 +154,7 @@ struct QueueSettings {
     var retriesDeadLetters: Bool { requestsAtLeastOnce && overflow == .reject }
 
     /// Maps a priority to a level. Higher levels are delivered first.
-    func level(of priority: Int?) -> Int {
+    func priorityLevel(of priority: Int?) -> Int {
         // Quorum queues treat priorities up to 4 as normal.
         kind == .quorum ? min(max(0, (priority ?? 0) - 4), maxPriority) : min(priority ?? 0, maxPriority)
     }
@@ -166,8 +168,8 @@ struct QueueSettings {
         }
     }
 
-    /// Applies a policy. The lower of two limits wins. Otherwise arguments take precedence, except for a quorum queue's
-    /// overflow mode.
+    /// Applies a policy. The lower of two limits wins, and otherwise arguments take precedence. As exceptions, the
+    /// policy overrides a stream's retention, and a quorum queue's overflow mode and default delivery limit.
     mutating func apply(policy: FieldTable, arguments: FieldTable) {
         func lower(_ current: Int, _ name: ShortString, from minimum: Int = 0) -> Int {
             policy[name]?.number.flatMap { $0 < minimum ? nil : min(current, $0) } ?? current
@@ -177,7 +179,7 @@ struct QueueSettings {
             consumerTimeout = timeout
         }
         guard kind != .stream else {
-            maxAge = policy["max-age"]?.name.flatMap(QueueSettings.parseMaxAge) ?? maxAge
+            maxAge = policy["max-age"]?.shortString.flatMap(QueueSettings.parseMaxAge) ?? maxAge
             maxBytes = policy["max-length-bytes"]?.number ?? maxBytes
             return
         }
@@ -197,8 +199,8 @@ struct QueueSettings {
         if arguments["x-dead-letter-strategy"] == nil {
             requestsAtLeastOnce = policy["dead-letter-strategy"] == .text("at-least-once")
         }
-        deadLetterExchange = deadLetterExchange ?? policy["dead-letter-exchange"]?.name
-        deadLetterKey = deadLetterKey ?? policy["dead-letter-routing-key"]?.name
+        deadLetterExchange = deadLetterExchange ?? policy["dead-letter-exchange"]?.shortString
+        deadLetterKey = deadLetterKey ?? policy["dead-letter-routing-key"]?.shortString
         if kind == .quorum, policy["delivery-limit"]?.number != nil {
             deliveryLimit = lower(hasDefaultDeliveryLimit ? .max : deliveryLimit, "delivery-limit")
         }

@@ -1,4 +1,5 @@
-// Flushes the acknowledgements of all queues at the same time, so that their share state writes are batched.
+// Persists the acknowledgements of the queues that this broker leads together, 20 to 200 ms after the first one. They
+// are stored as share group state, and simultaneous writes share a batch.
 //
 // Owner: the queue loop.
 

@@ -5,6 +5,10 @@
 // bounds. On a graceful shutdown the leader stores the exact bounds, and on a leader move it sends them to its
 // successor.
 //
+// `DeliveryBounds` has an exclusive end offset for each priority level, and `commonEnd` for all levels. Its
+// `reservationId` identifies the leader that reserved ahead, and is 0 for stored exact bounds. `QueueCursor` persists
+// the bounds with the queue's share group state.
+//
 // Owner: the queue loop.
 
 import ShareGroups
@@ -48,8 +52,9 @@ final class DeliveryReservation {
         return bounds
     }
 
-    /// Returns whether the message may be delivered now. If not, retry when `onProgress` is called.
-    func covers(_ offset: Int64, level: Int) -> Bool {
+    /// Returns whether the stored bounds cover the message, so that it may be delivered now. If not, retry when
+    /// `onProgress` is called. Starts storing the next block once half of the current one is used.
+    func reserve(_ offset: Int64, level: Int) -> Bool {
         let sizes = DeliveryReservation.blockSizes
         let block = min(max(deliveryCount, sizes.lowerBound), sizes.upperBound)
         // A former leader may still send its exact bounds, and they would replace its reservation.
@@ -74,7 +79,8 @@ final class DeliveryReservation {
         if offset >= inherited.end(of: level) { delivered.withdraw(offset, level: level) }
     }
 
-    /// Replaces the previous leader's reservation with its exact bounds.
+    /// Replaces the previous leader's reservation with its exact bounds, unless this leader has already delivered a
+    /// message.
     func adopt(_ handover: DeliveryBounds) {
         guard handover.reservationId == inherited.reservationId, deliveryCount == 0 else { return }
         delivered = handover
@@ -83,7 +89,7 @@ final class DeliveryReservation {
         release {}
     }
 
-    /// Stores the exact bounds.
+    /// Gives up the reservation by storing the exact bounds. Calls back even if the write fails.
     func release(completion: @escaping () -> Void) {
         reserved = delivered
         reserved.reservationId = 0

@@ -1,5 +1,6 @@
-// The message store of a topic-backed queue. Its share partition tracks which messages are ready, acquired and
-// acknowledged, and is loaded once the log has a record. The store reads ahead to support priorities and byte limits.
+// The message store of a topic-backed queue, used by its leader (`WorkQueue`). Message IDs are log offsets. The queue's
+// share partition, accessed through `QueueCursor`, tracks which messages are ready, acquired and acknowledged, and is
+// loaded once the log has a record. The store reads ahead to support priorities and byte limits.
 
 import Basics
 import Bytes
@@ -19,6 +20,7 @@ final class LogStore: QueueStore {
     private let queue: QueueDefinition
     private let log: QueueLog
     private var cursor: QueueCursor?
+    /// Stored upper bounds on the delivered offsets, which decide the `redelivered` flag after a failover.
     private(set) var reservation: DeliveryReservation?
     /// If the share state has no delivery bounds, a former leader may have delivered all messages below this offset.
     private let possiblyDeliveredEnd: Int64
@@ -98,13 +100,15 @@ final class LogStore: QueueStore {
     /// Indexes the priorities in the lookahead window starting at `first`. Returns whether the index is complete.
     private func readPriorities(from first: Int64) -> Bool {
         scan(&indexEnd, upTo: min(end, first + LogStore.lookahead)) { record in
-            let level = queue.settings.level(of: Message.priority(of: record))
+            let level = queue.settings.priorityLevel(of: Message.priority(of: record))
             if level > 0 { index.insert(record.offset.rawValue, level: level) }
         }
     }
 
     // MARK: Messages
 
+    /// The next ready message by priority, then offset. Offsets without a message, such as transaction markers, are
+    /// acknowledged and skipped.
     func first() -> MessageLookup {
         guard let cursor else { return .none }
         for _ in 0..<LogStore.skippedOffsetsPerIteration {
@@ -112,7 +116,8 @@ final class LogStore: QueueStore {
             if queue.settings.maxPriority > 0 {
                 guard readPriorities(from: offset) else { return .pending }
                 index.removeStale { cursor.deliveryCount(ofReady: $0) != nil }
-                // Each out-of-order delivery adds offset ranges to the stored share state.
+                // Each out-of-order delivery adds offset ranges (runs) to the stored share state. At their limit, fall
+                // back to offset order.
                 if let highest = index.first, cursor.hasRunCapacity { offset = highest }
             }
             switch log.message(at: offset) {
@@ -120,7 +125,7 @@ final class LogStore: QueueStore {
             case .found(var entry):
                 entry.requeueCount = cursor.deliveryCount(ofReady: offset) ?? 0
                 entry.isPossiblyDelivered =
-                    offset < reservation?.inherited.end(of: queue.settings.level(of: entry.ref.priority))
+                    offset < reservation?.inherited.end(of: queue.settings.priorityLevel(of: entry.ref.priority))
                     ?? possiblyDeliveredEnd
                 return .found(entry)
             case .none: if cursor.acquire(offset) { cursor.finish([offset], cause: nil) }
@@ -144,12 +149,12 @@ final class LogStore: QueueStore {
         cursor?.release(refs.map(\.id), wereSent: wereSent)
         for ref in refs {
             if ref.id < countedEnd { byteCount += ref.bodyBytes }
-            let level = queue.settings.level(of: ref.priority)
+            let level = queue.settings.priorityLevel(of: ref.priority)
             if ref.id < indexEnd, level > 0 { index.insert(ref.id, level: level) }
         }
         guard !wereSent else { return }
         for ref in refs.sorted(by: { $0.id > $1.id }) where cursor?.deliveryCount(ofReady: ref.id) == 0 {
-            reservation?.withdrawDelivery(ref.id, level: queue.settings.level(of: ref.priority))
+            reservation?.withdrawDelivery(ref.id, level: queue.settings.priorityLevel(of: ref.priority))
         }
     }
 

@@ -1,4 +1,6 @@
-// The in-memory message store of a temporary queue, on the broker where the queue was declared.
+// The in-memory message store of a temporary queue (exclusive, or auto-delete and non-durable), on the broker where the
+// queue was declared. Nothing is persisted or replicated. A message is ready, or acquired while it is unacked or being
+// dead-lettered.
 
 import Basics
 import Bytes
@@ -18,8 +20,10 @@ final class MemoryStore: QueueStore {
     private var messages: [Int64: StoredMessage] = [:]
     /// All ready messages.
     private var index = ReadyIndex()
+    /// Total body bytes of the ready messages.
     private var byteCount = 0
     private(set) var readyCount = 0
+    /// The ID of the next appended message.
     private(set) var end: Int64 = 0
 
     init(_ queue: QueueDefinition, engine: AmqpEngine) {
@@ -36,13 +40,14 @@ final class MemoryStore: QueueStore {
     var maxAcquired: Int { .max }
 
     func append(_ batch: ByteSlice, completion: @escaping (QueueAppendResult) -> Void) {
-        // Local publishers are blocked much earlier, but remote publishers and dead letters are not.
+        // Reject the whole batch at about twice the memory budget. Local publishers are blocked much earlier, but
+        // remote publishers and dead letters are not.
         guard engine.messageMemory.used / 2 <= engine.messageMemory.max + CommandAssembler.maxBodyBytes else {
             engine.logger.warning(
                 "connection",
                 message: "rejected AMQP messages: temporary queues use more than twice martlet.amqp.queues.max.bytes",
                 fields: [("queue", "\(queue.name)")], atMostEvery: .seconds(10))
-            return completion(.full(fitting: []))
+            return completion(.full(fittingIndices: []))
         }
         for record in records(of: batch) {
             let entry = QueuedMessage(
@@ -58,7 +63,7 @@ final class MemoryStore: QueueStore {
     private func makeReady(_ ref: MessageRef) {
         readyCount += 1
         byteCount += ref.bodyBytes
-        index.insert(ref.id, level: queue.settings.level(of: ref.priority))
+        index.insert(ref.id, level: queue.settings.priorityLevel(of: ref.priority))
     }
 
     func first() -> MessageLookup { index.first.map(acquiredMessage) ?? .none }

@@ -1,5 +1,10 @@
-// Manages the queues that this broker leads, and the delivery credit of each connection. Leaders of queues declared
-// over AMQP start with their epoch, because messages expire even without consumers. Others start on first use.
+// Manages the queues that this broker leads, and the delivery credit of each connection. The leader of a queue declared
+// over AMQP starts as soon as this broker leads it, because messages expire even without consumers. Others start on
+// first use.
+//
+// Each broker whose clients use a queue attaches to its leader by sending its consumers and unacked messages, under an
+// attachment epoch that fences its earlier messages. Delivery bounds are the offsets below which messages may have been
+// delivered; a leader hands them to its successor for the `redelivered` flag.
 //
 // Owner: the queue loop.
 
@@ -19,7 +24,7 @@ protocol QueueLeader: AnyObject {
     var attachedBrokers: AttachedBrokers { get }
     var consumerCount: Int { get }
 
-    /// Handles a call from the broker's current attachment term. `process` runs afterward.
+    /// Handles a call from the broker's current attachment. `process` runs afterward.
     func receive(_ call: QueueCall, from broker: AttachedBroker)
     /// Drops the state of a broker whose peer link was reset.
     func removeBroker(_ node: NodeId)
@@ -29,17 +34,17 @@ protocol QueueLeader: AnyObject {
     func close()
 }
 
-/// A leader's view of one broker's `QueueHandle`, for one attachment term.
+/// A leader's view of one broker's `QueueHandle`, for one attachment epoch.
 final class AttachedBroker {
     let node: NodeId
-    let term: Int64
+    let attachmentEpoch: Int64
     private let queue: Uuid
     private unowned let engine: AmqpEngine
     /// False once the broker has reattached or been dropped.
     fileprivate(set) var isAttached = true
-    /// Unacked messages per consumer, as the attached broker sees them.
+    /// Unacked messages per consumer, as the attached broker sees them. Excludes basic.get (consumer ID 0).
     private(set) var unackedCounts: [Int64: Int] = [:]
-    /// Received dispositions that must be stored. `storedCount` of them have been confirmed to the broker.
+    /// The number of acks and rejects received. `storedCount` of them have been confirmed to the broker as stored.
     var dispositionCount = 0
     var storedCount = 0
     /// Rejected messages whose dead letters are not yet stored, each with the number of preceding dispositions.
@@ -47,9 +52,9 @@ final class AttachedBroker {
     /// Flush requests, each waiting until `count` dispositions are stored.
     var flushes: [(count: Int, respond: () -> Void)] = []
 
-    fileprivate init(_ node: NodeId, term: Int64, of queue: Uuid, engine: AmqpEngine) {
+    fileprivate init(_ node: NodeId, attachmentEpoch: Int64, of queue: Uuid, engine: AmqpEngine) {
         self.node = node
-        self.term = term
+        self.attachmentEpoch = attachmentEpoch
         self.queue = queue
         self.engine = engine
     }
@@ -60,7 +65,9 @@ final class AttachedBroker {
     }
 
     func send(_ event: QueueEvent) {
-        if isAttached { engine.peerTransport.send(.event(queue: queue, term: term, event), to: node) }
+        if isAttached {
+            engine.peerTransport.send(.event(queue: queue, attachmentEpoch: attachmentEpoch, event), to: node)
+        }
     }
 }
 
@@ -112,8 +119,8 @@ final class QueueLeaders {
     private var unreadBytes: [ClientKey: Int] = [:]
     /// The queues that are waiting for credit from each connection.
     private var starved: [ClientKey: Set<Uuid>] = [:]
-    /// Rotates the order of starved queues, so that one cannot take all of a connection's credit.
-    private var refillCount = 0
+    /// A pseudorandom rotation of the starved queues, so that one cannot take all of a connection's credit.
+    private var starvedRotation = 0
     /// Bytes cached by all queue logs. `cachingLogCount` is the number of logs that cached chunks in the last second.
     var cachedBytes = 0
     var cachingLogCount = 0
@@ -126,6 +133,7 @@ final class QueueLeaders {
 
     var hasWork: Bool { !due.isEmpty }
 
+    /// Schedules the queue's leader to process its pending work in the engine's next step.
     func markDue(_ id: Uuid) {
         guard dueSet.insert(id).inserted else { return }
         due.append(id)
@@ -157,18 +165,19 @@ final class QueueLeaders {
                 handovers[id] = nil
                 continue
             }
-            guard leaders[id] != nil || queue.wasDeclared && engine.location(of: queue)?.node == engine.nodeId else {
+            guard leaders[id] != nil || queue.wasDeclaredOverAmqp && engine.location(of: queue)?.node == engine.nodeId
+            else {
                 continue
             }
             if leader(of: queue) == nil { awaitingLeadership.insert(id) } else { markDue(id) }
         }
     }
 
-    /// Nil if this broker does not lead the queue.
+    /// Returns the queue's leader, starting it if needed. Nil if this broker does not lead the queue.
     private func leader(of queue: QueueDefinition) -> (any QueueLeader)? {
         if let existing = leaders[queue.id] { return existing }
         guard let location = engine.location(of: queue), location.node == engine.nodeId else { return nil }
-        if queue.home != nil {
+        if queue.temporaryHome != nil {
             leaders[queue.id] = WorkQueue(
                 queue, store: MemoryStore(queue, engine: engine), reattachEpoch: nil, engine: engine)
         } else if let replica = engine.context.view.topic(queue.id)?.replicas[0], let state = replica.leader,
@@ -234,13 +243,13 @@ final class QueueLeaders {
 
     // MARK: Statistics
 
-    /// Nil unless this broker leads the queue.
+    /// The queue's message, consumer and dead-letter counts. Nil unless this broker leads the queue.
     func length(of queue: QueueDefinition) -> AmqpSample.Queue? {
         guard engine.location(of: queue)?.node == engine.nodeId else { return nil }
-        var length = AmqpSample.Queue(host: queue.declaration.host.description, name: queue.name.description)
+        var length = AmqpSample.Queue(vhost: queue.declaration.host.description, name: queue.name.description)
         length.consumers = leaders[queue.id]?.consumerCount ?? 0
         length.deadLetters = queue.recordedTraffic?.deadLetterCount ?? 0
-        if queue.home != nil, let leader = leaders[queue.id] as? WorkQueue {
+        if queue.temporaryHome != nil, let leader = leaders[queue.id] as? WorkQueue {
             length.ready = leader.store.readyCount
             length.unacknowledged = leader.unacked.count
         } else if let replica = engine.context.view.topic(queue.id)?.replicas[0] {
@@ -276,22 +285,27 @@ final class QueueLeaders {
 
     // MARK: Peer messages
 
-    func receive(_ call: QueueCall, for id: Uuid, term: Int64, from node: NodeId) {
+    func receive(_ call: QueueCall, for id: Uuid, attachmentEpoch: Int64, from node: NodeId) {
         if case .attach(let attachment) = call {
             guard let leader = engine.table.queues[id].flatMap(leader) else {
-                return engine.peerTransport.send(.event(queue: id, term: term, .detached), to: node)
+                return engine.peerTransport.send(
+                    .event(queue: id, attachmentEpoch: attachmentEpoch, .detached), to: node)
             }
             if let end = truncationOffset(in: attachment, of: id) {
-                return engine.peerTransport.send(.event(queue: id, term: term, .truncated(end: end)), to: node)
+                return engine.peerTransport.send(
+                    .event(queue: id, attachmentEpoch: attachmentEpoch, .truncated(end: end)), to: node)
             }
             leader.attachedBrokers.byNode.updateValue(
-                AttachedBroker(node, term: term, of: id, engine: engine), forKey: node)?.isAttached = false
+                AttachedBroker(node, attachmentEpoch: attachmentEpoch, of: id, engine: engine), forKey: node)?
+                .isAttached = false
         }
-        guard let leader = leaders[id], let broker = leader.attachedBrokers.byNode[node], broker.term == term else {
+        guard let leader = leaders[id], let broker = leader.attachedBrokers.byNode[node],
+            broker.attachmentEpoch == attachmentEpoch
+        else {
             return
         }
         if case .attach(let attachment) = call {
-            for claim in attachment.claims { broker.countUnacked(1, by: claim.consumer) }
+            for delivery in attachment.unackedDeliveries { broker.countUnacked(1, by: delivery.consumer) }
         }
         if case .settle(let ids, let consumer, _) = call { broker.countUnacked(-ids.count, by: consumer) }
         leader.receive(call, from: broker)
@@ -305,7 +319,8 @@ final class QueueLeaders {
             epoch < log.epochs.latest ?? epoch,
             let end = log.epochs.endOffset(for: epoch, end: log.endOffset)?.end.rawValue
         else { return nil }
-        return attachment.claims.contains { $0.ref.id >= end } || attachment.unstored.contains { $0.id >= end }
+        return attachment.unackedDeliveries.contains { $0.ref.id >= end }
+            || attachment.unpersistedDispositions.contains { $0.id >= end }
             ? end : nil
     }
 
@@ -350,7 +365,7 @@ final class QueueLeaders {
         let remaining = unreadBytes[key, default: 0] - count
         unreadBytes[key] = remaining > 0 ? remaining : nil
         guard let waiting = starved.removeValue(forKey: key) else { return }
-        refillCount = Int(truncatingIfNeeded: stableHash([1], seed: UInt64(refillCount)) >> 1)
-        for id in waiting.sorted().rotated(by: refillCount) { markDue(id) }
+        starvedRotation = Int(truncatingIfNeeded: stableHash([1], seed: UInt64(starvedRotation)) >> 1)
+        for id in waiting.sorted().rotated(by: starvedRotation) { markDue(id) }
     }
 }

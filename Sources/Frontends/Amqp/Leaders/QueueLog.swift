@@ -1,5 +1,6 @@
-// The leader's access to the log of a queue or stream: appends batches and reads messages through a small chunk cache.
-// In-memory data is read on the event loop, everything else on the thread pool.
+// The leader's access to the log of a queue or stream: appends batches with acks=all and reads messages through a small
+// cache of decoded chunks. Uncompressed in-memory data is read on the event loop, everything else on the thread pool.
+// The queue is woken when such a read ends, and retries failed reads indefinitely.
 //
 // Owner: the queue loop.
 
@@ -46,6 +47,7 @@ final class QueueLog {
     var start: Int64 { replica.log.startOffset.rawValue }
     /// The last stable offset, so records of open transactions are not delivered.
     var end: Int64 { replica.lastStableOffset.rawValue }
+    /// Whether the leader epoch has changed or the replica was replaced.
     var hasEnded: Bool { replica.leaderEpoch != epoch || engine.context.view.topic(queue.id)?.replicas[0] !== replica }
 
     // MARK: Writing
@@ -77,7 +79,7 @@ final class QueueLog {
     private static func appendResult(_ outcome: AppendOutcome) -> QueueAppendResult {
         switch outcome {
         case .stored: .stored
-        case .failed(.log(.queueIsFull)): .full(fitting: [])
+        case .failed(.log(.queueIsFull)): .full(fittingIndices: [])
         case .failed(.log(.storage(.file(let error)))) where error.kind == .noSpace: .diskFull
         case .failed(.batch), .failed(.refused), .failed(.log(.outOfOrderSequence)),
             .failed(.log(.fencedProducerEpoch)):
@@ -173,6 +175,7 @@ final class QueueLog {
         return chunk
     }
 
+    /// Drops the cached chunks after a second without use.
     private func scheduleEviction() {
         guard !isEvictionScheduled else { return }
         isEvictionScheduled = true

@@ -1,5 +1,5 @@
-// The storage interface of a queue leader. Each message is ready, acquired (delivered or being dead-lettered), or
-// finished.
+// The storage interface of a queue leader, implemented by `LogStore` (topic-backed) and `MemoryStore` (temporary
+// queues). Each message is ready, acquired (delivered or being dead-lettered), or finished.
 
 import Basics
 import Bytes
@@ -23,7 +23,8 @@ protocol QueueStore: AnyObject {
     var hasEnded: Bool { get }
     /// Whether delivery is safe, because no other broker can be the leader.
     func mayDeliver() -> Bool
-    /// Nil for a temporary queue, and while the log is empty.
+    /// Tracks which messages the next leader must mark as redelivered. Nil for a temporary queue, and while the log is
+    /// empty.
     var reservation: DeliveryReservation? { get }
     /// When reads of the next message began to fail.
     var unreadableSince: Instant? { get }
@@ -43,6 +44,7 @@ protocol QueueStore: AnyObject {
     func acquire(_ ref: MessageRef) -> Bool
     /// How many times an acquired message has been delivered.
     func deliveryCount(_ id: Int64) -> Int
+    /// Makes acquired messages ready again. The delivery is counted only if `wereSent`.
     func release(_ refs: [MessageRef], wereSent: Bool)
     /// Removes acquired messages. `reason` is set if they are discarded instead of acknowledged.
     func finish(_ ids: [Int64], reason: DeadLetter.Reason?)
@@ -55,7 +57,7 @@ protocol QueueStore: AnyObject {
     func close()
 }
 
-/// A priority queue of message IDs: highest level first, then lowest ID.
+/// A priority queue of message IDs: highest priority level first, then lowest ID.
 struct ReadyIndex {
     /// Nonempty binary heaps in ascending level order.
     private var heaps: [(level: Int, ids: Heap<Int64>)] = []

@@ -1,5 +1,6 @@
-// The leader of a stream: a log that each consumer reads from its own offset. Acknowledgements only free prefetch
-// capacity; they remove nothing.
+// The leader of a RabbitMQ-style stream: a log that each consumer reads from its own offset. Acknowledgements only free
+// prefetch capacity, which `QueueLeaders` tracks; they remove nothing. Offsets are not stored: each consumer's broker
+// sends them when it attaches to a new leader.
 //
 // Owner: the queue loop.
 
@@ -20,6 +21,7 @@ final class StreamLeader: QueueLeader {
     /// Offsets that a consumer advances per event-loop iteration.
     private static let offsetsPerIteration = 1000
 
+    /// The topic setting that records which retention a policy has applied.
     private static let policyKey = TopicKeys.amqpPolicy.name
 
     private let queue: QueueDefinition
@@ -81,6 +83,7 @@ final class StreamLeader: QueueLeader {
         }
     }
 
+    /// Resolves `x-stream-offset`. `.last` is the start of the last batch. A failed timestamp lookup starts at the end.
     private func resolveStartOffset(
         _ start: StreamStart, for broker: AttachedBroker, completion: @escaping (Int64) -> Void
     ) {

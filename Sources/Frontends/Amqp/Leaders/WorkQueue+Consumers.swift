@@ -23,8 +23,9 @@ extension WorkQueue {
             || options.isExclusive && (!consumers.isEmpty || settings.hasSingleActiveConsumer)
     }
 
-    /// Restores a previously accepted consumer, unless another took its place while its broker was unreachable.
-    /// `active` is the consumer that has been receiving messages, or nil while brokers reattach to a new leader.
+    /// Restores a previously accepted consumer. If another became the exclusive or active consumer while its broker was
+    /// unreachable, it is displaced instead, and its broker closes its connection. `active` is the consumer that has
+    /// been receiving messages, or nil while brokers reattach to a new leader.
     func restore(_ consumer: LeaderConsumer, active: LeaderConsumer?) {
         let rank = consumer.options.rank
         var isDisplaced = violatesExclusiveUse(consumer.options)
@@ -35,7 +36,7 @@ extension WorkQueue {
         }
         guard !isDisplaced else {
             if engine.peerTransport.supportsQueueRecovery(consumer.broker.node) {
-                return consumer.broker.send(.displaced(consumer: consumer.options.id))
+                return consumer.broker.send(.consumerDisplaced(consumer: consumer.options.id))
             }
             // An older broker cannot be told to close the connection.
             if settings.hasSingleActiveConsumer { consumers.append(consumer) }

@@ -1,5 +1,8 @@
-// Dead-lettering. A message stays acquired until its dead letter is stored, so that a new leader finds it again after a
-// failover.
+// Dead-lettering on the queue leader. A message stays acquired (in the queue, but not deliverable) until its dead
+// letter is stored, so that a new leader finds it again after a failover.
+//
+// Failed publishes are retried indefinitely, only to the destinations that still need them. A dead letter that is
+// unroutable or rejected by a full queue is dropped, unless the queue uses at-least-once dead-lettering.
 
 import Basics
 import Environment
@@ -49,7 +52,7 @@ extension WorkQueue {
     }
 
     private func send(_ message: Message, attempt: PendingDeadLetter) {
-        guard engine.hasSession else { return scheduleRetry(attempt, after: .failed) }
+        guard engine.hasControllerSession else { return scheduleRetry(attempt, after: .failed) }
         var pending = attempt
         if pending.completedTargets == nil { engine.countDeadLetter(in: queue, reason: pending.reason) }
         guard let (deadLetter, route) = engine.deadLetter(of: message, in: queue, reason: pending.reason) else {
@@ -123,6 +126,8 @@ extension WorkQueue {
         scheduleFlush(0)
     }
 
+    /// Lets the next flush confirm the client's reject to its broker. That confirmation was waiting for the dead
+    /// letter.
     private func clearPendingRejection(of id: Int64) {
         for broker in attachedBrokers.all where broker.rejections.removeValue(forKey: id) != nil { scheduleFlush(0) }
     }

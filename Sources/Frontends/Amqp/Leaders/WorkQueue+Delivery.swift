@@ -1,5 +1,8 @@
 // Dispatches messages to consumers and enforces TTLs and length limits. Only ready messages count toward the length,
 // and only the head is checked for expiry.
+//
+// Before a delivery, the stored `DeliveryReservation` must cover the message, so that it is flagged as redelivered
+// after a failover. Messages from `offeredEnd` on are new and have not been offered to consumers yet.
 
 import Basics
 import Environment
@@ -28,7 +31,7 @@ extension WorkQueue {
                     return scheduleExpiry(of: entry)
                 }
                 let consumer = consumers[index]
-                isAwaitingReservation = !isReserved(entry)
+                isAwaitingReservation = !reserveDelivery(entry)
                 guard !isAwaitingReservation,
                     acquire(entry, by: consumer.broker.node, consumer: consumer)
                 else { return }
@@ -40,10 +43,11 @@ extension WorkQueue {
         engine.leaders.markDue(queue.id)
     }
 
-    /// Whether the next leader would mark the message as redelivered. If not, the queue is woken once it would.
-    func isReserved(_ entry: QueuedMessage) -> Bool {
+    /// Extends the delivery reservation if needed, and returns whether it already covers the message. If not, the queue
+    /// is woken once it does. Always false during a leadership handover.
+    func reserveDelivery(_ entry: QueuedMessage) -> Bool {
         guard let reservation = store.reservation else { return true }
-        return !isHandingOver && reservation.covers(entry.id, level: settings.level(of: entry.ref.priority))
+        return !isHandingOver && reservation.reserve(entry.id, level: settings.priorityLevel(of: entry.ref.priority))
     }
 
     var canAcquireMore: Bool { unacked.count + pendingDeadLetterCount < store.maxAcquired }
@@ -60,13 +64,14 @@ extension WorkQueue {
         activeConsumers.firstIndex { engine.leaders.hasCapacity($0, in: queue.id) }
     }
 
+    /// Marks a ready message as unacked by broker `node`. `consumer` is nil for basic.get.
     func acquire(_ entry: QueuedMessage, by node: NodeId, consumer: LeaderConsumer?) -> Bool {
         let ref = entry.ref
         guard store.acquire(ref) else { return false }
         let previous = unacked.updateValue(
             UnackedMessage(ref: ref, node: node, consumer: consumer?.options.id ?? 0), forKey: entry.id)
         precondition(previous == nil, "a message must be acquired by only one broker at a time")
-        store.reservation?.recordDelivery(ref.id, level: settings.level(of: ref.priority))
+        store.reservation?.recordDelivery(ref.id, level: settings.priorityLevel(of: ref.priority))
         traffic.delivered.add(1, at: engine.loop.now)
         if entry.isRedelivered { traffic.redelivered.add(1, at: engine.loop.now) }
         return true
@@ -83,7 +88,8 @@ extension WorkQueue {
             milliseconds: entry.arrival.milliseconds + min(Int64(lifetime), .max - entry.arrival.milliseconds))
     }
 
-    /// Returns the first ready message, dropping expired ones. `consumer` is the consumer that would receive it.
+    /// Returns the first ready message, dropping expired ones. `consumer` is the consumer that would receive it: it
+    /// still gets a new message whose TTL is zero or ran out during the write.
     func head(awaitedBy consumer: LeaderConsumer? = nil) -> MessageLookup {
         for _ in 0..<WorkQueue.messagesPerIteration {
             let first = store.first()
@@ -123,7 +129,7 @@ extension WorkQueue {
                 || settings.maxBytes < .max && store.readyByteCount() ?? 0 > settings.maxBytes)
     }
 
-    /// Discards a ready message, unless the dead-letter backlog is full.
+    /// Discards a ready message. Returns false if the dead-letter backlog is full or leadership is unconfirmed.
     private func drop(_ entry: QueuedMessage, reason: DeadLetter.Reason) -> Bool {
         guard pendingDeadLetters.count < WorkQueue.messagesPerIteration, pendingDeadLetterCount < store.maxAcquired,
             store.mayDeliver(), store.acquire(entry.ref)

@@ -1,5 +1,9 @@
 // Calls that a queue leader handles in order and may have to defer: channel requests such as get, consume and purge,
 // and appends to a reject-publish queue.
+//
+// A deferred call blocks those behind it. It may wait for a log read, for confirmation of leadership, or for the
+// delivery reservation (the stored bound on delivered offsets) to cover the next message. `.sync` responds once the
+// sender's earlier calls are applied, and `.flush` once its dispositions (acks and rejects) are also stored.
 
 import Basics
 import Bytes
@@ -49,7 +53,7 @@ extension WorkQueue {
             flushNow { respond(QueueResponse(readyCount: count)) }
         case .consume(let options):
             // Clients expect ready messages immediately after consume-ok.
-            if case .found(let entry) = store.first(), !isReserved(entry) { return false }
+            if case .found(let entry) = store.first(), !reserveDelivery(entry) { return false }
             respond(subscribe(options, of: broker))
         case .get:
             dispatch()
@@ -59,7 +63,7 @@ extension WorkQueue {
             case .pending: return false
             case .none: break
             case .found(let entry):
-                guard isReserved(entry) else { return false }
+                guard reserveDelivery(entry) else { return false }
                 found = acquire(entry, by: broker.node, consumer: nil) ? entry : nil
             }
             // Drop expired messages at the new head, so that the count excludes them.
@@ -72,7 +76,8 @@ extension WorkQueue {
 
     // MARK: Batches
 
-    /// Appends a batch if all of it fits the queue's limits. Returns false while the length is unknown.
+    /// Appends a batch if all of it fits the queue's limits. Otherwise stores nothing and reports which messages would
+    /// fit, for the sender to resend. Returns false while the length is unknown.
     private func admit(_ batch: ByteSlice, number: Int64, from broker: AttachedBroker) -> Bool {
         dispatch()
         guard !isAwaitingReservation, let readyBytes = settings.maxBytes < .max ? store.readyByteCount() : 0 else {
@@ -99,7 +104,7 @@ extension WorkQueue {
             fitting.append(index)
         }
         guard rejected.isEmpty else {
-            reject(rejected) { broker.send(.appended(number: number, .full(fitting: fitting))) }
+            reject(rejected) { broker.send(.appended(number: number, .full(fittingIndices: fitting))) }
             return true
         }
         append(batch, number: number, reserving: (fitting.count, fittingBytes), isRetry: false, from: broker)
@@ -138,6 +143,8 @@ extension WorkQueue {
         if !mustWait { completion() }
     }
 
+    /// Stores a batch without checking limits. `reserving` counts toward the queue length until the append completes.
+    /// Retries to a temporary queue are deduplicated here by batch number; a log deduplicates by producer sequence.
     func append(
         _ batch: ByteSlice, number: Int64, reserving: (count: Int, bytes: Int) = (0, 0), isRetry: Bool,
         from broker: AttachedBroker
@@ -148,7 +155,7 @@ extension WorkQueue {
         store.append(batch) { [self] result in
             appendsInFlight -= 1
             appending = (appending.count - reserving.count, appending.bytes - reserving.bytes)
-            if case .stored = result, queue.home != nil { lastBatches[broker.node] = number }
+            if case .stored = result, queue.temporaryHome != nil { lastBatches[broker.node] = number }
             queue.countAppend(batch, result: result, at: engine.loop.now)
             broker.send(.appended(number: number, result))
             engine.leaders.markDue(queue.id)

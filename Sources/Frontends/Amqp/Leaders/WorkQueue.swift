@@ -5,10 +5,13 @@
 // loses leadership or deletes the unused queue. If a broker is lost, its consumers are removed and its unacked messages
 // are requeued.
 //
+// A broker attaches by sending its consumers and unacked messages. The delivery reservation is a stored bound ahead of
+// the delivered offsets, from which the next leader derives the `redelivered` flag.
+//
 // Rules:
 // - A message is acquired by one broker at a time.
 // - A new leader delivers nothing until the brokers have reported their unacked messages or timed out.
-// - A disposition takes effect immediately, and its broker resends it to each new leader until it is stored.
+// - An ack or reject takes effect immediately, and its broker resends it to each new leader until it is stored.
 //
 // Owner: the queue loop.
 
@@ -24,7 +27,7 @@ final class WorkQueue: QueueLeader {
     private static let reattachTimeout = Duration.seconds(5)
     /// This many unstored dispositions trigger an immediate flush.
     private static let maxUnstored = 1000
-    /// Matches the append timeout.
+    /// How long new messages can postpone the deletion of an expired queue. Matches the append timeout.
     private static let expiryGrace = Duration.seconds(10)
 
     struct UnackedMessage {
@@ -41,6 +44,7 @@ final class WorkQueue: QueueLeader {
     /// Highest priority first, then in dispatch order.
     var consumers: [LeaderConsumer] = []
     var unacked: [Int64: UnackedMessage] = [:]
+    /// The highest rank assigned. Ranks preserve the consumers' subscription order across leaders.
     var lastRank: Int64 = 0
     /// The exact delivery bounds that previous leaders sent while reattaching.
     var handovers: [NodeId: DeliveryBounds] = [:]
@@ -204,14 +208,15 @@ final class WorkQueue: QueueLeader {
         }
     }
 
-    /// Replaces a broker's state with its new attachment, and requeues the messages that it no longer claims.
+    /// Replaces a broker's state with its new attachment, or drops it if `new` is nil. Requeues the messages that the
+    /// broker no longer reports as unacked.
     private func replace(_ node: NodeId, by new: (broker: AttachedBroker, attachment: Attachment)?) {
         var previous = unacked.filter { $0.value.node == node }
         let previousConsumers = consumers
         consumers.removeAll { $0.broker.node == node }
         if consumers.count < previousConsumers.count { markUsed() }
         if let (broker, attachment) = new {
-            for (ref, consumer) in attachment.claims
+            for (ref, consumer) in attachment.unackedDeliveries
             where previous.removeValue(forKey: ref.id) != nil || store.acquire(ref) {
                 unacked[ref.id] = UnackedMessage(ref: ref, node: node, consumer: consumer)
             }
@@ -220,7 +225,7 @@ final class WorkQueue: QueueLeader {
                     LeaderConsumer(broker, options: options, registeredAt: engine.node.wallClock),
                     active: hasFinishedReattach ? previousConsumers.first : nil)
             }
-            for (id, disposition) in attachment.unstored {
+            for (id, disposition) in attachment.unpersistedDispositions {
                 previous[id] = nil
                 settle([id], disposition: disposition, by: broker, consumer: 0)
             }
@@ -274,6 +279,8 @@ final class WorkQueue: QueueLeader {
         scheduleFlush(ids.count)
     }
 
+    /// Makes messages ready again, discarding those over the delivery limit. The delivery is counted only if
+    /// `wereSent`.
     private func requeue(_ refs: [MessageRef], wereSent: Bool) {
         guard !refs.isEmpty else { return }
         var refs = refs
@@ -287,8 +294,9 @@ final class WorkQueue: QueueLeader {
 
     // MARK: Persistence
 
+    /// Schedules a write of the delivery state. `count` is the number of new dispositions, or 0 for other changes.
     func scheduleFlush(_ count: Int) {
-        guard queue.home == nil else { return flushNow {} }
+        guard queue.temporaryHome == nil else { return flushNow {} }
         unstoredCount += count
         if unstoredCount < WorkQueue.maxUnstored { engine.leaders.ackFlushScheduler.add(self) } else { flushNow {} }
     }
@@ -307,7 +315,7 @@ final class WorkQueue: QueueLeader {
             }
             for (broker, count) in disposed where count > broker.storedCount {
                 broker.storedCount = count
-                if queue.home == nil { broker.send(.stored(count: count)) }
+                if queue.temporaryHome == nil { broker.send(.dispositionsStored(count: count)) }
                 while broker.flushes.first?.count ?? .max <= count { broker.flushes.removeFirst().respond() }
             }
             completion()

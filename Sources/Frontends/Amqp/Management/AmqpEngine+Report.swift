@@ -1,5 +1,5 @@
-// This broker's AMQP statistics: responses to `ClusterQueries` in RabbitMQ's management API format, and the metrics
-// sample.
+// This broker's AMQP statistics: its part of a cluster-wide management API query (`ClusterQueries`), in RabbitMQ's
+// format, and the metrics sample. A query can also close connections.
 
 import Basics
 import Configuration
@@ -10,8 +10,8 @@ import Monitoring
 import ReplicaManagement
 
 extension AmqpEngine {
-    /// Limits a list of connections, channels or consumers to about 10,000 entries, because deliveries queue behind it
-    /// on the peer link.
+    /// Silently truncates a list of connections, channels or consumers at about 10,000 entries, because deliveries
+    /// queue behind it on the peer link.
     private static let maxListBytes = 32 << 20
 
     /// The metric names in `message_stats` and `churn_rates`, with the events that they count.
@@ -31,6 +31,8 @@ extension AmqpEngine {
 
     static func name(of node: NodeId) -> FieldValue { .text("martlet@\(node)") }
 
+    /// Returns one section per key of `query`. "requester" checks whether a direct reply-to address still has its
+    /// consumer, and "close" closes the matching connections.
     func report(_ query: FieldTable) -> FieldTable {
         var report: FieldTable = [:]
         if let filter = query["queues"] {
@@ -56,7 +58,8 @@ extension AmqpEngine {
         if query["node"] != nil { report["node"] = .table(nodeReport) }
         if let filter = query["requester"]?.table {
             report["requester"] = .bool(
-                table.hosts[filter["vhost"]?.name ?? ""]?.replyChannels[filter["name"]?.name ?? ""] != nil)
+                table.hosts[filter["vhost"]?.shortString ?? ""]?.replyChannels[filter["name"]?.shortString ?? ""] != nil
+            )
         }
         if let closeRequest = query["close"]?.table {
             let matching = connections(like: closeRequest)
@@ -70,7 +73,7 @@ extension AmqpEngine {
 
     private func connections(like filter: FieldTable) -> [AmqpConnectionState] {
         connections.filter { client in
-            (filter["user"].map { $0.name == client.parameters.user } ?? true)
+            (filter["user"].map { $0.shortString == client.parameters.user } ?? true)
                 && (filter["name"].map { $0 == client.name } ?? true)
         }
     }
@@ -85,6 +88,7 @@ extension AmqpEngine {
         return .list(rows)
     }
 
+    /// Nil unless this broker leads the queue. "active" identifies the single active consumer.
     private func statistics(of queue: QueueDefinition) -> FieldTable? {
         guard let length = leaders.length(of: queue) else { return nil }
         let traffic = queue.recordedTraffic ?? QueueTraffic()

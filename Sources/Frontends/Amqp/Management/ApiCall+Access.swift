@@ -1,4 +1,9 @@
-// Management API handlers for virtual hosts, users, permissions and policies.
+// Management API handlers for virtual hosts, users, permissions and policies. `ApiRoute` specifies the role that each
+// requires.
+//
+// A caller with an empty name came over the Kafka protocol, as the CLI does. A trusted caller has full access without
+// explicit permissions. External users (SCRAM, PLAIN and the default user) exist without an AMQP definition. The
+// `.rights` and `.topicRights` kinds are RabbitMQ's permissions and topic permissions.
 
 import Basics
 import ClusterImage
@@ -20,7 +25,7 @@ extension ApiCall {
         return ["name": .text(name), "metadata": .table(metadata)] + metadata
     }
 
-    func listHosts() throws {
+    func listVirtualHosts() throws {
         let hosts = try virtualHosts()
         queryBrokers(["queues": .bool(true)]) { [self] reports in
             let statistics = ApiCall.statistics(in: reports)
@@ -33,7 +38,7 @@ extension ApiCall {
     }
 
     /// Creates or updates a virtual host. Its creator gets full permissions.
-    func putHost() throws {
+    func putVirtualHost() throws {
         guard !pathParameters[0].isEmpty else {
             throw ManagementError.badRequest("the virtual host name must not be empty")
         }
@@ -49,9 +54,9 @@ extension ApiCall {
     }
 
     /// Deletes a virtual host and its contents. Orphaned bindings are swept afterward.
-    func deleteHost() throws {
+    func deleteVirtualHost() throws {
         let vhost = try virtualHost()
-        guard !["/", accounts.defaultHost].contains(vhost.name) else {
+        guard !["/", accounts.defaultVirtualHost].contains(vhost.name) else {
             throw ManagementError.badRequest(
                 """
                 the virtual host '\(vhost.name)' is built in and cannot be deleted; delete its queues and \
@@ -65,14 +70,14 @@ extension ApiCall {
         let keys = stored.map(\.text) + vhost.exchanges.values.filter { $0.id != .zero }.map(\.key).sorted()
         for key in keys.prefix(ApiCall.removalBatchSize) { change.remove(key) }
         for queue in vhost.queues.values.sorted(by: { $0.id < $1.id }).prefix(ApiCall.removalBatchSize) {
-            if queue.home == nil { change.removeTopic(queue.id) } else { change.remove(queue.key) }
+            if queue.temporaryHome == nil { change.removeTopic(queue.id) } else { change.remove(queue.key) }
         }
         guard max(keys.count, vhost.queues.count) > ApiCall.removalBatchSize else {
             change.remove(DefinitionKey(.host, host: vhost.name).text)
             return commit(change)
         }
         engine.writer.commit(change) { [self] error in
-            attempt { if let error { throw error } else { try deleteHost() } }
+            attempt { if let error { throw error } else { try deleteVirtualHost() } }
         }
     }
 
@@ -86,13 +91,13 @@ extension ApiCall {
 
     func listUsers() throws {
         let defined = engine.table.objects(.user)
-        let others = accounts.externalUsers.subtracting(defined.compactMap { $0["name"]?.name }).map {
+        let others = accounts.externalUsers.subtracting(defined.compactMap { $0["name"]?.shortString }).map {
             name -> FieldTable in
             ["name": .text(name), "tags": .array(accounts.tags(of: name).map { .text($0) })]
         }
         let rows = (defined + others).map(redacted)
         guard !pathParameters.isEmpty else { return respond(rows: rows) }
-        guard let row = rows.first(where: { $0["name"]?.name == pathParameters[0] }) else {
+        guard let row = rows.first(where: { $0["name"]?.shortString == pathParameters[0] }) else {
             throw ManagementError.notFound("user '\(pathParameters[0])' does not exist")
         }
         respond(row)
@@ -168,7 +173,7 @@ extension ApiCall {
     // MARK: Permissions and policies
 
     func list(_ kind: DefinitionKey.Kind, ofUser user: ShortString) {
-        respond(rows: engine.table.objects(kind).filter { $0["user"]?.name == user })
+        respond(rows: engine.table.objects(kind).filter { $0["user"]?.shortString == user })
     }
 
     /// The keys whose leading components match the path parameters.
@@ -195,7 +200,7 @@ extension ApiCall {
         guard !pathParameters[1].isEmpty else { throw ManagementError.badRequest("the name is empty") }
         let key = DefinitionKey(
             kind, host: try virtualHost().name, name: pathParameters[1],
-            exchange: kind == .topicRights ? try body.name("exchange") : nil)
+            exchange: kind == .topicRights ? try body.shortString("exchange") : nil)
         var change = DefinitionChange()
         change.set(key.text, value: try StoredObject.value(kind, of: body).text)
         commit(change, isNew: engine.table.object(key) == nil)

@@ -1,12 +1,15 @@
 // Management API handlers for connections, channels and consumers. Without the `monitoring` tag, users see only their
 // own connections and channels.
+//
+// `list` is "connections" or "channels". `queryBrokers` queries all brokers for nil and none for an empty list, and
+// omits brokers that do not respond in time.
 
 extension ApiCall {
     /// Queries all brokers for the connections that match `filter`, or for their channels.
     private func clients(
         _ list: ShortString, like filter: FieldTable, completion: @escaping ([FieldTable]) throws -> Void
     ) {
-        guard caller.has(.monitoring) || filter["user"]?.name ?? caller.name == caller.name else {
+        guard caller.has(.monitoring) || filter["user"]?.shortString ?? caller.name == caller.name else {
             return attempt { try completion([]) }
         }
         queryBrokers([list: .table(filter + (caller.has(.monitoring) ? [:] : ["user": .text(caller.name)]))]) {
@@ -16,7 +19,9 @@ extension ApiCall {
 
     func listClients(_ list: ShortString) throws {
         let filter = pathParameters.isEmpty ? nil : try virtualHost().name
-        clients(list, like: [:]) { self.respond(rows: $0.filter { filter == nil || $0["vhost"]?.name == filter }) }
+        clients(list, like: [:]) {
+            self.respond(rows: $0.filter { filter == nil || $0["vhost"]?.shortString == filter })
+        }
     }
 
     /// Filters by the connection `name` or `user` in the path.
@@ -25,7 +30,7 @@ extension ApiCall {
     }
 
     private func findByName(_ rows: [FieldTable], list: ShortString) throws -> FieldTable {
-        guard let found = rows.first(where: { $0["name"]?.name == pathParameters[0] }) else {
+        guard let found = rows.first(where: { $0["name"]?.shortString == pathParameters[0] }) else {
             throw ManagementError.notFound("'\(pathParameters[0])' was not found among the open \(list)")
         }
         return found
@@ -63,7 +68,7 @@ extension ApiCall {
             }
         ) { first, _ in first }
         return reports.flatMap { $0.list("consumers") }.map { consumer in
-            let queue = (["vhost", "name"] as [ShortString]).compactMap { consumer["queue"]?.table?[$0]?.name }
+            let queue = (["vhost", "name"] as [ShortString]).compactMap { consumer["queue"]?.table?[$0]?.shortString }
             let status =
                 active[queue] ?? .void == .void ? "up" : active[queue] == consumer["id"] ? "single_active" : "waiting"
             return consumer.without("id") + ["active": .bool(status != "waiting"), "activity_status": .text(status)]
@@ -74,7 +79,9 @@ extension ApiCall {
         let hosts = Set(try virtualHosts().map(\.name))
         queryBrokers(["consumers": .bool(true), "queues": .bool(true)]) { [self] reports in
             respond(
-                rows: consumers(in: reports).filter { $0["queue"]?.table?["vhost"]?.name.map(hosts.contains) ?? false })
+                rows: consumers(in: reports).filter {
+                    $0["queue"]?.table?["vhost"]?.shortString.map(hosts.contains) ?? false
+                })
         }
     }
 

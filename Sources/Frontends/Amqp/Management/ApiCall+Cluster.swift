@@ -1,4 +1,5 @@
-// Management API handlers for the overview, nodes, health checks and definitions export.
+// Management API handlers for the overview, nodes, health checks and definitions export. Brokers that do not respond to
+// `queryBrokers` in time are left out of totals and alarm checks, and are listed as not running.
 
 import Basics
 import ClusterImage
@@ -76,7 +77,7 @@ extension ApiCall {
                     + ["being_drained": .bool(broker.isShuttingDown)]
             }
             guard !pathParameters.isEmpty else { return respond(rows: rows) }
-            guard let row = rows.first(where: { $0["name"]?.name == pathParameters[0] }) else {
+            guard let row = rows.first(where: { $0["name"]?.shortString == pathParameters[0] }) else {
                 throw ManagementError.notFound("node '\(pathParameters[0])' does not exist")
             }
             respond(row)
@@ -91,8 +92,10 @@ extension ApiCall {
         respond(Outcome(status: failure == nil ? 200 : 503, value: .table(result + details)))
     }
 
+    /// Fails if one of `nodes` (all brokers if nil) reports a memory or disk alarm, or this broker has no controller
+    /// session.
     func checkAlarms(of nodes: [NodeId]?) {
-        guard engine.hasSession else { return checkService() }
+        guard engine.hasControllerSession else { return checkService() }
         queryBrokers(["node": .bool(true)], of: nodes) { [self] reports in
             let alarms = reports.compactMap { $0["node"]?.table }.flatMap { node in
                 [("mem_alarm", "memory"), ("disk_free_alarm", "disk")].filter { node[$0.0]?.isTrue ?? false }.map {
@@ -110,7 +113,7 @@ extension ApiCall {
         let isServing =
             engine.context.view.image.brokers[engine.nodeId].map { !$0.isFenced && !$0.isShuttingDown } ?? false
         respond(
-            failure: isServing && engine.hasSession
+            failure: isServing && engine.hasControllerSession
                 ? nil : "the broker is fenced, out of contact with the cluster, or shutting down")
     }
 
@@ -133,12 +136,13 @@ extension ApiCall {
 
     // MARK: Definitions
 
-    /// Exports all durable definitions. A single virtual host's export omits its name and the users.
+    /// Exports all definitions except temporary queues and built-in exchanges (those with ID zero). A single virtual
+    /// host's export omits its name, the users and the permissions.
     func export() throws {
         let hosts = try virtualHosts()
         let hostNames = Set(hosts.map(\.name))
         func stored(_ kind: DefinitionKey.Kind) -> [FieldTable] {
-            engine.table.objects(kind).filter { $0["vhost"]?.name.map(hostNames.contains) ?? false }
+            engine.table.objects(kind).filter { $0["vhost"]?.shortString.map(hostNames.contains) ?? false }
         }
         let operatorPolicies = stored(.operatorPolicy).map { policy -> FieldTable in
             [
@@ -148,7 +152,7 @@ extension ApiCall {
         }
         var lists: [(ShortString, [FieldTable])] = [
             ("parameters", operatorPolicies), ("policies", stored(.policy)),
-            ("queues", hosts.flatMap(\.queues.values).filter { $0.home == nil }.map(\.exported)),
+            ("queues", hosts.flatMap(\.queues.values).filter { $0.temporaryHome == nil }.map(\.exported)),
             (
                 "exchanges",
                 hosts.flatMap { vhost in
@@ -189,7 +193,7 @@ extension VirtualHost {
     /// All bindings except those to temporary queues.
     fileprivate var durableBindings: [Binding] {
         exchanges.values.flatMap(\.bindings).filter {
-            if case .queue(let name) = $0.destination { queues[name]?.home == nil } else { true }
+            if case .queue(let name) = $0.destination { queues[name]?.temporaryHome == nil } else { true }
         }
     }
 }

@@ -1,4 +1,6 @@
-// Management API handlers that publish, get and move messages.
+// Management API handlers that publish, get and move messages. They run AMQP methods on an `InternalChannel`, an
+// in-process channel with the caller's permissions. If a request fails, the channel closes and requeues its unacked
+// messages.
 
 import Basics
 import Bytes
@@ -33,11 +35,13 @@ extension ApiCall {
         )
     }
 
+    /// Settles all of the channel's unacked messages.
     private static func acknowledgement(_ outcome: Acknowledgement.Outcome) -> Command {
         InternalChannel.command(.acknowledge(Acknowledgement(tag: 0, isMultiple: true, outcome: outcome)))
     }
 
-    /// Publishes in a transaction. After the commit, reports whether every message was routed.
+    /// Publishes in a transaction. After the commit, reports whether every message was routed. `receiver` names the
+    /// destination in errors.
     private func store(
         _ publications: [Command], in receiver: String, by channel: InternalChannel,
         completion: @escaping (Bool) throws -> Void
@@ -71,7 +75,7 @@ extension ApiCall {
         default: throw ManagementError.badRequest("payload_encoding must be string or base64")
         }
         let publication = ApiCall.publication(
-            try exchangeName(), key: try body.name("routing_key"),
+            try exchangeName(), key: try body.shortString("routing_key"),
             properties: try Properties(object: body.object("properties")), body: payload)
         try store([publication], in: "a destination queue", by: openChannel()) {
             self.respond(["routed": .bool($0)])
@@ -97,6 +101,7 @@ extension ApiCall {
         }
     }
 
+    /// For a Kafka-protocol caller such as the CLI, whose name is empty, a requeue does not count as a delivery.
     func getMessages() throws {
         _ = try queue()
         let outcomes: [String: Acknowledgement.Outcome] = [
@@ -131,7 +136,7 @@ extension ApiCall {
     /// counts.
     func moveMessages() throws {
         let source = try queue()
-        let destination = try body.name("destination")
+        let destination = try body.shortString("destination")
         guard try virtualHost().queues[destination] != nil else {
             throw ManagementError.notFound("no \(ResourceTitle.queue(destination, in: pathParameters[0]))")
         }
@@ -144,9 +149,10 @@ extension ApiCall {
             until: engine.loop.now + ApiCall.moveTimeLimit)
     }
 
-    /// Checks the ready count, because a get also returns nothing while the queue is at its unacked limit.
+    /// Checks the ready count, because a get also returns nothing while the queue is at its unacked limit. Assumes that
+    /// one message remains if the count is unavailable.
     private func finishMove(_ movedCount: Int, requestedCount: Int) throws {
-        engine.handle(of: try queue()).sendRequest(.count) { [self] reply in
+        engine.queueHandle(of: try queue()).sendRequest(.count) { [self] reply in
             let remaining =
                 if case .responded(let response) = reply { min(requestedCount, response.readyCount) } else { 1 }
             attempt {
@@ -216,7 +222,7 @@ extension Properties {
                 let number = try object.number(name, else: nil, in: 0...(width == 1 ? 255 : Int.max))
                 self[key] = ShortString((0..<width).reversed().map { UInt8(truncatingIfNeeded: number >> ($0 * 8)) })
             } else {
-                self[key] = try object[name]?.number.map { ShortString("\($0)".utf8) } ?? object.name(name)
+                self[key] = try object[name]?.number.map { ShortString("\($0)".utf8) } ?? object.shortString(name)
             }
         }
         guard encoded.count <= Properties.maxHeaderBytes else {

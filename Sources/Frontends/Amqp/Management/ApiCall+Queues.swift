@@ -1,4 +1,6 @@
-// Management API handlers for queues, combining their definitions with statistics from their leaders.
+// Management API handlers for queues, combining their definitions with statistics from their leaders. The path
+// parameters are the virtual host and the queue name. Changes run as AMQP methods with the caller's permissions
+// (`perform`).
 
 import Basics
 import ClusterImage
@@ -31,7 +33,7 @@ extension ApiCall {
         var object =
             queue.declaration.table + [
                 "exclusive": .bool(queue.declaration.isExclusive), "type": .text(queue.declared.kind.rawValue),
-                "declared_by_amqp": .bool(queue.wasDeclared),
+                "declared_by_amqp": .bool(queue.wasDeclaredOverAmqp),
                 "state": .text(statistics == nil ? "down" : "running"), "policy": .optional(queue.policies.user),
                 "operator_policy": .optional(queue.policies.operatorPolicy),
                 "effective_policy_definition": .table(vhost.policyDefinition(of: queue)),

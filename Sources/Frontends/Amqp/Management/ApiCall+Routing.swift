@@ -1,5 +1,6 @@
-// Exchanges and bindings in the management API. The default exchange is `amq.default` in a path, and has a binding to
-// each queue.
+// Management API handlers for exchanges and bindings. The first two path parameters are the virtual host and the
+// exchange. The default exchange is `amq.default` in a path, and has an implicit binding to each queue. Changes run as
+// AMQP methods with the caller's permissions (`perform`).
 
 import ClusterImage
 
@@ -22,7 +23,7 @@ extension ApiCall {
         -> ExchangeDeclaration
     {
         ExchangeDeclaration(
-            host: host, name: name, type: try object.name("type", else: "direct"),
+            host: host, name: name, type: try object.shortString("type", else: "direct"),
             isDurable: try object.flag("durable", else: true),
             isAutoDelete: try object.flag("auto_delete", else: false),
             isInternal: try object.flag("internal", else: false),
@@ -89,10 +90,10 @@ extension ApiCall {
     func bind() throws {
         let (source, destination) = try endpoints()
         let declaration = BindingDeclaration(
-            destination: destination, source: source, key: try body.name("routing_key", else: ""),
+            destination: destination, source: source, key: try body.shortString("routing_key", else: ""),
             arguments: try body.object("arguments"))
         let location = [pathParameters[3].bytes, Array(Binding(declaration).propertiesKey.utf8)].map {
-            Binding.percentEncoded($0, but: "-._~")
+            Binding.percentEncoded($0, except: "-._~")
         }
         try perform(.bind(declaration), outcome: Outcome(status: 201, location: location.joined(separator: "/")))
     }
@@ -111,7 +112,7 @@ extension Binding {
         self.init(BindingDeclaration(destination: .queue(name), source: "", key: name, arguments: [:]))
     }
 
-    fileprivate static func percentEncoded(_ bytes: [UInt8], but unreserved: String) -> String {
+    fileprivate static func percentEncoded(_ bytes: [UInt8], except unreserved: String) -> String {
         bytes.map { byte in
             let character = Character(Unicode.Scalar(byte))
             let isPlain =
@@ -123,7 +124,7 @@ extension Binding {
     /// Distinguishes bindings with the same source and destination. Long keys are hashed, because a path segment has at
     /// most 255 bytes.
     fileprivate var propertiesKey: String {
-        let text = Binding.percentEncoded(key.bytes, but: "-._")
+        let text = Binding.percentEncoded(key.bytes, except: "-._")
         guard !arguments.fields.isEmpty || text.utf8.count > 255 else { return text.isEmpty ? "~" : text }
         return "\(text.utf8.count > 200 ? "" : text)~\(String(stableHash(key.bytes + arguments.text.utf8), radix: 36))"
     }

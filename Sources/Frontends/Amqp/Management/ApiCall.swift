@@ -1,6 +1,9 @@
 // A management API request in progress: matches the route, checks the caller's role and responds once. Handlers are in
 // extensions. JSON is parsed and serialized on the thread pool.
 //
+// A caller with an empty name came over the Kafka protocol, as the CLI does, and has already been authorized there. It
+// may use every GET route.
+//
 // Owner: the queue loop.
 
 import Basics
@@ -30,6 +33,7 @@ final class ApiCall {
     let method: String
     let query: [String: String]
     let body: FieldTable
+    /// The reason to send to clients whose connections this request closes.
     var reason: String?
     /// The path segments that match the route's wildcards.
     private(set) var pathParameters: [ShortString] = []
@@ -45,7 +49,7 @@ final class ApiCall {
         accounts = Accounts(engine.context.replicas)
     }
 
-    /// `completion` runs on any thread.
+    /// `completion` runs on any thread, or not at all if the node stops.
     static func serve(
         _ request: ManagementRequest, by caller: ApiUser, engine: AmqpEngine,
         completion: @escaping @Sendable (ManagementResponse) -> Void
@@ -165,7 +169,10 @@ final class ApiCall {
     func canView(_ name: ShortString) -> Bool { caller.has(.monitoring) || isAdmitted(to: name) }
 
     var hostNames: [ShortString] {
-        Array(Set(["/", accounts.defaultHost] + engine.table.objects(.host).compactMap { $0["name"]?.name }))
+        Array(
+            Set(
+                ["/", accounts.defaultVirtualHost] + engine.table.objects(.host).compactMap { $0["name"]?.shortString })
+        )
     }
 
     /// The virtual host in the path. Callers need permissions on it, except administrators and, for GET, monitoring
@@ -220,6 +227,7 @@ final class ApiCall {
         }
     }
 
+    /// Gathers reports from `nodes`, or from all brokers if nil. Brokers that do not respond in time are omitted.
     func queryBrokers(
         _ request: FieldTable, of nodes: [NodeId]? = nil, completion: @escaping ([FieldTable]) throws -> Void
     ) {

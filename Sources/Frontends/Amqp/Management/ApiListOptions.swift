@@ -8,6 +8,8 @@ struct ApiListOptions {
 
     let query: [String: String]
 
+    /// With `hasLists`, `value` is a definitions export, whose lists are only sorted. Any other single object only has
+    /// its columns selected.
     func apply(to value: FieldValue, hasLists: Bool) throws -> FieldValue {
         if hasLists, let fields = value.table?.fields {
             let lists = fields.map {
@@ -60,7 +62,8 @@ struct ApiListOptions {
         let keyed = rows.map { row in
             let values = paths.map { $0.reduce(FieldValue.table(row)) { $0.table?[$1] ?? .void } }
             return (
-                number: values[0].double ?? -1, texts: values.map { $0.name?.description ?? $0.displayText }, row: row
+                number: values[0].double ?? -1, texts: values.map { $0.shortString?.description ?? $0.displayText },
+                row: row
             )
         }
         let ascending = keyed.sorted {

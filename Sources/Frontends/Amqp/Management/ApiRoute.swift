@@ -1,4 +1,5 @@
-// The management API's route table. `*` matches one path segment, and the first matching route wins.
+// The route table of the RabbitMQ-compatible management API, relative to `/api/`. `*` matches one path segment, and the
+// first matching route wins. `ApiCall` checks the route's required role (user tag) before it runs the handler.
 
 import Basics
 import Environment
@@ -103,9 +104,9 @@ struct ApiRoute: Sendable {
         routes("GET", paths: "whoami") {
             $0.respond(["name": .text($0.caller.name), "tags": .array($0.caller.tags.map { .text($0) })])
         },
-        routes("GET", paths: "vhosts vhosts/*") { try $0.listHosts() },
-        routes("PUT", paths: "vhosts/*", role: .administrator) { try $0.putHost() },
-        routes("DELETE", paths: "vhosts/*", role: .administrator) { try $0.deleteHost() },
+        routes("GET", paths: "vhosts vhosts/*") { try $0.listVirtualHosts() },
+        routes("PUT", paths: "vhosts/*", role: .administrator) { try $0.putVirtualHost() },
+        routes("DELETE", paths: "vhosts/*", role: .administrator) { try $0.deleteVirtualHost() },
         routes("GET", paths: "users users/*", role: .administrator) { try $0.listUsers() },
         routes("PUT", paths: "users/*", role: .administrator) { try $0.putUser() },
         routes("DELETE", paths: "users/*", role: .administrator) { try $0.deleteUser() },
@@ -137,7 +138,7 @@ struct ApiRoute: Sendable {
         routes("DELETE", paths: "operator-policies/*/*", role: .administrator) { try $0.delete(.operatorPolicy) },
     ]
 
-    /// Unsupported features. Exporters request these lists, so they are returned empty.
+    /// Unsupported features. Exporters request these lists, so they are returned empty. Writes fail with status 400.
     private static let unsupported: [[ApiRoute]] = [
         routes(
             "GET",

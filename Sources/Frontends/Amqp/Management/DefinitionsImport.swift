@@ -2,6 +2,8 @@
 // expected effect. Nothing is deleted, and existing queues and exchanges are not changed. `?plan=true` only lists the
 // steps.
 //
+// The import is not atomic: a skipped or failed step does not stop the others, and nothing is rolled back.
+//
 // Owner: the queue loop.
 
 import Basics
@@ -100,7 +102,7 @@ final class DefinitionsImport {
         do {
             guard value.table != nil else { throw ManagementError.badRequest("expected an object") }
             if !["vhosts", "users", "global_parameters"].contains(list) {
-                step.host = try call.pathParameters.first ?? step.body.name("vhost", else: "/")
+                step.host = try call.pathParameters.first ?? step.body.shortString("vhost", else: "/")
             }
             try plan(&step)
         } catch {
@@ -116,7 +118,7 @@ final class DefinitionsImport {
         let user =
             step.list == "users"
             ? object["name"] : ["permissions", "topic_permissions"].contains(step.list) ? object["user"] : nil
-        if user?.name == "guest", [.disabled, .legacy].contains(call.accounts.guestAccess) {
+        if user?.shortString == "guest", [.disabled, .legacy].contains(call.accounts.guestAccess) {
             throw ManagementError.badRequest(
                 "a secured node does not import guest; set martlet.amqp.default.user=guest to keep it")
         }
@@ -125,17 +127,19 @@ final class DefinitionsImport {
             if object["limits"].map({ !$0.items.isEmpty || $0.table?.fields.isEmpty == false }) ?? false {
                 step.note = DefinitionsImport.limitsUnsupportedMessage
             }
-            try planStored(&step, key: DefinitionKey(.host, host: object.name("name")), at: "vhosts")
+            try planStored(&step, key: DefinitionKey(.host, host: object.shortString("name")), at: "vhosts")
         case "users": try planUser(&step)
         case "permissions":
             try planStored(
-                &step, key: DefinitionKey(.rights, host: step.host, name: object.name("user")), at: "permissions")
+                &step, key: DefinitionKey(.rights, host: step.host, name: object.shortString("user")), at: "permissions"
+            )
         case "topic_permissions":
-            step.title += " on \(try object.name("exchange"))"
+            step.title += " on \(try object.shortString("exchange"))"
             try planStored(
                 &step,
                 key: DefinitionKey(
-                    .topicRights, host: step.host, name: object.name("user"), exchange: object.name("exchange")),
+                    .topicRights, host: step.host, name: object.shortString("user"),
+                    exchange: object.shortString("exchange")),
                 at: "topic-permissions"
             )
         case "global_parameters":
@@ -156,17 +160,18 @@ final class DefinitionsImport {
             }
             step.body = try object.object("value")
             try planPolicy(
-                &step, key: DefinitionKey(.operatorPolicy, host: step.host, name: object.name("name")),
+                &step, key: DefinitionKey(.operatorPolicy, host: step.host, name: object.shortString("name")),
                 at: "operator-policies")
         case "policies":
             try planPolicy(
-                &step, key: DefinitionKey(.policy, host: step.host, name: object.name("name")), at: "policies")
+                &step, key: DefinitionKey(.policy, host: step.host, name: object.shortString("name")), at: "policies")
         case "exchanges": try planExchange(&step)
         case "queues": try planQueue(&step)
         default: try planBinding(&step)
         }
     }
 
+    /// Plans a virtual host, user, permission or policy by comparing it with the stored value.
     private func planStored(_ step: inout Step, key: DefinitionKey, at path: ShortString) throws {
         let fields =
             key.kind == .user
@@ -182,7 +187,7 @@ final class DefinitionsImport {
     }
 
     private func planUser(_ step: inout Step) throws {
-        let name = try step.body.name("name")
+        let name = try step.body.shortString("name")
         if step.body["limits"]?.table?.fields.isEmpty == false {
             step.note = DefinitionsImport.limitsUnsupportedMessage
         }
@@ -199,7 +204,7 @@ final class DefinitionsImport {
         try planStored(&step, key: DefinitionKey(.user, host: "", name: name), at: "users")
     }
 
-    /// Drops unsupported keys from the policy.
+    /// Drops unsupported keys from the policy, and skips a policy that has no others.
     private func planPolicy(_ step: inout Step, key: DefinitionKey, at path: ShortString) throws {
         let fields = try step.body.object("definition").fields
         let unknown = fields.filter { !Policy.isKnownKey($0.name) }.map { "'\($0.name)'" }.joined(separator: ", ")
@@ -219,7 +224,8 @@ final class DefinitionsImport {
     }
 
     private func planExchange(_ step: inout Step) throws {
-        let declaration = try ApiCall.exchangeDeclaration(step.body.name("name"), in: step.host, object: step.body)
+        let declaration = try ApiCall.exchangeDeclaration(
+            step.body.shortString("name"), in: step.host, object: step.body)
         let virtualHost = virtualHost(step.host)
         guard !declaration.name.isEmpty, !declaration.name.hasPrefix("amq.") else {
             step.action = .ignore
@@ -236,7 +242,7 @@ final class DefinitionsImport {
     }
 
     private func planQueue(_ step: inout Step) throws {
-        let requested = try ApiCall.queueDeclaration(step.body.name("name"), in: step.host, object: step.body)
+        let requested = try ApiCall.queueDeclaration(step.body.shortString("name"), in: step.host, object: step.body)
         let virtualHost = virtualHost(step.host)
         let declaration = virtualHost.withDefaultType(requested)
         guard !declaration.isTemporary, !declaration.name.hasPrefix("amq.") else {
@@ -256,10 +262,10 @@ final class DefinitionsImport {
     private func planBinding(_ step: inout Step) throws {
         let object = step.body
         let virtualHost = virtualHost(step.host)
-        let source = try object.name("source")
-        let name = try object.name("destination")
+        let source = try object.shortString("source")
+        let name = try object.shortString("destination")
         let type = try object.text("destination_type", else: "queue")
-        let key = try object.name("routing_key", else: "")
+        let key = try object.shortString("routing_key", else: "")
         step.title = "\(source) to \(name)" + (key.isEmpty ? "" : " with key \(key)")
         guard ["queue", "exchange"].contains(type) else {
             throw ManagementError.badRequest("destination_type must be queue or exchange")
@@ -295,7 +301,7 @@ final class DefinitionsImport {
 
     // MARK: Execution
 
-    /// Steps from the same list run concurrently.
+    /// Runs the steps with administrator permissions. Steps from the same list run concurrently.
     private func runSteps() {
         while nextIndex < steps.count, runningCount < DefinitionsImport.maxConcurrentSteps {
             guard runningCount == 0 || steps[nextIndex].list == steps[nextIndex - 1].list else { return }

@@ -31,6 +31,8 @@ extension FieldValue {
         }
     }
 
+    /// The type codes are `T` (timestamp), `D` (decimal: a scale byte and a 32-bit value), `d` (double) and `f`
+    /// (float).
     private static func json(_ bytes: [UInt8], typeCode: Unicode.Scalar) -> Json {
         let bits = bytes.suffix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
         switch typeCode {
@@ -74,6 +76,7 @@ extension FieldValue {
 /// Lenient accessors for request fields. Tools also send numbers and booleans as strings, and `null` for omitted
 /// fields.
 extension FieldTable {
+    /// Concatenates the fields. For duplicate names, lookups find the left value.
     static func + (left: FieldTable, right: FieldTable) -> FieldTable { FieldTable(left.fields + right.fields) }
 
     func without(_ names: ShortString...) -> FieldTable { FieldTable(fields.filter { !names.contains($0.name) }) }
@@ -90,8 +93,8 @@ extension FieldTable {
         return found
     }
 
-    func name(_ key: ShortString, else defaultValue: ShortString? = nil) throws -> ShortString {
-        try field(key, expected: "a string of at most 255 bytes", defaultValue: defaultValue, read: \.name)
+    func shortString(_ key: ShortString, else defaultValue: ShortString? = nil) throws -> ShortString {
+        try field(key, expected: "a string of at most 255 bytes", defaultValue: defaultValue, read: \.shortString)
     }
     func text(_ key: ShortString, else defaultValue: String? = nil) throws -> String {
         try field(key, expected: "a string", defaultValue: defaultValue, read: \.string)
@@ -114,7 +117,7 @@ extension FieldTable {
         try field(key, expected: "an object", defaultValue: [:]) { $0 == .array([]) ? [:] : $0.table }
     }
 
-    /// Accepts a string array or a comma-separated string.
+    /// Accepts a string array, or a string separated by commas or spaces.
     func stringList(_ key: ShortString) throws -> [String] {
         try field(key, expected: "an array of strings", defaultValue: []) { value in
             guard case .array = value else { return value.string?.split { $0 == "," || $0 == " " }.map(String.init) }
@@ -126,7 +129,8 @@ extension FieldTable {
     var summary: FieldTable {
         FieldTable(
             Array(
-                fields.filter { $0.value.name != nil || $0.value.number != nil || $0.value.typeName == "bool" }.prefix(
-                    16)))
+                fields.filter { $0.value.shortString != nil || $0.value.number != nil || $0.value.typeName == "bool" }
+                    .prefix(
+                        16)))
     }
 }

@@ -28,7 +28,8 @@ final class InternalChannel {
     private var replies: [Reply] = []
     private var awaiting: (id: MethodId, completion: ([Reply]) throws -> Void)?
 
-    /// After calling `fail` the channel does nothing more. Its owner must call `end`.
+    /// `fail` receives channel and connection errors, and errors thrown by completions. The owner must then call `end`.
+    /// The connection ID has its top bit set, so that it cannot collide with a network connection's.
     init(_ parameters: ConnectionParameters, engine: AmqpEngine, fail: @escaping (any Error) -> Void) {
         var parameters = parameters
         parameters.maxFrameSize = InternalChannel.maxFrameSize
@@ -64,7 +65,8 @@ final class InternalChannel {
         client?.receive(commands + [InternalChannel.command(.qos(size: 0, count: 0, isGlobal: false))])
     }
 
-    /// Calls back once the channel's effects are visible and its unacked messages are requeued.
+    /// Requeues the unacked messages. Calls back once the channel's effects are visible, or waiting for that has timed
+    /// out.
     func close(completion: @escaping () -> Void) {
         awaiting = (.channelCloseOk, { _ in completion() })
         client?.receive([InternalChannel.command(.closeChannel)])

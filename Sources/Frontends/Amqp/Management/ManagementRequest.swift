@@ -92,6 +92,7 @@ package struct ApiUser: Sendable {
     /// Empty for a Kafka client, which has all permissions in all virtual hosts.
     var name: ShortString = ""
     var tags: [String]
+    /// Whether the user has full access wherever no explicit permissions are set.
     var isTrusted = true
     /// Nil for a Kafka client, whose request the authorizer has audited.
     var audit: AmqpAudit?

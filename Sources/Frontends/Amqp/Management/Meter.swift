@@ -29,7 +29,7 @@ struct Meter {
     }
 }
 
-/// A queue's message counters since this broker became its leader.
+/// A queue's message counters, recorded while this broker leads it.
 final class QueueTraffic {
     var published = Meter()
     var delivered = Meter()
@@ -38,6 +38,7 @@ final class QueueTraffic {
     /// Messages that were acknowledged or discarded.
     var finished = Meter()
     var deadLetterCount = 0
+    /// `.distantFuture` until the first use.
     var lastUse = Instant.distantFuture
 }
 

@@ -1,5 +1,5 @@
-// Converts a management API object to its stored form: validated fields in canonical order, without those in the
-// definition's key.
+// Converts a virtual host, user, permission (`.rights`) or policy from management API JSON to the form stored in the
+// cluster metadata: validated fields in canonical order, without those in the definition's key.
 
 import Basics
 import Patterns
@@ -39,7 +39,8 @@ enum StoredObject {
         return table
     }
 
-    /// An empty hash means certificate-only authentication. Otherwise the hash length identifies the algorithm.
+    /// Hashes a plaintext password with salted SHA-256, or validates a given hash, whose length identifies the
+    /// algorithm. An empty hash means certificate-only authentication.
     private static func password(_ object: FieldTable) throws -> FieldTable {
         let salted: SaltedPassword?
         if let password = object["password"]?.string, !password.isEmpty {

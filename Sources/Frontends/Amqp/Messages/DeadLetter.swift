@@ -1,5 +1,5 @@
 // Builds the message that is sent to a dead-letter exchange. Its `x-death` header records each queue and reason, most
-// recent first.
+// recent first. An `x-death` header that a client published (`.republished`) is discarded.
 
 import Basics
 

@@ -1,5 +1,6 @@
-// Implements `x-delayed-message` exchanges. A message with an `x-delay` header is stored in a delay log and routed when
-// due, using the bindings at that time. Its record has an extra header, `amqp-wait`:
+// Implements `x-delayed-message` exchanges. A message with an `x-delay` header is stored in a delay log (a partition of
+// the internal topic for its due day). When it is due, that log's leader releases it by calling `route`, which uses the
+// bindings at that time. Its record has an extra header, `amqp-wait`:
 //
 //     virtual host (short string) | exchange (short string) | routing keys, including BCC (short strings)
 //
@@ -40,7 +41,9 @@ final class DelayedMessages {
         // Negate the delay, as RabbitMQ does, so that the message is not delayed again.
         properties.headers?[Exchange.delayHeader] = .long(-delay.milliseconds)
         var writer = ByteWriter(capacity: 128)
-        for name in [delay.exchange.declaration.host, delay.exchange.name] + delay.keys { writer.write(name: name) }
+        for name in [delay.exchange.declaration.host, delay.exchange.name] + delay.keys {
+            writer.write(shortString: name)
+        }
         let delayedMessage = Message(
             exchange: message.exchange, keys: message.keys, properties: properties, body: message.body,
             from: message.source)
@@ -52,6 +55,7 @@ final class DelayedMessages {
         if isFirst { engine.after(.zero) { self.send(id) } }
     }
 
+    /// Stores the next batch for exchange `id`. All messages in a batch are due on the same day.
     private func send(_ id: Uuid) {
         guard let first = waiting[id]?.first else {
             waiting[id] = nil
@@ -115,9 +119,11 @@ final class DelayedMessages {
 
     // MARK: Routing
 
-    /// Makes one attempt to route due messages to their queues. Messages of a deleted exchange are dropped.
+    /// Makes one attempt to route due messages to their queues, once this broker's metadata has reached
+    /// `metadataOffset`. Unroutable messages and those of a deleted exchange are dropped. Temporary queues come last,
+    /// and their failures are ignored.
     func route(_ batch: RecordBatch, of id: Uuid, metadataOffset: Offset, completion: @escaping (DelayReply) -> Void) {
-        guard !engine.isClosed, engine.hasSession, engine.table.endOffset >= metadataOffset,
+        guard !engine.isClosed, engine.hasControllerSession, engine.table.endOffset >= metadataOffset,
             var reader = try? RecordReader(batch, maxDecompressedBytes: .max)
         else {
             return completion(.retry)
@@ -132,9 +138,9 @@ final class DelayedMessages {
             }
         }
         let all = copies.values.sorted { $0.queue.id < $1.queue.id }
-        append(all.filter { $0.queue.home == nil }[...], like: batch.header) { [engine] isDone in
+        append(all.filter { $0.queue.temporaryHome == nil }[...], like: batch.header) { [engine] isDone in
             guard isDone, !engine.isClosed else { return completion(.retry) }
-            let temporary = all.filter { $0.queue.home != nil }
+            let temporary = all.filter { $0.queue.temporaryHome != nil }
             var remaining = temporary.reduce(0) { $0 + $1.messages.count }
             guard remaining > 0 else { return completion(.done) }
             for (queue, messages) in temporary {

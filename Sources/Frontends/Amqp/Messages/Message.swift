@@ -71,6 +71,7 @@ final class Message: Sendable {
             exchange: exchange, keys: keys, properties: properties, body: body, from: source, timeToLive: timeToLive)
     }
 
+    /// The value of the record's `amqp` header.
     private static func envelope(of record: Record) -> ByteSlice? {
         var reader = ByteReader(record.headerBytes)
         for _ in 0..<record.headerCount {
@@ -96,7 +97,7 @@ final class Message: Sendable {
         }
     }
 
-    /// Decodes a record from the queue `name`.
+    /// Decodes a record from the queue `name`. A record with a malformed `amqp` header is treated as a Kafka client's.
     static func of(_ record: Record, in name: ShortString) -> Message {
         let body = record.value ?? .empty
         if let envelopeBytes = envelope(of: record) {
@@ -131,9 +132,9 @@ final class Message: Sendable {
     /// The encoded exchange, routing keys and properties.
     var envelope: ByteSlice {
         var writer = ByteWriter(capacity: 64 + properties.count)
-        writer.write(name: exchange)
+        writer.write(shortString: exchange)
         writer.writeInteger(UInt8(clamping: keys.count))
-        for key in keys { writer.write(name: key) }
+        for key in keys { writer.write(shortString: key) }
         writer.write(properties)
         return writer.finishSlice()
     }
@@ -145,6 +146,8 @@ final class Message: Sendable {
         } ?? []
     }
 
+    /// Appends the message as a record. Its key is the first routing key, which follows the exchange name and three
+    /// length or count bytes in the envelope.
     func append(to builder: inout RecordBatchBuilder, at time: Timestamp, adding extraHeaders: [RecordHeader]) {
         let envelope = envelope
         let headers =

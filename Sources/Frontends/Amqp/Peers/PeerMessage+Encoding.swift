@@ -1,6 +1,10 @@
-// The wire format of peer messages: a tag for each case, then its values in order. Numbers are varlongs and byte
-// strings are length-prefixed. A broker rejects the whole request if it cannot decode one message, so send a new case
-// only to brokers with a `ClusterFeature` for it.
+// The wire format of `PeerMessage`, the protocol between an AMQP client's broker and a queue leader: a tag for each
+// case, then its values in order. Numbers are varlongs and byte strings are length-prefixed. A broker rejects the whole
+// request if it cannot decode one message, so send a new case only to brokers with a `ClusterFeature` for it.
+//
+// Calls go to the leader and events come from it. Both carry an attachment epoch, which the client's broker increases
+// whenever it attaches (resends its consumers, unacked deliveries and not yet durable acks). It is unrelated to the
+// leader epoch. `PeerMessage` documents each case.
 
 import Basics
 import Bytes
@@ -17,6 +21,7 @@ struct PeerMessageReader {
 
     mutating func number() throws -> Int64 { try reader.readVarlong("number") }
     mutating func count() throws -> Int { Int(try Int32(exactly: number()).flatMap { $0 < 0 ? nil : $0 }.orThrow()) }
+    /// A message ID, offset or counter, bounded so that arithmetic on it cannot overflow.
     fileprivate mutating func id() throws -> Int64 {
         let id = try number()
         guard (0..<1 << 62).contains(id) else { throw MalformedPeerMessage() }
@@ -44,12 +49,12 @@ struct PeerMessageReader {
 
     mutating func peerMessage() throws -> PeerMessage {
         switch try number() {
-        case 0: try .call(queue: uuid(), term: number(), call())
-        case 1: try .event(queue: uuid(), term: number(), event())
+        case 0: try .call(queue: uuid(), attachmentEpoch: number(), call())
+        case 1: try .event(queue: uuid(), attachmentEpoch: number(), event())
         case 2: try .reattachRequest(queue: uuid(), epoch())
         case 3: try .reattachResponse(queue: uuid(), epoch())
         case 4: try .credit(client: client(), byteCount: count())
-        case 5: try .reply(host: ShortString(bytes()), address: ShortString(bytes()), message())
+        case 5: try .directReply(host: ShortString(bytes()), address: ShortString(bytes()), message())
         case 6: try .catchUp(Offset(id()))
         case 7: try .caughtUp(Offset(id()))
         case 8: try .query(number: number(), table())
@@ -59,6 +64,8 @@ struct PeerMessageReader {
         }
     }
 
+    /// The offsets below which a former leader may have delivered messages: one for all priority levels, then higher
+    /// ones per level.
     private mutating func bounds() throws -> DeliveryBounds {
         var bounds = DeliveryBounds(end: try id())
         bounds.reservationId = try number()
@@ -66,10 +73,12 @@ struct PeerMessageReader {
         return bounds
     }
 
+    /// Tags 0 and 6 are both attachments. Tag 6 adds the leader epoch of the last delivery, which older brokers cannot
+    /// decode.
     private mutating func call() throws -> QueueCall {
         switch try number() {
         case 0: try .attach(attachment(nil))
-        case 1: try .append(number: number(), bytes(), isRepeated: number() != 0)
+        case 1: try .append(number: number(), bytes(), isRetry: number() != 0)
         case 2: try .settle(list { try $0.id() }, consumer: number(), disposition())
         case 3: try .cancel(consumer: number())
         case 4: try .setPrefetch(consumer: number(), prefetch: count())
@@ -81,8 +90,8 @@ struct PeerMessageReader {
 
     private mutating func attachment(_ epoch: LeaderEpoch?) throws -> Attachment {
         try Attachment(
-            consumers: list { try $0.options() }, claims: list { try ($0.ref(), $0.number()) },
-            unstored: list { try ($0.id(), $0.disposition()) }, deliveryEpoch: epoch)
+            consumers: list { try $0.options() }, unackedDeliveries: list { try ($0.ref(), $0.number()) },
+            unpersistedDispositions: list { try ($0.id(), $0.disposition()) }, deliveryEpoch: epoch)
     }
 
     private mutating func request() throws -> QueueRequest {
@@ -109,9 +118,10 @@ struct PeerMessageReader {
         return options
     }
 
+    /// The priority is encoded as 0 for none, and otherwise as the priority plus one.
     private mutating func ref() throws -> MessageRef {
-        let (id, bodyCount, priority) = try (id(), count(), count())
-        return MessageRef(id: id, bodyBytes: bodyCount, priority: priority == 0 ? nil : priority - 1)
+        let (id, bodyBytes, priority) = try (id(), count(), count())
+        return MessageRef(id: id, bodyBytes: bodyBytes, priority: priority == 0 ? nil : priority - 1)
     }
 
     private mutating func entry() throws -> QueuedMessage {
@@ -130,8 +140,8 @@ struct PeerMessageReader {
                     readyCount: count(), consumerCount: count(), start: id(),
                     rejection: QueueResponse.Rejection(rawValue: number()),
                     entry: list { try $0.entry() }.first))
-        case 4: try .stored(count: Int(id()))
-        case 5: try .displaced(consumer: number())
+        case 4: try .dispositionsStored(count: Int(id()))
+        case 5: try .consumerDisplaced(consumer: number())
         case 6: try .truncated(end: id())
         default: throw MalformedPeerMessage()
         }
@@ -140,7 +150,7 @@ struct PeerMessageReader {
     private mutating func appendResult() throws -> QueueAppendResult {
         switch try number() {
         case 0: .stored
-        case 1: try .full(fitting: list { try $0.count() })
+        case 1: try .full(fittingIndices: list { try $0.count() })
         case 2: .retry
         case 3: .diskFull
         default: .failed
@@ -179,16 +189,16 @@ extension ByteWriter {
 
     mutating func put(_ peerMessage: PeerMessage) {
         switch peerMessage {
-        case .call(let queue, let term, let call):
-            put(0, queue: queue, number: term)
+        case .call(let queue, let attachmentEpoch, let call):
+            put(0, queue: queue, number: attachmentEpoch)
             put(call)
-        case .event(let queue, let term, let event):
-            put(1, queue: queue, number: term)
+        case .event(let queue, let attachmentEpoch, let event):
+            put(1, queue: queue, number: attachmentEpoch)
             put(event)
         case .reattachRequest(let queue, let epoch): put(2, queue: queue, number: Int64(epoch.rawValue))
         case .reattachResponse(let queue, let epoch): put(3, queue: queue, number: Int64(epoch.rawValue))
         case .credit(let client, let count): put(4, Int64(bitPattern: client), Int64(count))
-        case .reply(let host, let address, let message):
+        case .directReply(let host, let address, let message):
             put(5)
             put(bytes: ByteSlice(host.bytes), ByteSlice(address.bytes), message.envelope, message.body)
         case .catchUp(let offset): put(6, offset.rawValue)
@@ -208,16 +218,16 @@ extension ByteWriter {
             if let epoch = attachment.deliveryEpoch { put(6, Int64(epoch.rawValue)) } else { put(0) }
             put(counts: attachment.consumers.count)
             for options in attachment.consumers { put(options) }
-            put(counts: attachment.claims.count)
-            for (ref, consumer) in attachment.claims {
+            put(counts: attachment.unackedDeliveries.count)
+            for (ref, consumer) in attachment.unackedDeliveries {
                 put(ref.id, Int64(ref.bodyBytes), Int64((ref.priority ?? -1) + 1), consumer)
             }
-            put(counts: attachment.unstored.count)
-            for (id, disposition) in attachment.unstored { put(id, disposition.rawValue) }
-        case .append(let number, let batch, let isRepeated):
+            put(counts: attachment.unpersistedDispositions.count)
+            for (id, disposition) in attachment.unpersistedDispositions { put(id, disposition.rawValue) }
+        case .append(let number, let batch, let isRetry):
             put(1, number)
             put(bytes: batch)
-            put(isRepeated ? 1 : 0)
+            put(isRetry ? 1 : 0)
         case .settle(let ids, let consumer, let disposition):
             put(counts: 2, ids.count)
             for id in ids { put(id) }
@@ -275,8 +285,8 @@ extension ByteWriter {
             put(counts: response.readyCount, response.consumerCount)
             put(response.start, response.rejection?.rawValue ?? 0, response.entry == nil ? 0 : 1)
             if let entry = response.entry { put(entry) }
-        case .stored(let count): put(4, Int64(count))
-        case .displaced(let consumer): put(5, consumer)
+        case .dispositionsStored(let count): put(4, Int64(count))
+        case .consumerDisplaced(let consumer): put(5, consumer)
         case .truncated(let end): put(6, end)
         }
     }
@@ -284,9 +294,9 @@ extension ByteWriter {
     private mutating func put(_ appendResult: QueueAppendResult) {
         switch appendResult {
         case .stored: put(0)
-        case .full(let fitting):
-            put(counts: 1, fitting.count)
-            for index in fitting { put(counts: index) }
+        case .full(let fittingIndices):
+            put(counts: 1, fittingIndices.count)
+            for index in fittingIndices { put(counts: index) }
         case .retry: put(2)
         case .diskFull: put(3)
         case .failed: put(4)

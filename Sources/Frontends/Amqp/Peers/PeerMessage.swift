@@ -1,23 +1,30 @@
-// The protocol between a client's broker and a queue leader. Local and remote queue leaders use the same messages.
+// The protocol between an AMQP client's broker and a queue leader. Local and remote queue leaders use the same
+// messages.
+//
+// The client's broker has a `QueueHandle` for each queue, which attaches to the leader by sending its complete state
+// (`Attachment`). It attaches again after a leader change, a lost peer link or a request timeout, each time under a
+// higher attachment epoch. The handle chooses that epoch; it is not a Raft term or leader epoch. A `number` correlates
+// a request with its response, and `client` is a connection ID.
 
 import Basics
 import Bytes
 import ShareGroups
 
 enum PeerMessage {
-    /// To a queue leader. `term` increases with each attachment, and messages from earlier terms are ignored.
-    case call(queue: Uuid, term: Int64, QueueCall)
-    /// From the leader of a queue.
-    case event(queue: Uuid, term: Int64, QueueEvent)
+    /// To a queue leader, with the sender's attachment epoch. Calls from earlier attachments are ignored.
+    case call(queue: Uuid, attachmentEpoch: Int64, QueueCall)
+    /// From a queue leader, with the attachment epoch that it is meant for.
+    case event(queue: Uuid, attachmentEpoch: Int64, QueueEvent)
     /// A new leader asks every broker that uses the queue to reattach. All brokers respond with `reattachResponse`.
     case reattachRequest(queue: Uuid, LeaderEpoch)
     case reattachResponse(queue: Uuid, LeaderEpoch)
-    /// A former leader's exact delivery bounds, sent before `reattachResponse`. Needs `ClusterFeature.queueRecovery`.
+    /// The exact offsets below which a former leader has delivered messages, for the `redelivered` flag. Sent before
+    /// `reattachResponse`. Needs `ClusterFeature.queueRecovery`.
     case handover(queue: Uuid, DeliveryBounds)
     /// Returns flow-control credit for delivery bytes that a client has read.
     case credit(client: UInt64, byteCount: Int)
     /// A direct reply for the channel that owns the reply-to `address`.
-    case reply(host: ShortString, address: ShortString, Message)
+    case directReply(host: ShortString, address: ShortString, Message)
     /// Asks the receiver to send `caughtUp` once it has applied the metadata log up to this offset (exclusive).
     case catchUp(Offset)
     case caughtUp(Offset)
@@ -34,8 +41,8 @@ enum Disposition: Int64 {
     /// The message never reached the client, so the delivery is not counted.
     case unsent
 
-    /// Whether the disposition is resent to new leaders until stored. Requeues are not, because unclaimed messages are
-    /// requeued anyway.
+    /// Whether the disposition is resent to new leaders until stored. Requeues are not, because a leader requeues every
+    /// message that no attachment lists as unacked.
     var mustBeStored: Bool { self == .acknowledged || self == .rejected }
 }
 
@@ -57,6 +64,7 @@ struct ConsumerOptions {
     var prefetch: Int
     let priority: Int
     let isExclusive: Bool
+    /// A stream consumer's position. For a queue consumer, `.offset` holds its rank in the subscription order.
     var start = StreamStart.next
 }
 
@@ -64,9 +72,9 @@ struct ConsumerOptions {
 struct Attachment {
     var consumers: [ConsumerOptions] = []
     /// The unacked messages, each with its consumer ID, or 0 for basic.get.
-    var claims: [(ref: MessageRef, consumer: Int64)] = []
-    /// Dispositions that no leader has confirmed as stored.
-    var unstored: [(id: Int64, Disposition)] = []
+    var unackedDeliveries: [(ref: MessageRef, consumer: Int64)] = []
+    /// Acks and rejects that no leader has confirmed as durable. The receiver applies them again.
+    var unpersistedDispositions: [(id: Int64, Disposition)] = []
     /// The leader epoch whose log these offsets refer to. Needs `ClusterFeature.queueRecovery`.
     var deliveryEpoch: LeaderEpoch?
 }
@@ -87,7 +95,7 @@ enum QueueRequest {
 enum QueueCall {
     case attach(Attachment)
     /// Appends a record batch. The flag marks a retry of a batch that the log may already contain.
-    case append(number: Int64, ByteSlice, isRepeated: Bool)
+    case append(number: Int64, ByteSlice, isRetry: Bool)
     case settle([Int64], consumer: Int64, Disposition)
     case cancel(consumer: Int64)
     case setPrefetch(consumer: Int64, prefetch: Int)
@@ -102,7 +110,7 @@ struct QueueResponse {
 
     var readyCount = 0
     var consumerCount = 0
-    /// A stream consumer's start offset, or a queue consumer's rank.
+    /// A stream consumer's start offset, or a queue consumer's rank in the subscription order.
     var start: Int64 = 0
     var rejection: Rejection?
     /// The message returned by basic.get.
@@ -113,7 +121,7 @@ struct QueueResponse {
 enum QueueAppendResult {
     case stored
     /// Nothing was stored. The messages at these batch indices would fit; the others are rejected.
-    case full(fitting: [Int])
+    case full(fittingIndices: [Int])
     /// A retriable failure. The batch may have been stored.
     case retry
     case diskFull
@@ -123,15 +131,16 @@ enum QueueAppendResult {
 
 /// A message from the queue leader to a `QueueHandle`.
 enum QueueEvent {
-    /// The sender does not lead the queue or does not recognize this term. The handle must reattach.
+    /// The sender does not lead the queue, or has stopped its leader. The handle must reattach.
     case detached
     case appended(number: Int64, QueueAppendResult)
     case deliver(consumer: Int64, client: UInt64, QueuedMessage)
     case response(number: Int64, QueueResponse)
-    /// The number of acks and rejects stored in this term.
-    case stored(count: Int)
-    /// Another consumer has become the exclusive or active one. Needs `ClusterFeature.queueRecovery`.
-    case displaced(consumer: Int64)
+    /// The cumulative number of this attachment's acks and rejects that are durable.
+    case dispositionsStored(count: Int)
+    /// Another consumer has become the exclusive or active one, so this consumer's connection must be closed. Needs
+    /// `ClusterFeature.queueRecovery`.
+    case consumerDisplaced(consumer: Int64)
     /// Rejects an attachment that refers to messages at or after `end`, which were truncated from the log. The handle
     /// must drop them and reattach.
     case truncated(end: Int64)

@@ -1,4 +1,5 @@
-// Delivers peer messages to brokers, including this one, in order and without duplicates.
+// Delivers AMQP peer messages (between clients' brokers and queue leaders) to brokers, including this one, in order and
+// without duplicates. Each peer has one request in flight, and unacknowledged messages are resent.
 //
 // Each pair of brokers shares a generation, within which each numbers its messages from 0. A generation ends when
 // either broker is fenced, restarts, or cannot reach the other for 30 seconds. Messages in transit are then dropped,
@@ -28,9 +29,9 @@ final class PeerTransport {
     private final class Peer {
         let id: NodeId
         var generation: Int64 = 0
-        /// Unacknowledged messages. The first has sequence number `sentCount`.
+        /// Unacknowledged messages. The first has sequence number `acknowledgedCount`.
         var outbox: Deque<PeerMessage> = []
-        var sentCount: Int64 = 0
+        var acknowledgedCount: Int64 = 0
         var receivedCount: Int64 = 0
         /// The peer may not know that the former generation has ended.
         var mustAnnounceGeneration = false
@@ -55,13 +56,15 @@ final class PeerTransport {
     /// The other unfenced brokers that support AMQP queues, sorted by ID.
     var otherBrokers: [NodeId] { image.brokers.keys.filter { $0 != engine.nodeId && canSend($0) }.sorted() }
 
+    /// Whether the metadata shows the broker as unfenced and supporting AMQP queues. It may still be unreachable.
     func canSend(_ id: NodeId) -> Bool {
         id == engine.nodeId || image.brokers[id].map { !$0.isFenced && $0.supportsQueues } ?? false
     }
 
     func supportsQueueRecovery(_ id: NodeId) -> Bool { image.brokers[id]?.supports(.queueRecovery) ?? false }
 
-    /// Whether the last generation ended for lack of contact, although the broker was neither fenced nor restarted.
+    /// Whether the broker is unfenced, and a generation with it has ended since either side last restarted. Meaningful
+    /// right after a peer reset, when it indicates lost contact.
     func isUnreachableButAlive(_ id: NodeId) -> Bool {
         canSend(id) && peers[id]?.generation ?? 0 > firstGeneration(with: id)
     }
@@ -79,7 +82,7 @@ final class PeerTransport {
     // MARK: Generations
 
     /// The initial generation for the current incarnations of both brokers. It increases with each restart, because a
-    /// restarted broker gets a higher epoch than any assigned before.
+    /// restarted broker gets a higher epoch than any assigned before. The low 20 bits count the resets in between.
     private func firstGeneration(with id: NodeId) -> Int64 {
         max(engine.node.brokerEpoch, image.brokers[id]?.epoch ?? 0, 0) << 20
     }
@@ -96,7 +99,7 @@ final class PeerTransport {
         assert(generation > peer.generation, "the generation must increase")
         peer.generation = generation
         peer.outbox = []
-        peer.sentCount = 0
+        peer.acknowledgedCount = 0
         peer.receivedCount = 0
         peer.mustAnnounceGeneration = true
         peer.failingSince = nil
@@ -125,7 +128,7 @@ final class PeerTransport {
 
     private func post(to peer: Peer) {
         var writer = ByteWriter(capacity: 4096)
-        writer.put(Int64(engine.nodeId.rawValue), peer.generation, peer.sentCount)
+        writer.put(Int64(engine.nodeId.rawValue), peer.generation, peer.acknowledgedCount)
         for message in peer.outbox {
             guard writer.count < PeerTransport.targetRequestBytes else { break }
             writer.put(message)
@@ -144,9 +147,9 @@ final class PeerTransport {
             peer.failingSince = nil
             if peerGeneration > peer.generation {
                 begin(peerGeneration, with: peer)
-            } else if peerGeneration == peer.generation, peerGeneration == generation, count >= peer.sentCount {
-                peer.outbox.removeFirst(Int(count - peer.sentCount))
-                peer.sentCount = count
+            } else if peerGeneration == peer.generation, peerGeneration == generation, count >= peer.acknowledgedCount {
+                peer.outbox.removeFirst(Int(count - peer.acknowledgedCount))
+                peer.acknowledgedCount = count
                 peer.mustAnnounceGeneration = false
             }
             engine.wake()
@@ -169,8 +172,8 @@ final class PeerTransport {
 
     // MARK: Receiving
 
-    /// Handles a peer's request and returns the receipt. A fenced sender is ignored, because its failure would go
-    /// undetected.
+    /// Handles a peer's request and returns the receipt. A sequence gap starts a new generation. Returns empty bytes
+    /// for a malformed request, and for a fenced sender, because its failure would go undetected.
     func receive(_ payload: ByteSlice) -> ByteSlice {
         var reader = PeerMessageReader(payload)
         var messages: [PeerMessage] = []

@@ -61,12 +61,12 @@ final class Exchange {
     private enum Filter {
         case topic(TopicPattern)
         case headers(HeaderFilter)
-        case share(HashShare)
+        case weighted(WeightedDestination)
     }
 
     init(_ declaration: ExchangeDeclaration, id: Uuid = .zero) throws(AmqpError) {
         isDelayed = declaration.type == Exchange.delayedType
-        let type = isDelayed ? declaration.arguments["x-delayed-type"]?.name : declaration.type
+        let type = isDelayed ? declaration.arguments["x-delayed-type"]?.shortString : declaration.type
         guard let kind = type.flatMap({ Kind(rawValue: $0.description) }) else {
             if isDelayed {
                 throw AmqpError(
@@ -78,7 +78,7 @@ final class Exchange {
         self.id = id
         self.declaration = declaration
         self.kind = kind
-        alternate = declaration.arguments["alternate-exchange"]?.name
+        alternate = declaration.arguments["alternate-exchange"]?.shortString
         if let value = declaration.arguments["alternate-exchange"], alternate == nil {
             throw AmqpError(
                 .preconditionFailed,
@@ -94,8 +94,10 @@ final class Exchange {
 
     var name: ShortString { declaration.name }
     var title: String { ResourceTitle.exchange(name, in: declaration.host) }
+    /// The key of the exchange's definition in the cluster metadata.
     var key: String { DefinitionKey(.exchange, host: declaration.host, name: name).text }
     var memoryBytes: Int { 1024 + declaration.arguments.memoryBytes }
+    /// Whether the exchange is the source of any binding.
     var isBound: Bool { !byKey.isEmpty || !filters.isEmpty }
     var bindings: [Binding] { byKey.values.flatMap(\.self) + filters.keys }
 
@@ -117,8 +119,8 @@ final class Exchange {
         case .direct, .fanout: nil
         case .topic: TopicPattern(binding.key).map { .topic($0) }
         case .headers: .headers(try HeaderFilter(binding.arguments))
-        case .consistentHash: .share(try HashShare(weighing: binding))
-        case .modulusHash, .random, .localRandom: .share(HashShare(binding.destination, weight: 1))
+        case .consistentHash: .weighted(try WeightedDestination(weighing: binding))
+        case .modulusHash, .random, .localRandom: .weighted(WeightedDestination(binding.destination, weight: 1))
         }
     }
 
@@ -152,7 +154,7 @@ final class Exchange {
 
     /// The bytes that a hash exchange routes by.
     private func hashInput(_ key: ShortString, properties: Properties) -> [UInt8] {
-        if let header = declaration.arguments["hash-header"]?.name {
+        if let header = declaration.arguments["hash-header"]?.shortString {
             switch properties.headers?[header]?.normalized {
             case .text(let bytes), .opaque(let bytes, _): return bytes
             case let other: return Array((other?.displayText ?? "").utf8)
@@ -161,7 +163,7 @@ final class Exchange {
         let hashableProperties: [ShortString: Properties.Key] = [
             "message_id": .messageId, "correlation_id": .correlationId, "timestamp": .timestamp,
         ]
-        return declaration.arguments["hash-property"]?.name.flatMap { hashableProperties[$0] }.map {
+        return declaration.arguments["hash-property"]?.shortString.flatMap { hashableProperties[$0] }.map {
             properties[$0]?.bytes ?? []
         }
             ?? key.bytes
@@ -173,7 +175,7 @@ final class Exchange {
             let isRandom = kind == .random || kind == .localRandom
             let digest = stableHash(isRandom ? Array("\(seed)".utf8) : hashInput(keys[0], properties: properties))
             let ranks = filters.lazy.compactMap {
-                if case .share(let share) = $1 { ($0.destination, share.rank(digest)) } else { nil }
+                if case .weighted(let weighted) = $1 { ($0.destination, weighted.rank(digest)) } else { nil }
             }
             return ranks.min { $0.1 < $1.1 }.map { [$0.0] } ?? []
         }
@@ -189,7 +191,7 @@ final class Exchange {
                 switch filter {
                 case .topic(let pattern): words.contains(where: pattern.matches)
                 case .headers(let filter): filter.matches(fields)
-                case .share: false
+                case .weighted: false
                 }
             if matches { found.append(binding.destination) }
         }

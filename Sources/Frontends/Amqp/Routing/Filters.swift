@@ -82,7 +82,7 @@ struct HeaderFilter {
 
 /// A binding's share of a hash exchange, using weighted rendezvous hashing. The lowest rank wins, so adding a binding
 /// moves no messages between existing ones.
-struct HashShare {
+struct WeightedDestination {
     private let weight: Double
     private let name: [UInt8]
 
@@ -107,8 +107,8 @@ struct HashShare {
             }
     }
 
-    /// An exponentially distributed number whose rate is the weight. Uses only basic arithmetic, so that all machines
-    /// agree.
+    /// Computes -ln(u) / weight, where u in (0, 1] is a hash of the destination and the message's `digest`. The
+    /// logarithm is a series that uses only basic arithmetic, so that all machines agree.
     func rank(_ digest: UInt64) -> Double {
         let uniform = Double(stableHash(name, seed: digest) >> 12 + 1) / Double(1 << 52)
         let ratio = (2 - uniform.significand) / (2 + uniform.significand)

@@ -12,7 +12,7 @@ extension VirtualHost {
         return exchange
     }
 
-    /// Returns a queue that `client` may use.
+    /// Throws if the queue is missing or exclusive to another connection. Does not check permissions.
     func queue(_ requestedName: ShortString, for client: AmqpConnectionState) throws(AmqpError) -> QueueDefinition {
         guard let queue = queues[requestedName] else {
             throw AmqpError(.notFound, explanation: "no \(ResourceTitle.queue(requestedName, in: name))")

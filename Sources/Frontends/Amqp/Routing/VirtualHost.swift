@@ -74,6 +74,7 @@ final class VirtualHost {
 
     // MARK: Policies
 
+    /// Among equal priorities, the policy whose name sorts first wins.
     private static func highestPriorityMatch(
         _ policies: [ShortString: Policy], name: ShortString, kind: QueueSettings.Kind?
     ) -> (
@@ -112,8 +113,7 @@ final class VirtualHost {
     /// Fills in a missing `x-queue-type` for eligible queues: the existing queue's type, or else the default.
     func withDefaultType(_ requested: QueueDeclaration) -> QueueDeclaration {
         guard let defaultQueueType, requested.arguments["x-queue-type"] == nil, requested.isDurable,
-            !requested.isExclusive,
-            !requested.isAutoDelete, !requested.name.isEmpty
+            !requested.isExclusive, !requested.isAutoDelete, !requested.name.isEmpty
         else { return requested }
         var declaration = requested
         declaration.arguments["x-queue-type"] =
@@ -123,14 +123,16 @@ final class VirtualHost {
 
     func applyPolicy(to exchange: Exchange) {
         let key: ShortString = "alternate-exchange"
-        let name = (exchange.declaration.arguments[key] ?? policy(for: exchange.name, kind: nil)?.definition[key])?.name
+        let name = (exchange.declaration.arguments[key] ?? policy(for: exchange.name, kind: nil)?.definition[key])?
+            .shortString
         exchange.alternate = name == "" ? nil : name
     }
 
     // MARK: Routing
 
-    /// Returns a message's destinations without duplicates, in the same order on every broker. Increments `steps` for
-    /// each destination visited and each word or header compared.
+    /// Returns a message's destinations without duplicates, in the same order on every broker, following
+    /// exchange-to-exchange bindings and alternate exchanges. Increments `steps` for each destination visited and each
+    /// word or header compared. Callers use that count to yield the event loop, and it also seeds random exchanges.
     func route(from name: ShortString, keys: [ShortString], properties: Properties, steps: inout Int) -> Route {
         steps += 1
         if name.isEmpty, keys.count == 1 { return Route(queues: queues[keys[0]].map { [$0] } ?? []) }

@@ -48,6 +48,7 @@ package struct AmqpError: Error, Hashable, Sendable {
     /// Whether this is a hard error, which closes the connection instead of just the channel.
     var isHard: Bool { !(403...406).contains(code.rawValue) }
 
+    /// Returns a copy that names `method` as the cause.
     func at(_ method: MethodId) -> AmqpError {
         var error = self
         error.method = method

@@ -1,4 +1,6 @@
-// Decodes the AMQP 0-9-1 methods that clients send.
+// Decodes the AMQP 0-9-1 methods that clients send. The class IDs are 10 (connection), 20 (channel), 40 (exchange), 50
+// (queue), 60 (basic), 85 (confirm) and 90 (tx). A declaration's `host` is its virtual host, which the channel fills
+// in.
 
 package import Bytes
 
@@ -146,6 +148,7 @@ package struct ClientMethod: Sendable {
         }
     }
 
+    /// Exchange and queue methods start with a reserved field and a name. queue.unbind (50, 50) has no no-wait bit.
     private mutating func definitionMethod(_ reader: inout FieldReader) throws(AmqpError) -> Kind? {
         _ = try reader.integer(UInt16.self)
         let name = try reader.shortString()
@@ -238,6 +241,6 @@ package struct ClientMethod: Sendable {
         return bits
     }
 
-    /// The ID of the corresponding response method.
+    /// The ID of the response method: the next number, except that exchange.unbind-ok is 51.
     var responseId: MethodId { MethodId(classId: id.classId, methodId: id == .exchangeUnbind ? 51 : id.methodId + 1) }
 }

@@ -88,6 +88,8 @@ package struct CommandAssembler {
     )
     .at(.basicPublish)
 
+    /// Parses a content header: 12 bytes of class ID (60 is basic), unused weight and body size, then the properties.
+    /// An empty or oversized message completes its command immediately.
     private mutating func begin(_ publish: Command, header: ByteSlice) throws(AmqpError) -> Command? {
         var reader = FieldReader(header)
         var command = publish

@@ -3,7 +3,7 @@
 
 package import Bytes
 
-/// A string of at most 255 bytes. Unlike `String`, it compares bytewise.
+/// A string of at most 255 bytes; longer input is silently truncated. Unlike `String`, it compares bytewise.
 package struct ShortString: Hashable, Sendable, ExpressibleByStringLiteral, CustomStringConvertible {
     package let bytes: [UInt8]
 
@@ -32,6 +32,7 @@ package enum FieldValue: Hashable, Sendable {
     case array([FieldValue])
     case table(FieldTable)
 
+    /// A signed 64-bit integer.
     static func long(_ number: Int) -> FieldValue { .integer(Int64(number), typeCode: UInt8(ascii: "l")) }
     static func text(_ text: String) -> FieldValue { .text(Array(text.utf8)) }
 
@@ -44,13 +45,15 @@ package enum FieldValue: Hashable, Sendable {
     var table: FieldTable? { if case .table(let table) = self { table } else { nil } }
     var string: String? { if case .text(let bytes) = self { String(decoding: bytes, as: UTF8.self) } else { nil } }
     /// The string value, if it fits a short string.
-    var name: ShortString? { if case .text(let bytes) = self, bytes.count <= 255 { ShortString(bytes) } else { nil } }
+    var shortString: ShortString? {
+        if case .text(let bytes) = self, bytes.count <= 255 { ShortString(bytes) } else { nil }
+    }
 
     /// Compares integers by value, regardless of their encoded width.
     func isEquivalent(to other: FieldValue) -> Bool { self == other || (number != nil && number == other.number) }
 
-    /// The value as exchanges compare it: timestamps become integers, byte arrays become strings, and numbers are
-    /// widened.
+    /// The value as headers and hash exchanges compare it: timestamps become integers, byte arrays become strings, and
+    /// numbers are widened.
     var normalized: FieldValue {
         guard case .opaque(let bytes, let typeCode) = self else { return number.map(FieldValue.long) ?? self }
         let bits = bytes.prefix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
@@ -226,12 +229,12 @@ package struct FieldReader {
 }
 
 extension ByteWriter {
-    mutating func write(name: ShortString) {
-        writeInteger(UInt8(clamping: name.bytes.count))
-        write(name.bytes)
+    mutating func write(shortString: ShortString) {
+        writeInteger(UInt8(clamping: shortString.bytes.count))
+        write(shortString.bytes)
     }
 
-    mutating func write(long bytes: [UInt8]) {
+    mutating func write(longString bytes: [UInt8]) {
         writeInteger(UInt32(clamping: bytes.count))
         write(bytes)
     }
@@ -241,7 +244,7 @@ extension ByteWriter {
     package mutating func write(table: FieldTable) {
         writeNested { inner in
             for field in table.fields {
-                inner.write(name: field.name)
+                inner.write(shortString: field.name)
                 inner.write(value: field.value)
             }
         }
@@ -267,10 +270,10 @@ extension ByteWriter {
             }
         case .opaque(let bytes, let typeCode):
             writeInteger(typeCode)
-            if typeCode == UInt8(ascii: "x") { write(long: bytes) } else { write(bytes) }
+            if typeCode == UInt8(ascii: "x") { write(longString: bytes) } else { write(bytes) }
         case .text(let bytes):
             writeInteger(UInt8(ascii: "S"))
-            write(long: bytes)
+            write(longString: bytes)
         case .void: writeInteger(UInt8(ascii: "V"))
         case .array(let values):
             writeInteger(UInt8(ascii: "A"))

@@ -43,13 +43,14 @@ package struct Frame {
     static func close(_ error: AmqpError, on channel: UInt16) -> ByteSlice {
         method(channel == 0 ? .connectionClose : .channelClose, on: channel) {
             $0.writeInteger(error.code.rawValue)
-            $0.write(name: ShortString(truncating: error.text))
+            $0.write(shortString: ShortString(truncating: error.text))
             $0.writeInteger(error.method.classId)
             $0.writeInteger(error.method.methodId)
         }
     }
 
-    /// Encodes the content header and body frames of a message. Large body chunks are not copied.
+    /// Encodes the content header (class 60, basic, with weight 0) and body frames of a message. Large body chunks are
+    /// not copied.
     static func content(_ properties: ByteSlice, body: ByteSlice, on channel: UInt16, maxFrameSize: Int) -> [Outgoing] {
         var writer = ByteWriter(capacity: 40 + properties.count + min(body.count, ByteWriter.maxCopiedSplice))
         writer.writeFrameHeader(.contentHeader, channel: channel, size: 12 + properties.count)

@@ -4,6 +4,7 @@ package struct MethodId: Hashable, Sendable {
     let classId: UInt16
     let methodId: UInt16
 
+    /// Sent in a close frame when no method caused the error.
     static let unspecified = MethodId(classId: 0, methodId: 0)
     static let connectionStart = MethodId(classId: 10, methodId: 10)
     static let connectionTune = MethodId(classId: 10, methodId: 30)

@@ -75,7 +75,7 @@ package struct Properties: Equatable, Sendable {
             if key == .deliveryMode || key == .priority || key == .timestamp {
                 writer.write(value.bytes)
             } else {
-                writer.write(name: value)
+                writer.write(shortString: value)
             }
         }
         return writer.finishSlice()

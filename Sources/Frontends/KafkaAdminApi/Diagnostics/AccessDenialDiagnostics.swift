@@ -1,5 +1,6 @@
-// Reports this node's recent authorization denials, newest first. Each `rejection.<number>` entry holds the time in
-// epoch milliseconds, principal, operation, resource type and name, client address and count.
+// Reports this node's recent authorization denials, newest first, as DescribeConfigs entries under a Martlet-specific
+// resource type. The resource name is ignored. Each `rejection.<number>` entry holds the time in epoch milliseconds,
+// principal, operation, resource type and name, client address and count, separated by tabs.
 
 import Acl
 import Authorization

@@ -1,4 +1,6 @@
-// Fetches the balancer's report from the active controller on behalf of a client.
+// Fetches the partition balancer's report from the active controller on behalf of a client, which requests it through
+// DescribeConfigs under a Martlet-specific resource type. While some node's release lacks the balancer, the broker
+// instead responds with an empty report that gives the reason.
 
 import Authorization
 import Balance
@@ -16,9 +18,9 @@ enum BalanceDiagnostics {
         let node = call.shard.node
         // Some nodes lack the balancer feature. The active controller may be one of them and not understand the
         // request.
-        if let gap = node.blockedFeatures[.balance] {
+        if let blockers = node.blockedFeatures[.balance] {
             var report = BalanceReport(call.shard.view.image.balanceSettings(node.configuration))
-            report.reason = "the balancer is unavailable until \(gap.enablingCondition)"
+            report.reason = "the balancer is unavailable until \(blockers.enablingCondition)"
             return completion([DiagnosticQueries.Result(report, name: "")])
         }
         let request = DiagnosticRpc.balance.request()

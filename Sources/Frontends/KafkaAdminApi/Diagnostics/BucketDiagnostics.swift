@@ -1,10 +1,15 @@
 // Lets `martlet topic restore` and `martlet cluster restore` read the tiered storage bucket through a broker, without
-// their own credentials. The resource name is one of:
+// their own credentials. The query is a DescribeConfigs request with a Martlet-specific resource type, whose resource
+// name is one of:
 //
 //     clusters                 one entry per cluster ID in the bucket
 //     list PREFIX [AFTER]      one page of object names and sizes, plus `more` if the listing is truncated
 //     writers                  the writer IDs that this cluster trusts, in chunks
 //     get NAME                 the text of a metadata object, in chunks; never record data
+//
+// PREFIX and NAME are relative to this cluster's directory in the bucket. A writer ID identifies the uploader of an
+// object; the trusted ones come from the cluster's settings, not from the bucket. An invalid query yields no result,
+// which `DescribeConfigsHandler` reports as INVALID_REQUEST.
 
 import Basics
 import Bytes
@@ -34,7 +39,7 @@ enum BucketDiagnostics {
             return completion([])
         }
         let confinedCompletion = Confined(completion, to: call.loop)
-        call.markWaiting()
+        call.startRemoteTime()
         call.shard.server.bucket.send(request) { outcome in
             var result = DiagnosticRpc.bucket.result(
                 name: name,

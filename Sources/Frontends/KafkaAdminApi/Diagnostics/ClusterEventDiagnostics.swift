@@ -1,5 +1,6 @@
-// Reports recent cluster events, newest first. Each `event.<number>` entry holds the time in epoch milliseconds, kind,
-// detail, subject count, the first of the subjects, and a setting's new value.
+// Reports recent changes to the cluster metadata, newest first, as DescribeConfigs entries under a Martlet-specific
+// resource type. Each `event.<number>` entry holds the time in epoch milliseconds, kind, detail, the number of subjects
+// (affected objects), up to ten of their names, and a setting's new value.
 
 import Authorization
 import Basics

@@ -1,5 +1,9 @@
-// Lists delayed records in the delay logs that this broker leads. The resource name is a topic, or empty for all
-// topics' counts. The request key `count=` limits the records; `key=` or `id=` filters them. Response entries:
+// Lists and cancels delayed records, which wait in delay logs (partitions of internal topics) until they are due. A
+// broker covers only the delay logs that it leads, so a client must query every broker.
+//
+// DescribeConfigs lists them under a Martlet-specific resource type. The resource name is a topic, or empty for all
+// topics' counts. The request key `count=` limits the records (default 0); `key=` or `id=` filters them. Response
+// entries:
 //
 // - `logs`: the number of delay logs this broker reports on, and the cluster's total
 // - `topic.<name>`: the number of delayed records; an empty name means AMQP exchanges
@@ -39,7 +43,7 @@ enum DelayDiagnostics {
             result.errorCode = recordFilter == nil ? .invalidRequest : .unknownTopicOrPartition
             return completion([result])
         }
-        call.markWaiting()
+        call.startRemoteTime()
         call.shard.delays.list(topic?.id, filter: recordFilter, count: count) { report in
             let counts = report.counts.map {
                 (name: "topic.\(call.shard.view.topic($0.key)?.name ?? "")", value: "\($0.value)")
@@ -85,7 +89,7 @@ enum DelayDiagnostics {
                 respond(.unknownTopicOrPartition)
                 return true
             }
-            call.markWaiting()
+            call.startRemoteTime()
             call.shard.delays.cancel(topic.id, filter: recordFilter) { report in
                 respond(
                     .none,

@@ -1,5 +1,6 @@
-// Dispatches Martlet's diagnostic queries, which travel as DescribeConfigs entries under Martlet-specific resource
-// types (Docs/decisions/0006).
+// Dispatches Martlet's diagnostic queries, which the CLI and console send as DescribeConfigs resources of
+// Martlet-specific types (Docs/decisions/0006). `DescribeConfigsHandler` calls `collect` after authorization, and
+// itself handles or rejects every resource that gets no result here.
 
 import Authorization
 import Basics

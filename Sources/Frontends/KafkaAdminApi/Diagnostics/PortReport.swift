@@ -1,6 +1,9 @@
-// Describes who can use each open port of a node. The startup log prints the reports, and `martlet doctor` reads them
-// through
-// DescribeConfigs: one entry per port, named by its address, with the fields of `PortReport` separated by tabs.
+// Describes who can use each open port of a node; it enforces nothing. The startup log prints the reports, and `martlet
+// doctor` reads them through DescribeConfigs: one entry per port, named by its address, with tab-separated fields.
+//
+// Three problems are flagged: a web console that other machines can use without authentication, an AMQP `guest` user
+// that a secured node keeps only because an older release allowed it (`.legacy`), and a remote `guest` with the default
+// password.
 
 import Amqp
 import Basics

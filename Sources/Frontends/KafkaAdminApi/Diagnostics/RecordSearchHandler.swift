@@ -23,8 +23,8 @@ import ReplicaManagement
 
 enum RecordSearchHandler {
     private static let type = DiagnosticRpc.search.rawValue
-    /// A search that has been queued for this long is rejected. The client then fetches the records and searches them
-    /// itself.
+    /// A search that has been queued for this long is rejected with THROTTLING_QUOTA_EXCEEDED, as is one that cannot
+    /// read the log. The client then fetches the records and searches them itself.
     private static let maxWait: Duration = .seconds(5)
 
     static func query(
@@ -56,7 +56,7 @@ enum RecordSearchHandler {
 /// Finds the batches that contain a matching record in a set of partitions.
 private struct TextSearch: Sendable {
     private static let timeLimit: Duration = .milliseconds(200)
-    /// The search stops after this many matching bytes, since the client has to fetch them.
+    /// The search of a partition stops after this many bytes of matching batches, since the client has to fetch them.
     private static let maxMatchedBytes = 4 << 20
     private static let readSize = 1 << 20
     private static let maxDecompressedBytes = 1 << 28
@@ -72,8 +72,8 @@ private struct TextSearch: Sendable {
     private let filter: RecordFilter
     private var searchRanges: [SearchRange] = []
 
-    /// Returns nil if this node does not lead one of the partitions, or if a partition is repeated (each costs at least
-    /// one read).
+    /// Returns nil if a request key is malformed, if this node does not lead one of the partitions, or if a partition
+    /// is repeated (each costs at least one read).
     init?(_ resource: DiagnosticQueries.Resource, shard: Shard) {
         var terms: [Substring: String] = [:]
         var seenPartitions: Set<Int32> = []

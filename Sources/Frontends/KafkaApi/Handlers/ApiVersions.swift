@@ -67,6 +67,7 @@ enum ApiVersionsHandler {
         }
     }
 
+    /// Advertised only while the cluster has a client metrics subscription.
     private static let telemetryApis: Set<ApiKey> = [.getTelemetrySubscriptions, .pushTelemetry]
 
     private static func response(_ shard: Shard, kind: ListenerKinds, version: Int16) -> ApiVersionsResponse {

@@ -13,7 +13,7 @@ package enum ControllerHandler {
     private static let timeout: Duration = .seconds(30)
 
     package static func handle<Request: ControllerRequest>(_ request: Request, call: Call) {
-        if call.context.origin.isForControllers {
+        if call.context.origin.isControllerListener {
             handleAsController(request, call: call)
         } else {
             forward(request, for: call) { call.respond($0) }
@@ -23,7 +23,7 @@ package enum ControllerHandler {
     /// Handles a broker heartbeat. The controller is also notified when the connection closes, because the broker
     /// process may have exited.
     static func handleHeartbeat(_ request: BrokerHeartbeatRequest, call: Call) {
-        if call.context.origin.isForControllers {
+        if call.context.origin.isControllerListener {
             let node = call.shard.node
             let broker = NodeId(request.brokerId)
             _ = call.onConnectionClose("heartbeats") { node.heartbeatConnectionClosed(broker) }

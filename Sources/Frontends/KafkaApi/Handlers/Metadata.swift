@@ -1,4 +1,7 @@
-// Metadata: brokers, topics, partitions and leaders. A request for an unknown topic can create it.
+// Metadata: describes the live brokers, topics, partitions and leaders from this node's copy of the cluster metadata. A
+// request for an unknown topic can create it: the response then waits up to 10 seconds for the controller, and reports
+// the topic as unknown if creation fails. The reported controller is a live broker, because every broker forwards to
+// the active controller.
 
 import Basics
 import ClusterImage

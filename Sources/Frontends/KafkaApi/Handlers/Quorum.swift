@@ -9,6 +9,8 @@ import MetadataService
 import Raft
 
 enum QuorumHandler {
+    /// Passes the request to the `MetadataDriver`, which runs Raft on the controller's event loop, and responds on the
+    /// connection's loop. The response includes the current leader's address if it is known.
     static func handle<Request: QuorumRequestMessage>(_ request: Request, call: Call) {
         let node = call.shard.node
         guard request.clusterId == nil || request.clusterId == node.identity.clusterId else {

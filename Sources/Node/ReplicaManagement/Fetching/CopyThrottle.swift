@@ -19,7 +19,8 @@ package final class CopyThrottle: Sendable {
     /// Returns the chunk size: the bytes that `rate` allows in 100 ms.
     static func chunkBytes(rate: Int) -> Int32 { Int32(clamping: rate / 10) }
 
-    /// Records a fetched chunk and delays the next one. `speedup` is the rate multiplier from `CopyProgress`.
+    /// Records a fetched chunk and delays the next one. `rate` is in bytes per second. It is multiplied by `speedup`,
+    /// which `CopyProgress` raises for a copy that is not catching up.
     func record(_ bytes: Int, rate: Int, speedup: Int, at now: Instant) {
         guard bytes > 0 else { return }
         state.withLock { state in

@@ -1,6 +1,10 @@
 // Handles each partition of the leader's fetch response. The follower appends the batches unchanged, truncates its log
 // if it has diverged from the leader's, and restarts the log at a later offset if the leader no longer has the next
 // records.
+//
+// Restarting a log discards all its local records. `followed` holds the fetcher's per-partition state, and a partition
+// is left out of fetches while its `isTruncating` is set. A round is one fetch and its appends. Runs on the fetcher's
+// event loop.
 
 import Balance
 import Basics
@@ -38,6 +42,8 @@ extension ReplicaFetcher {
         }
     }
 
+    /// Appends the fetched batches and charges them to the throttles. A successful fetch shows that the log is
+    /// consistent with the leader's, so it no longer needs to be checked against tiered storage (`needsBucketCheck`).
     private func append(
         _ data: FetchResponse.PartitionData, of id: TopicIdPartition, entry: FollowedPartition,
         requested: FollowerPosition
@@ -73,6 +79,8 @@ extension ReplicaFetcher {
         }
     }
 
+    /// `.outdated` means that the replica's role or epoch has changed, and `.misplaced` that the batches do not
+    /// continue the log.
     private func handleAppendResult(
         _ received: ReplicatedBatches, of id: TopicIdPartition, entry: FollowedPartition, result: FollowerResult
     ) {
@@ -274,6 +282,9 @@ extension ReplicaFetcher {
 
     /// Sends a ListOffsets request to the leader. On error, the partition backs off for `replica.fetch.backoff.ms` and
     /// `completion` is not called.
+    ///
+    /// `.firstBeginning` and `.lastBeginning` are Martlet extensions that also return an encoded `InitialLogState`:
+    /// that of the leader's first local segment, or of the segment with the first record not yet uploaded.
     private func requestOffset(
         _ id: TopicIdPartition, entry: FollowedPartition, edge: LogEdge,
         completion: @escaping (Offset, _ beginning: ByteSlice) -> Void

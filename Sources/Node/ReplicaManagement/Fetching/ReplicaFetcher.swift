@@ -58,7 +58,8 @@ final class ReplicaFetcher {
     private var sessionId: Int32 = 0
     private var sessionEpoch: Int32 = 0
     private var sentPositions: [TopicIdPartition: FollowerPosition] = [:]
-    /// The number of unfinished appends from the last response. Never negative, and 0 whenever a fetch is sent.
+    /// The number of unfinished appends from the last response, plus one while `handleResponse` is still starting them.
+    /// Never negative, and 0 whenever a fetch is sent.
     private var pendingAppendCount = 0
     /// Whether a log start offset has changed since the last checkpoint.
     var needsStartOffsetCheckpoint = false
@@ -110,8 +111,9 @@ final class ReplicaFetcher {
     }
 
     /// Makes the leader complete the in-flight fetch early. Otherwise a newly added partition, and its producers, would
-    /// have to wait for the long poll to expire. A Martlet leader responds to a parked fetch as soon as another request
-    /// arrives on the same connection. The fetch session stays open.
+    /// have to wait for the long poll to expire. A Martlet leader with the `queueRecovery` feature responds to a parked
+    /// fetch as soon as another request arrives on the same connection, so an empty Metadata request is enough. The
+    /// fetch session stays open.
     private func interruptParkedFetch() {
         guard isAwaitingResponse, service.image.brokers[leader]?.supports(.queueRecovery) ?? false,
             !exchange(&isInterrupting, with: true)

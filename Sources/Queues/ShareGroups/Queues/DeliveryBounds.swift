@@ -1,5 +1,8 @@
 // Tracks which of a queue's messages may have been delivered to AMQP consumers. Within a priority level, first
 // deliveries happen in offset order, so one offset per level is enough.
+//
+// The bounds are exclusive, and are stored in the `ShareCheckpoint`. After a failover, the new leader flags the
+// remaining messages below them as redelivered.
 
 package struct DeliveryBounds: Equatable, Sendable {
     private static let levels = 0...255

@@ -20,7 +20,7 @@ package struct LoadLimiter<Key: Hashable> {
         return true
     }
 
-    /// Dequeues as many keys as there are free slots.
+    /// Dequeues as many keys as there are free slots. A slot stays free until the caller calls `begin`.
     package mutating func takeNext() -> [Key] {
         let next = Array(waiting.prefix(max(0, maxLoading - loading.count)))
         waiting.removeFirst(next.count)

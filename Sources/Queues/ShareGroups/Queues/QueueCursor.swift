@@ -1,6 +1,9 @@
 // Gives AMQP message-by-message access to a queue's share partition. Kafka share consumers can read the same queue:
 // each record is acquired by either a member or the cursor.
 //
+// `partition.window` holds the per-record states. A ready record can be delivered now; an acquired one is unacked, with
+// no lock timeout. Changes apply in memory immediately, and `store` persists them at the share coordinator.
+//
 // Owner: the queue loop.
 
 package import Basics
@@ -41,8 +44,10 @@ package final class QueueCursor {
         partition.cursor = self
     }
 
+    /// Whether the state is loaded and its start offset is stored, so that delivery may begin.
     package var isOpen: Bool { partition.isActive && partition.window.hasStoredStart }
-    package var hasEnded: Bool { !partition.isActive && !partition.isReading || partition.isClosed }
+    /// Whether the share partition has closed or failed to load.
+    package var hasEnded: Bool { !partition.isActive && !partition.isReadingState || partition.isClosed }
 
     /// Returns whether this broker is certainly still the leader. If not, starts a check that ends with `onChange`.
     package func confirmLeadership() -> Bool {
@@ -52,13 +57,16 @@ package final class QueueCursor {
 
     /// The end offset of the deliverable records.
     package var end: Int64 { partition.readableEnd.rawValue }
+    /// The number of waiting records, including any in retry backoff. `backlogStart` is a virtual offset, not a
+    /// position in the log.
     package var readyCount: Int { Int(max(0, end - partition.window.backlogStart)) }
     package var firstReady: Int64? {
         let first = partition.window.firstReady
         return first < end ? first : nil
     }
 
-    /// The stored state always fits this many acquired records plus as many other runs, whatever their outcomes.
+    /// The stored state always fits this many acquired records plus as many other runs (ranges of records with equal
+    /// state), whatever their outcomes.
     package var maxAcquired: Int { min(10_000, partition.window.settings.maxUnfinished * 2 / 3) }
     package var hasRunCapacity: Bool { partition.window.runs.count < maxAcquired }
 
@@ -76,11 +84,14 @@ package final class QueueCursor {
         return offset < partition.replica.log.endOffset.rawValue && partition.window.acquireForCursor(offset)
     }
 
+    /// Requeues acquired records. If `wereSent` is false, the delivery does not count as an attempt.
     package func release(_ offsets: [Int64], wereSent: Bool) {
         hasChanged = true
         partition.window.release(held: QueueCursor.ranges(offsets), wereSent: wereSent)
     }
 
+    /// Acknowledges acquired records. With a `cause`, they are dead-lettered if the share group has a dead-letter
+    /// topic.
     package func finish(_ offsets: [Int64], cause: DeadLetterCause?) {
         hasChanged = true
         partition.window.finish(held: QueueCursor.ranges(offsets), cause: cause)
@@ -96,9 +107,10 @@ package final class QueueCursor {
         }
     }
 
+    /// Discards all waiting records, without dead letters. Acquired records are kept.
     package func purge() {
         hasChanged = true
-        partition.window.purge(below: end)
+        partition.window.purge(extendingWindowTo: end)
     }
 
     /// Drops records below the log start offset.
@@ -111,7 +123,7 @@ package final class QueueCursor {
         partition.group.serveParked()
     }
 
-    /// The bounds that the next write stores; nil if they are unknown.
+    /// The offsets below which messages may have been delivered, which the next write stores; nil if they are unknown.
     package var deliveryBounds: DeliveryBounds? {
         get { partition.checkpoint.deliveries }
         set { partition.updateCheckpoint { $0.deliveries = newValue } }
@@ -130,8 +142,8 @@ package final class QueueCursor {
 }
 
 extension LocalShareGroups {
-    /// Counts the messages and share consumers of a queue that this node leads. Until its state is loaded, all records
-    /// count as ready.
+    /// Counts the ready messages, acquired (`held`) messages and share consumers of a queue that this node leads.
+    /// Starts loading its state if necessary; until that completes, all records count as ready.
     package func length(ofQueue replica: Partition) -> (ready: Int, held: Int, members: Int) {
         preloader.loadImmediately(ofQueue: replica.id.topic)
         let group = groups[replica.id.topic]

@@ -4,6 +4,10 @@
 // Invariant: a record is deletable only after its completion has been stored for `martlet.queue.keep.ms` and the share
 // coordinator has confirmed the state. The group may have been reset without the leader noticing.
 //
+// A required group is the queue's own share group, or one named in `martlet.queue.groups`. `backlogStart` is a virtual
+// offset: its distance to the log end is the number of waiting records. Dropping a record discards or dead-letters it
+// for this group; deleting removes it from the log.
+//
 // Owner: the group's loop.
 
 import Basics
@@ -42,6 +46,7 @@ final class QueueRetention {
     private var log: PartitionLog { partition.replica.log }
     private var now: Instant { partition.loop.now }
 
+    /// Makes the next `update` measure and report again, because the queue's settings may have changed.
     func applySettings() {
         reported = nil
         measured = nil
@@ -52,7 +57,7 @@ final class QueueRetention {
         if !queue.rejectsOnOverflow, let maximum = queue.maxRecords { dropOldest(keeping: Int64(maximum)) }
         if queue.maxBytes != nil { measure() }
         if queue.isQueue { recordCompletion() }
-        progress.backlogStart = Offset(partition.window.backlogStart)
+        progress.virtualBacklogStart = Offset(partition.window.backlogStart)
         report()
         scheduleTimer()
     }
@@ -182,7 +187,7 @@ final class QueueRetention {
     /// reset is noticed when they join.
     private var needsResetCheck: Bool {
         let mayReject =
-            queue.rejectsOnOverflow && queue.hasLimit && progress.backlogStart < partition.replica.highWatermark
+            queue.rejectsOnOverflow && queue.hasLimit && progress.virtualBacklogStart < partition.replica.highWatermark
         return progress.deletableEnd > log.startOffset || (mayReject && partition.group.sessions.isEmpty)
     }
 

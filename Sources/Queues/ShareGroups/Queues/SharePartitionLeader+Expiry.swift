@@ -1,5 +1,9 @@
 // Determines the expiry times of records before they are delivered. The thread pool decodes the records, unless the
 // topic has no TTL and this leader appended them all without seeing a `martlet-ttl` header.
+//
+// A record's traits are its key hash, priority and expiry time; the same read supplies all three. `window` holds the
+// per-record states. Its `expiryScanEnd` is the offset up to which expiry times are known, and share consumers receive
+// nothing beyond it. No record from `replica.ttlHeadersEnd` on has a TTL header.
 
 import Basics
 import Configuration
@@ -17,10 +21,12 @@ extension SharePartitionLeader {
     /// The number of backlog records whose expiry times are read ahead, for a group without and with members.
     private static let lookahead = (alone: 64, withMembers: 1000)
 
+    /// Advances `expiryScanEnd`: immediately if no record can expire, and otherwise by starting a read if more records
+    /// are needed.
     func readExpiries() {
         // Read the end first: a TTL header is recorded before its record becomes readable.
         let end = readableEnd.rawValue
-        if queue.ttl == nil, !hasStaleExpiries, window.expiriesEnd >= replica.ttlHeadersEnd.rawValue {
+        if queue.ttl == nil, !hasStaleExpiries, window.expiryScanEnd >= replica.ttlHeadersEnd.rawValue {
             return window.skipExpiries(upTo: end)
         }
         window.updateLogStart(replica.log.startOffset.rawValue)
@@ -30,13 +36,13 @@ extension SharePartitionLeader {
         window.skipExpiries(upTo: next)
         // If everything read so far has expired, read a larger chunk.
         let wanted =
-            window.counts.undelivered == 0 && window.expiriesEnd <= window.endOffset && hasReadTraits
+            window.counts.undelivered == 0 && window.expiryScanEnd <= window.endOffset && hasReadTraits
             ? TraitReader.maxRecords : count
         readTraits(from: next, count: min(wanted, max(window.capacity, Int(window.endOffset - next))))
     }
 
     /// Whether in-flight records may still have expiries from the topic's previous TTL.
-    private var hasStaleExpiries: Bool { hasReadTraits && window.expiriesEnd < window.endOffset }
+    private var hasStaleExpiries: Bool { hasReadTraits && window.expiryScanEnd < window.endOffset }
 
     /// Reads the keys, priorities and TTLs of about `count` records on the pool, unless a read is in progress.
     func readTraits(from next: Int64, count: Int) {
@@ -62,7 +68,7 @@ extension SharePartitionLeader {
             case .success(let found): if ttl == queue.ttl { add(found, from: next) }
             // The log start offset advanced during the read.
             case .failure(.log(.offsetOutOfRange)) where replica.log.startOffset.rawValue > next: break
-            case .failure(.record) where !window.settings.needsTraits && ttl == nil: skipBatch(at: next)
+            case .failure(.record) where !window.settings.ordersByKeyOrPriority && ttl == nil: skipBatch(at: next)
             case .failure(let error): handle(error)
             }
             _ = handleDeadlines()
@@ -74,7 +80,7 @@ extension SharePartitionLeader {
     private func add(_ found: TraitReader.TraitReadResult, from first: Int64) {
         guard found.last >= first else { return handle(.log(.offsetOutOfRange)) }
         if let next = window.nextTraitReadOffset, first <= next { window.add(found.records, through: found.last) }
-        guard first <= window.expiriesEnd else { return }
+        guard first <= window.expiryScanEnd else { return }
         var moment = moment
         moment.expiryClock = context.replicas.local.maintenance.time()
         window.addExpiries(found.records, in: first...found.last, moment: moment)
@@ -83,10 +89,11 @@ extension SharePartitionLeader {
     /// Treats an undecodable batch as having no expiry. Members receive it, and can reject it.
     private func skipBatch(at offset: Int64) {
         let batch = try? read(from: Offset(offset), limit: readableEnd, maxRecords: 1, maxBytes: 1).first
-        if offset <= window.expiriesEnd { window.skipExpiries(upTo: batch?.header.nextOffset.rawValue ?? offset + 1) }
+        if offset <= window.expiryScanEnd { window.skipExpiries(upTo: batch?.header.nextOffset.rawValue ?? offset + 1) }
     }
 
-    /// The next fetch that finds no records gets the error. Acknowledgements still work.
+    /// Suspends these reads for 10 seconds, or until a fetch that finds no records has reported the error.
+    /// Acknowledgements still work.
     private func handle(_ error: TraitReader.Failure) {
         traitsError = if case .log(let error) = error { PartitionError(error).code } else { .corruptMessage }
         context.logger.warning(

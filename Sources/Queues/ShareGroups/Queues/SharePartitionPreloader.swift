@@ -4,6 +4,9 @@
 // Loading waits until this node leads the partition and it has records, so an empty queue costs only a watcher. At most
 // 1,000 load at a time; a member's fetch bypasses that limit.
 //
+// Loading reads a share partition's state from the share coordinator and starts its `SharePartitionLeader`, which then
+// enforces expiry, length limits and retention.
+//
 // Owner: one event loop.
 
 import Basics

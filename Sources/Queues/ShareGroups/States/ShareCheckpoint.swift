@@ -18,7 +18,8 @@ package struct ShareCheckpoint: Equatable, Sendable {
     /// Incremented on each change, so that the coordinator can recognize a delayed or duplicate write.
     package var revision: Int64 = 0
     private(set) var epochs: [LeaderEpochs.Entry] = []
-    /// Nil if a leader without checkpoints may have delivered messages.
+    /// The offsets below which messages may have been delivered to AMQP consumers. Nil if a leader without checkpoints
+    /// may have delivered messages.
     package var deliveries: DeliveryBounds?
 
     package init() {}

@@ -14,7 +14,7 @@ package struct ShareProgress {
     package var error: ErrorCode?
     package var startOffset: Int64?
     package var leaderEpoch: Int32?
-    /// The number of incomplete records.
+    /// The number of offsets from the start offset to the high watermark that are not acknowledged or archived.
     package var lag: Int64?
 
     fileprivate init(_ found: Summary, end: PeerOffset?) {

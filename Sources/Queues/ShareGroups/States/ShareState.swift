@@ -41,7 +41,8 @@ package enum ShareRecordState: Int8, CaseIterable, Sendable {
     case acknowledged
     /// Undeliverable, and waiting to be written to the dead-letter topic.
     case archiving
-    /// Rejected, over the delivery limit, or missing from the log.
+    /// Complete without being accepted: rejected, over the delivery limit, expired, dropped, purged or missing from the
+    /// log.
     case archived
 
     /// Whether the record is never delivered again.

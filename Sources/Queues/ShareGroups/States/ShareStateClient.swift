@@ -20,7 +20,7 @@ struct ShareStateSummary: Hashable, Sendable {
     var stateEpoch: Int32
     /// The epoch of the last leader that read the state.
     var leaderEpoch: Int32
-    /// Nil if no record has been delivered yet.
+    /// Nil if there is no state, or no start offset has been chosen yet.
     var startOffset: Int64?
     var completeCount: Int32?
 }
@@ -161,7 +161,7 @@ private final class ShareStateSender<Request: ShareStateRequest> {
         }
     }
 
-    /// Includes retries.
+    /// A call is not retried once it is this old.
     private static var timeout: Duration { .seconds(15) }
     /// Limits queued calls. More than one per led partition is rare.
     private static var maxWaiting: Int { 100_000 }

@@ -3,6 +3,10 @@
 //
 // Two epochs fence stale requests. The leader epoch increases when a new leader reads the state, and the state epoch
 // when the group's offsets are reset.
+//
+// `emit` applies a record and adds it to the result; replies are sent once it is replicated. A checkpoint
+// (`ShareCheckpoint`) is data that a leader stores for its successor; a new leader's read clears it unless
+// `keepsCheckpoint` is set. A leader requests a truncation when its log has lost records.
 
 import Basics
 package import CoordinatorKit

@@ -3,6 +3,9 @@
 //
 // Each state is stored as a snapshot followed by updates. The log is pruned below the oldest snapshot that is still
 // current.
+//
+// It does no I/O. `CoordinatorDriver` appends its records, and reports their batch number (`recorded`) and then their
+// log offset (`committed`).
 
 package import Basics
 package import CoordinatorKit

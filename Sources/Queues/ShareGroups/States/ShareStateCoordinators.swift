@@ -16,7 +16,8 @@ import Peers
 import Records
 import ReplicaManagement
 
-/// Owner: a loop.
+/// Owner: one event loop. Each loop has an instance, whose `driver` routes an operation to the state machine (the core)
+/// of its `__share_group_state` partition.
 package final class ShareStateCoordinators {
     private let context: LoopContext
     let driver: CoordinatorDriver<ShareStateCoordinator>
@@ -51,7 +52,8 @@ package final class ShareStateCoordinators {
         }
     }
 
-    /// Partitions that this node does not coordinate get NOT_COORDINATOR.
+    /// Partitions that this node does not coordinate get NOT_COORDINATOR. A request that lacks a group ID or partitions
+    /// gets an empty response.
     package func handle<Request: ShareStateRequest>(
         _ request: Request, completion: @escaping (Request.Response) -> Void
     ) {

@@ -1,5 +1,8 @@
 // Initializes, resets and deletes a share group's partition states. The group coordinator decides, the share
 // coordinators store the change, and the group coordinator records the result.
+//
+// `groups.submit` runs a closure on the group's `GroupCoordinator` (`core`), and passes the reply for `token` to the
+// completion handler. A nil start offset leaves the choice to `share.auto.offset.reset`.
 
 package import Basics
 import CoordinatorRuntime
@@ -7,13 +10,14 @@ import Environment
 package import Groups
 package import KafkaProtocol
 
-/// Owner: a loop.
+/// Owner: one event loop. Each loop has its own instance.
 package struct ShareStateInitializer {
     let groups: GroupCoordinators
     let stateClient: ShareStateClient
     let logger: Logger
 
-    /// Initializes states, and reports the result for each partition.
+    /// Initializes states, and reports the result for each partition. Failures are not retried here; a later heartbeat
+    /// requests the initialization again.
     package func initialize(
         _ initialization: ShareInitialization, completion: @escaping ([SharePartitionKey: ErrorCode]) -> Void
     ) {

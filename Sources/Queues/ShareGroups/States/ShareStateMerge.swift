@@ -1,5 +1,8 @@
 // Merges updates into a share partition's stored ranges. Where ranges overlap, the higher delivery count wins, then the
 // later delivery state, then the newer write. A delayed write therefore undoes nothing.
+//
+// Delivery states rank in this order: available, acknowledged, archiving, archived. Acknowledged and archived records
+// are complete (`isFinal`).
 
 package enum ShareStateMerge {
     /// Above this many ranges, adjacent complete ranges are merged regardless of outcome. A state then has at most 2n +

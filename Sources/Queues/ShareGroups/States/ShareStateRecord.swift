@@ -54,7 +54,8 @@ package enum ShareStateRecord: CoordinatorRecord, Equatable {
 
 // MARK: Batches
 
-/// The fields that all generated state batch types have in common.
+/// The fields that all generated state batch types have in common. `notBefore` (the end of the retry backoff, in
+/// wall-clock milliseconds) and `cause` (a `DeadLetterCause`) are Martlet extensions, and -1 if absent.
 package protocol ShareStateFields {
     init()
     var firstOffset: Int64 { get set }

@@ -11,7 +11,8 @@ package struct ShareStateSettings: Hashable, Sendable {
 
     package init() {}
 
-    /// The number of ranges that fit into a snapshot.
+    /// The number of offset ranges (state batches) that fit into a snapshot, allowing 32 bytes for each and 1 KiB for
+    /// the rest of the record.
     var maxBatches: Int { max(1, (maxRecordBytes - 1024) / 32) }
 
     /// The number of incomplete records that always fit, even if complete ranges separate them all. A leader may be one

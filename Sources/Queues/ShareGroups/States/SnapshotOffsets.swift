@@ -1,5 +1,9 @@
 // Tracks the log offset of each share state's latest snapshot, to find how far the log can be pruned. Estimates are
 // always too low rather than too high.
+//
+// The log is one partition of `__share_group_state`. `ShareStateCoordinator` calls `add` when it emits a snapshot,
+// `recorded` when the snapshot has a batch number, and `committed` when that batch is replicated and its offset is
+// known.
 
 import Basics
 

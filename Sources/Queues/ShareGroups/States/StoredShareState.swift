@@ -1,4 +1,8 @@
 // A share partition's state at its coordinator, with the epochs and snapshot bookkeeping.
+//
+// A batch here is a range of offsets with the same delivery state. The checkpoint is an encoded `ShareCheckpoint` from
+// the partition leader; one with an older revision never replaces a newer one. In records, -1 stands for an unknown
+// start offset or count.
 
 import Basics
 package import Bytes

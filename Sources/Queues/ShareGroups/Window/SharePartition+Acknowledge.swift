@@ -1,4 +1,8 @@
-// Validates and records share consumers' acknowledgements. They take effect when their write is stored.
+// Validates and records share consumers' acknowledgements. They take effect once the share coordinator has stored them;
+// until then the records stay acquired. Lock renewals take effect immediately and are not stored.
+//
+// `runs` holds the in-flight records as ranges of equal state. `holders` are the member's IDs, one per connection. The
+// driver is `SharePartitionLeader`, which does the I/O.
 
 import Basics
 package import CoordinatorKit
@@ -26,7 +30,8 @@ package enum ShareAcknowledgeError: Error, Hashable, Sendable {
 
 /// The write that the member's response must wait for.
 package enum NeededWrite: Hashable, Sendable {
-    /// No write is needed: the acknowledgements only renew locks or refer to complete records.
+    /// No write is needed: the acknowledgements only renew locks, or refer to records below the start offset or deleted
+    /// from the log.
     case none
     /// A new write, which the driver must send and complete with `finishWrite`.
     case begun(ShareWrite)

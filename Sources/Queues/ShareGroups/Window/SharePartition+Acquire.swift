@@ -1,4 +1,13 @@
-// Selects the records that a share consumer acquires, and locks them.
+// Selects the records that a share consumer acquires, and locks them. `SharePartitionLeader` asks `deliverable` where
+// to read, reads the log, and passes the batches to `acquire`.
+//
+// - The window, `startOffset..<endOffset`, holds the tracked records as runs (ranges of equal state). `extend` adds new
+//   offsets as available.
+// - A holder is the ID of one member on one connection.
+// - `expiryScanEnd` is the offset up to which record TTLs have been read. Nothing beyond it is delivered.
+// - `headroom` is how many new records may enter the window: `capacity` is a soft limit that the last batch may exceed,
+//   and `limit` is a hard one. Redeliveries need no headroom.
+// - Archiving an offset marks it complete, so it is never delivered.
 
 import Basics
 package import CoordinatorKit
@@ -47,8 +56,9 @@ package struct ShareAcquiredRange: Hashable, Sendable {
 }
 
 extension SharePartition {
-    /// Returns the first deliverable range from `offset` on; `last` is nil if it is open-ended. Skips records whose
-    /// last holder was `avoided`.
+    /// Returns the first deliverable range from `offset` on; `last` is nil if it continues past the window. The caller
+    /// must check that the log has these offsets. Skips records whose last holder was `avoided`. Returns nil until the
+    /// start offset has been stored.
     package func deliverable(from offset: Int64, avoiding avoided: Int32? = nil) -> (first: Int64, last: Int64?)? {
         guard hasStoredStart else { return nil }
         var found = runs.first(.deliverable, from: offset)
@@ -56,7 +66,7 @@ extension SharePartition {
             found = runs.first(.deliverable, from: run.last + 1)
         }
         let first = max(offset, found?.first ?? endOffset)
-        guard first < expiriesEnd else { return nil }
+        guard first < expiryScanEnd else { return nil }
         guard var last = found?.last else { return capacity > 0 ? (first, nil) : nil }
         for _ in 0..<SharePartition.maxJoinedRuns {
             guard let next = runs.run(from: last + 1), next.status.isDeliverable(avoiding: avoided) else { break }
@@ -78,13 +88,13 @@ extension SharePartition {
         var next = offset
         var (capacity, limit) = headroom
         for batch in batches where batch.last >= next {
-            guard !selection.isComplete, max(next, batch.first) < expiriesEnd else { break }
+            guard !selection.isComplete, max(next, batch.first) < expiryScanEnd else { break }
             if batch.first > next {
                 if capacity > 0 { extend(through: batch.first - 1) }
                 archiveMissing(next...batch.first - 1)
             }
             guard capacity > 0 || batch.first < endOffset else { break }
-            var last = min(capacity > 0 ? batch.last : min(batch.last, endOffset - 1), expiriesEnd - 1)
+            var last = min(capacity > 0 ? batch.last : min(batch.last, endOffset - 1), expiryScanEnd - 1)
             if !batch.isSkipped {
                 let newCount = min(limit, Int(max(0, last - max(batch.first, endOffset) + 1)))
                 last = min(last, max(batch.first, endOffset) + Int64(newCount) - 1)
@@ -102,6 +112,9 @@ extension SharePartition {
 
     /// Locks `ranges` for `holder`. `deliveryGroupSize` is the number of records delivered together; it defaults to
     /// each range's length.
+    ///
+    /// Each record keeps its expiry and its `exemptDeliveryCount`: the number of deliveries that the consumer accepted
+    /// but whose acknowledgement could not be stored. Those do not count as failures toward the delivery limit.
     mutating func acquire(
         _ ranges: [ShareAcquiredRange], for holder: Int32, deliveryGroupSize: Int? = nil, moment: Moment
     ) {
@@ -111,11 +124,11 @@ extension SharePartition {
             assert(
                 status.state == .available || (status.state == .acquired && status.holder == holder),
                 "a member must not acquire a record that is complete or acquired by another member")
-            let excusedCount = status.exemptDeliveryCount
+            let exemptCount = status.exemptDeliveryCount
             let expiry = status.expiry
             status = InFlightState()
             status.state = .acquired
-            status.exemptDeliveryCount = excusedCount
+            status.exemptDeliveryCount = exemptCount
             status.expiry = expiry
             status.deliveryCount = range.deliveryCount
             status.holder = holder
@@ -126,8 +139,10 @@ extension SharePartition {
         }
     }
 
-    /// Archives the leading skipped batches after the window's end. Returns whether there were any.
-    package mutating func skipEmptyBatches(_ batches: [ShareLogBatch]) -> Bool {
+    /// Extends the window over the leading transaction markers, aborted batches and emptied batches in `batches`, and
+    /// archives their offsets so that they do not count as lag. `batches` must be read from `endOffset`. Stops at the
+    /// first batch with deliverable records, and returns whether the window grew.
+    package mutating func skipUndeliverableBatches(_ batches: [ShareLogBatch]) -> Bool {
         let start = endOffset
         let skipped = batches.prefix(while: \.isSkipped)
         guard let last = skipped.last?.last, last >= start else { return false }
@@ -173,7 +188,7 @@ package struct ShareSelection: Sendable {
     private let avoided: Int32?
     package private(set) var acquired: [ShareAcquiredRange] = []
     package private(set) var count = 0
-    /// Whether the fetch's limit is reached.
+    /// Whether the selection is closed, because it has reached the record limit or a suspected poison message.
     package private(set) var isComplete: Bool
 
     package init(_ limits: ShareAcquireLimits, settings: ShareSettings, avoiding avoided: Int32? = nil) {

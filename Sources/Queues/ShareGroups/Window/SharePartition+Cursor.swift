@@ -1,5 +1,10 @@
 // Record-by-record acquisition without a lock timeout, for AMQP (`QueueCursor`). Unlike share consumer
-// acknowledgements, these changes take effect immediately, and are stored with the next write.
+// acknowledgements, these changes take effect immediately. They are stored with the next state write, which the caller
+// must request.
+//
+// `runs` tracks the window `startOffset..<endOffset` as ranges of equal state. Records beyond it have never been
+// delivered, and `extend` adds them as available. A record is ready (deliverable) if it is available and not in retry
+// backoff. A held record is one that the cursor has acquired.
 
 import Basics
 import CoordinatorKit
@@ -11,7 +16,8 @@ extension SharePartition {
     /// The offset of the first ready record. It may be at the log end.
     var firstReady: Int64 { runs.first(.deliverable)?.first ?? endOffset }
 
-    /// Returns nil if the record is not ready.
+    /// Returns the number of previous deliveries, or nil if the record is not ready. Every offset beyond the window
+    /// counts as ready; the caller checks the log end.
     func deliveryCount(ofReady offset: Int64) -> Int16? {
         guard offset < endOffset else { return 0 }
         guard let run = runs.run(from: offset), run.first <= offset, run.status.isDeliverable else { return nil }
@@ -31,7 +37,7 @@ extension SharePartition {
             extend(through: offset, status: held)
         } else {
             runs.change([offset...offset], range: { $0 }) { status, _ in
-                // Keep the dirty flag, so that the next write stores the earlier requeue.
+                // Keep `storage`, which marks unsaved changes, so that the next write still stores an earlier requeue.
                 held.expiry = status.expiry
                 held.storage = status.storage
                 status = held
@@ -72,8 +78,12 @@ extension SharePartition {
         }
     }
 
-    /// Archives all waiting records below `end`.
-    mutating func purge(below end: Int64) {
+    /// Discards every available record in the window, including those in retry backoff, without dead letters. Acquired
+    /// records and pending dead letters are kept.
+    ///
+    /// The window is first extended to `end` (exclusive), so that records that were never delivered are purged too.
+    /// `end` is not an upper bound: available records that the window already has beyond it are also discarded.
+    mutating func purge(extendingWindowTo end: Int64) {
         extend(through: end - 1)
         runs.changeAll(.available) { $0.status.archive() }
     }

@@ -1,7 +1,11 @@
-// Discards waiting records that have expired or exceed a queue's length limit.
+// Tracks record expiry times (TTLs), and discards the oldest waiting records of a queue over its length limit.
+// Discarded records are dead-lettered if the group has a dead-letter topic. `expire` discards the expired ones.
 //
-// Invariant: a record is delivered only after its expiry is known. Expiries are not stored; each leader reads them from
-// the log.
+// The window, `startOffset..<endOffset`, holds the tracked records as runs (ranges of equal state). `capacity` and
+// `headroom` limit how many more may enter it. The driver is `SharePartitionLeader`, which reads the log.
+//
+// Invariant: a share consumer receives a record only after its expiry is known, that is, below `expiryScanEnd`.
+// Expiries are not stored; each leader reads them from the log.
 
 import Basics
 package import CoordinatorKit
@@ -11,19 +15,19 @@ extension SharePartition {
     // MARK: Expiry
 
     /// Makes the driver read the expiries of all unfinished records again.
-    package mutating func invalidateExpiries() { expiriesEnd = startOffset }
+    package mutating func invalidateExpiries() { expiryScanEnd = startOffset }
 
     /// The offset from which the driver must read expiries to make `count` records deliverable; nil if enough are
     /// known.
     package func nextExpiryReadOffset(for count: Int) -> Int64? {
-        let next = max(expiriesEnd, logStartOffset)
+        let next = max(expiryScanEnd, logStartOffset)
         if let run = runs.first(.unfinished, from: next) { return max(next, run.first) }
         let knownCount = counts.undelivered + counts.available + Int(max(0, next - endOffset))
         return capacity > 0 && knownCount < count ? max(next, endOffset) : nil
     }
 
-    /// Records that nothing between `expiriesEnd` and `end` expires.
-    package mutating func skipExpiries(upTo end: Int64) { expiriesEnd = max(expiriesEnd, end) }
+    /// Records that nothing between `expiryScanEnd` and `end` expires.
+    package mutating func skipExpiries(upTo end: Int64) { expiryScanEnd = max(expiryScanEnd, end) }
 
     /// Adds the expiries of the records in `range`, and archives offsets without a record. Expiring records enter the
     /// window, which tracks their deadlines.
@@ -53,13 +57,13 @@ extension SharePartition {
             }
         }
         for part in parts where part.expiry == nil { archiveMissing(part.range) }
-        expiriesEnd = max(expiriesEnd, last + 1)
+        expiryScanEnd = max(expiryScanEnd, last + 1)
     }
 
     // MARK: Length
 
     /// A virtual offset whose distance to the log end is the number of waiting records, including those in retry
-    /// backoff.
+    /// backoff. It need not be the offset of the first waiting record.
     package var backlogStart: Int64 { startOffset + Int64(counts.complete + counts.acquired + counts.archiving) }
 
     /// Discards the oldest waiting records until `backlogStart` reaches `offset`, which must not exceed the log end.

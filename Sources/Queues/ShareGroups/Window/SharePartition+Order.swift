@@ -3,6 +3,11 @@
 // Records with the same key are delivered one at a time, in log order. The next one waits for completion, even through
 // retries and dead-lettering. Among eligible records the highest priority goes first, but the oldest is chosen
 // periodically to prevent starvation.
+//
+// A record's traits are its key hash (0 if it has no key, and thus no ordering), priority and expiry. The driver,
+// `SharePartitionLeader`, reads them from the log. Only records in the in-flight window and below `expiryScanEnd` (up
+// to which TTLs have been read) are candidates, so priorities do not apply across the whole backlog. A holder is one
+// member on one connection.
 
 import Basics
 package import CoordinatorKit
@@ -31,7 +36,7 @@ extension SharePartition {
 
     /// The offset from which the driver must read record keys and priorities; nil if no more are needed.
     package var nextTraitReadOffset: Int64? {
-        guard settings.needsTraits else { return nil }
+        guard settings.ordersByKeyOrPriority else { return nil }
         return traits.end < endOffset || capacity > 0 ? traits.end : nil
     }
 
@@ -59,7 +64,7 @@ extension SharePartition {
         var run = runs.run(from: startOffset)
         for record in traits.records {
             if run?.last ?? .max < record.offset { run = runs.run(from: record.offset) }
-            guard let status = run?.status, record.offset < expiriesEnd else { break }
+            guard let status = run?.status, record.offset < expiryScanEnd else { break }
             if status.state.isFinal { continue }
             if settings.isOrderedByKey, record.key != 0, !busyKeys.insert(record.key).inserted { continue }
             guard status.isDeliverable(avoiding: avoided) else { continue }

@@ -1,4 +1,9 @@
 // Handles unacknowledged records: lock timeouts, retry backoff, expiry and dead-lettering.
+//
+// The driver, `SharePartitionLeader`, calls these methods and stores the changes when `needsWrite` is set. `runs` holds
+// the in-flight records as ranges of equal state. A held record is acquired and has no pending acknowledgement. An
+// archiving record waits for its dead letter to be written; an archived one is complete. `capacity` is the space left
+// under the in-flight limit.
 
 package import Basics
 package import CoordinatorKit
@@ -14,7 +19,7 @@ extension SharePartition {
     package struct Effects: Hashable, Sendable {
         /// The number of records whose acquisition was revoked.
         package var revokedCount = 0
-        /// Whether records have become available.
+        /// Whether records may have become deliverable, so waiting fetches should be retried.
         package var isDeliverable = false
         /// Records that are now stored as discarded, without a dead letter.
         package var discarded: [DiscardedRange] = []
@@ -75,7 +80,8 @@ extension SharePartition {
         return (run.first...last, run.status.deliveryCount, run.status.cause ?? .rejected)
     }
 
-    /// Archives `range` after its dead letters are written, or the group's dead-letter topic is unset.
+    /// Archives `range` after its dead letters are written, or the group's dead-letter topic is unset. With key
+    /// ordering (see `ordersByKeyOrPriority`), this may unblock the next record with the same key.
     package mutating func finishDeadLetters(_ range: ClosedRange<Int64>, moment: Moment) -> Effects {
         let wasFull = capacity == 0
         runs.change([range], range: { $0 }) { status, _ in
@@ -83,12 +89,13 @@ extension SharePartition {
             status.archive()
         }
         needsWrite = true
-        return Effects(isDeliverable: settings.needsTraits || (wasFull && capacity > 0))
+        return Effects(isDeliverable: settings.ordersByKeyOrPriority || (wasFull && capacity > 0))
     }
 }
 
 extension ShareSettings {
-    /// Revokes acquired records, as if their holder had released them.
+    /// Revokes acquired records, as if their holder had released them. Records at the delivery limit are discarded or
+    /// dead-lettered instead of becoming available.
     fileprivate func requeue(_ run: inout ShareRun, moment: Moment, effects: inout SharePartition.Effects) {
         run.status.acknowledgeType = .release
         delay(&run.status, seed: run.first, moment: moment)

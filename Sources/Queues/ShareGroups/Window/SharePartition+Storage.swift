@@ -1,5 +1,11 @@
-// Builds the writes of a share partition's state, and applies their results. One write is in flight at a time, and the
-// changes made meanwhile share the next one.
+// Builds the writes of a share partition's state, and applies their results. `SharePartitionLeader` sends them to the
+// share coordinator. One write is in flight at a time, and the changes made meanwhile share the next one.
+//
+// `runs` holds the in-flight records as ranges of equal state. A run's `storage` goes from `changed` through `inWrite`
+// to `stored`. A record with a pending acknowledgement (`acknowledgeType`) stays acquired until the write succeeds.
+// Complete, final and finished all mean acknowledged or archived.
+//
+// A new share partition delivers nothing until its first write has stored the start offset (`hasStoredStart`).
 
 import Basics
 package import CoordinatorKit
@@ -45,12 +51,16 @@ extension SharePartition {
         return write
     }
 
-    /// Makes the driver write, even if nothing has changed: a stored write proves that no other leader has read the
-    /// state.
+    /// Requests a write even if nothing has changed. A successful write confirms leadership, because the coordinator
+    /// rejects this leader's writes once a newer leader has read the state.
     package mutating func requestWrite() { needsWrite = true }
 
-    /// Completes the write in flight. After a failure, acknowledged records stay with their members, and other changes
-    /// go into the next write.
+    /// Completes the write in flight. On success, its acknowledgements take effect and the start offset advances past
+    /// the complete records.
+    ///
+    /// On failure, its acknowledgements are dropped, not retried: the records remain acquired until they are
+    /// acknowledged again or their locks expire. A dropped accept sets `hasUnstoredAccept`, so that the delivery does
+    /// not count as a failure. Other changes go into the next write.
     package mutating func finishWrite(isStored: Bool, moment: Moment) -> Effects {
         var effects = Effects()
         var hasMore = needsWrite || (!isStored && !hasStoredStart)
@@ -69,7 +79,7 @@ extension SharePartition {
                 if run.status.state.isFinal { run.status.finish() }
                 effects.isDeliverable = effects.isDeliverable || run.status.isDeliverable
             } else if run.status.state == .acquired {
-                if run.status.acknowledgeType == .accept { run.status.wasAccepted = true }
+                if run.status.acknowledgeType == .accept { run.status.hasUnstoredAccept = true }
                 run.status.acknowledgeType = nil
                 run.status.notBefore = .none
                 run.status.storage = .stored
@@ -83,8 +93,9 @@ extension SharePartition {
             hasStoredStart = true
             effects.isDeliverable = true
         }
-        // A completed record frees in-flight capacity, and unblocks the next record with its key.
-        if isStored, settings.needsTraits || (wasFull && capacity > 0) { effects.isDeliverable = true }
+        // A completed record frees in-flight capacity. In a group that orders records (`ordersByKeyOrPriority`), it may
+        // also unblock the next record with its key.
+        if isStored, settings.ordersByKeyOrPriority || (wasFull && capacity > 0) { effects.isDeliverable = true }
         if isStored { removeFinished() }
         // Locks and delays may have ended while the write was in flight.
         let due = expire(moment)
@@ -95,7 +106,11 @@ extension SharePartition {
 }
 
 extension ShareSettings {
-    /// Returns a record's state after its acknowledgement is stored.
+    /// Returns a record's state after its pending acknowledgement, if any, is stored.
+    ///
+    /// A released record becomes available again, unless its `failureCount` has reached the delivery limit. That count
+    /// excludes `exemptDeliveryCount`, the deliveries that the consumer accepted but whose acknowledgement could not be
+    /// stored.
     func outcome(of status: InFlightState) -> InFlightState {
         guard status.state == .acquired, let type = status.acknowledgeType else { return status }
         var outcome = InFlightState()
@@ -108,8 +123,8 @@ extension ShareSettings {
             outcome.state = hasDeadLetters ? .archiving : .archived
             outcome.cause = .rejected
         case .release, .renew:
-            outcome.exemptDeliveryCount = min(status.exemptDeliveryCount, .max - 1) + (status.wasAccepted ? 1 : 0)
-            if !status.wasAccepted, status.failureCount >= deliveryCountLimit {
+            outcome.exemptDeliveryCount = min(status.exemptDeliveryCount, .max - 1) + (status.hasUnstoredAccept ? 1 : 0)
+            if !status.hasUnstoredAccept, status.failureCount >= deliveryCountLimit {
                 outcome.state = hasDeadLetters ? .archiving : .archived
                 outcome.cause = .tooManyDeliveries
                 return outcome

@@ -1,4 +1,5 @@
 // The state machine of a share partition (KIP-932). It tracks a window of in-flight records, from the first incomplete
+// record to the last one that was delivered or read ahead:
 // record to the last delivered one:
 //
 //     available → acquired       fetched by a member
@@ -11,7 +12,9 @@
 //
 // This is a value without I/O or locks. Its driver, `SharePartitionLeader`, reads the log, stores the writes and runs
 // the timers on one event loop. An acknowledgement takes effect when it is stored, and is rolled back if the write
-// fails. A lock timeout takes effect immediately.
+//
+// A record is complete (final, finished) once it is acknowledged or archived. `runs` stores the window as ranges of
+// equal state. A holder is the ID of one member on one connection.
 
 package import Basics
 package import CoordinatorKit
@@ -43,8 +46,9 @@ package struct SharePartition: Sendable {
     var writeSettings: ShareSettings?
     /// Keys and priorities of the records, if the group orders by them.
     var traits = ShareTraits()
-    /// Expiries are known below this offset. Later records are not deliverable yet.
-    package internal(set) var expiriesEnd = Int64.max
+    /// The offset up to which record expiry times (TTLs) have been read from the log. Later records are not deliverable
+    /// to share consumers yet.
+    package internal(set) var expiryScanEnd = Int64.max
 
     /// Creates the state of a group that has not consumed the partition yet.
     package init(startOffset: Int64, stateEpoch: Int32, settings: ShareSettings) {
@@ -106,7 +110,8 @@ package struct SharePartition: Sendable {
 
     // MARK: Limits
 
-    /// How many new records may be delivered: a soft limit that the last batch may exceed, and a hard limit.
+    /// How many new records may enter the window. `capacity` is the space left under the in-flight limit, which the
+    /// last batch may exceed. `limit` is the space left in the stored state, which it may not.
     var headroom: (capacity: Int, limit: Int) {
         let unfinished = counts.unfinished
         // Records in retry backoff may be exempt from the in-flight limit.

@@ -45,8 +45,9 @@ struct InFlightState: Hashable, Sendable {
     /// Why the record is archiving, or archived without a dead letter.
     var cause: DeadLetterCause?
     /// The holder accepted the record, but the write failed. This delivery does not count as a failure.
-    var wasAccepted = false
-    /// Deliveries that do not count toward the limit. Not stored, so a new leader forgets them.
+    var hasUnstoredAccept = false
+    /// The number of earlier deliveries that were accepted, but whose acknowledgement could not be stored. They do not
+    /// count toward the delivery limit. Not stored, so a new leader forgets them.
     var exemptDeliveryCount: Int16 = 0
     /// The number of records in this record's last delivery; 0 unless it is a suspected poison message.
     var deliveryGroupSize: Int32 = 0
@@ -72,7 +73,8 @@ struct InFlightState: Hashable, Sendable {
         deliveryCount = count
     }
 
-    /// Clears the details of a record that is stored as complete, so that adjacent ones form a single run.
+    /// Clears the details of a record that is stored as complete, so that adjacent ones form a single run. Acknowledged
+    /// records also become `archived` in memory.
     mutating func finish() {
         self = InFlightState()
         state = .archived
@@ -158,7 +160,7 @@ package struct ShareCounts: Hashable, Sendable {
     package var delayed = 0
     /// Waiting to be dead-lettered.
     package var archiving = 0
-    /// Complete, but above an incomplete record.
+    /// Acknowledged or archived, but still in the window: above an incomplete record, or not stored yet.
     package var complete = 0
 
     package init() {}

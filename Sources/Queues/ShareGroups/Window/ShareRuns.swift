@@ -29,7 +29,7 @@ struct ShareRuns: Sendable {
     /// The offset of the last record; nil if there is none.
     var last: Int64? { pages.isEmpty ? nil : pages[pages.count - 1].last }
     var deadline: Instant { tree[1].deadline }
-    /// Linear in the number of pages.
+    /// The number of runs, not records. Takes time linear in the number of pages.
     var count: Int { pages.reduce(0) { $0 + $1.runs.count } }
 
     // MARK: Search

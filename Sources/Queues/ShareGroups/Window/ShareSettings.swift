@@ -52,6 +52,6 @@ package struct ShareSettings: Hashable, Sendable {
 
     package init() {}
 
-    /// Whether delivery depends on record keys or priorities.
-    package var needsTraits: Bool { isOrderedByKey || hasPriorities }
+    /// If true, the leader must read the records' keys and priorities before delivering them.
+    package var ordersByKeyOrPriority: Bool { isOrderedByKey || hasPriorities }
 }

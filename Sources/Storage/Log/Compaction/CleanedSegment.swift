@@ -1,5 +1,7 @@
 // Writes the output segment of log compaction to files with the suffix `.cleaned`. Batches keep their offsets. After
 // `finish` has synced the files, `SegmentSwap` swaps them in for the old segments.
+//
+// `CompactionRun` drives the writer. `LogRepair` also uses it to rewrite a segment without its damaged batches.
 
 import Basics
 import Bytes
@@ -16,13 +18,14 @@ struct CleanedSegment {
     private let fileSystem: any FileSystem
     private let configuration: LogConfiguration
     private let file: any File
+    /// Tracks the output's size and end offset, and decides which batches get index entries.
     private var tail: LogTail
     private var offsets = OffsetIndex()
     private var times = TimeIndex()
     private var bufferedBatches: [ByteSlice] = []
     private var bufferedBytes = 0
     private var writtenBytes = 0
-    /// Whether the segment differs from its source.
+    /// Set by the caller when it drops or rewrites a batch, so that an unchanged copy can be discarded.
     var isChanged = false
     /// The output exceeds the maximum segment file size and must be discarded. This can happen because recompression
     /// may make batches larger.
@@ -40,6 +43,8 @@ struct CleanedSegment {
         file = try fileSystem.storage.open(path, mode: .replace)
     }
 
+    /// Buffers `batch`. Throws if its offsets are out of order. Once the size limit is exceeded, sets `isOversized` and
+    /// ignores this and all later batches.
     mutating func append(_ batch: RecordBatch) throws(StorageError) {
         guard !isOversized else { return }
         guard tail.isContinued(by: batch.header) else {
@@ -68,7 +73,8 @@ struct CleanedSegment {
         bufferedBytes = 0
     }
 
-    /// Writes the remaining batches and the indexes, and syncs everything. Returns the size of the segment.
+    /// Writes the remaining batches and the indexes, and syncs everything. `aborted` becomes the transaction index.
+    /// Returns the size of the .log file.
     mutating func finish(_ aborted: [AbortedTransaction]) throws(StorageError) -> Int {
         try flush()
         if let entry = tail.nextTimeEntry() { times.append(entry) }

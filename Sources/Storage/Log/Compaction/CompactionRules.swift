@@ -37,8 +37,9 @@ package struct CompactionRules: Sendable {
 
     package var now: Timestamp
     package var deleteRetentionMilliseconds: Int64
-    /// The end of the compacted range.
+    /// The exclusive end offset of the compacted range.
     package var end: Offset
+    /// Keyed by producer ID.
     package var lastBatches: [Int64: LastBatch]
 
     package init(
@@ -56,7 +57,8 @@ package struct CompactionRules: Sendable {
         return Timestamp(milliseconds: overflow ? .max : sum)
     }
 
-    /// Decides how much of a batch is retained. `isDiscardable` is the result of `AbortedBatchFilter.discards`.
+    /// Decides how much of a batch is retained. `isDiscardable` means that the batch holds aborted records, or a marker
+    /// whose transaction has no batches left (`AbortedBatchFilter`).
     package func retention(of batch: BatchHeader, isDiscardable: Bool) -> BatchRetention {
         let keepsHeader = isLastOfProducer(batch) || batch.nextOffset == end
         guard batch.isControl else {
@@ -73,6 +75,7 @@ package struct CompactionRules: Sendable {
         return batch.isControl && batch.producerEpoch == last.epoch
     }
 
+    /// A batch that has a delete horizon stores it in the base timestamp field.
     private func hasPassedHorizon(_ batch: BatchHeader) -> Bool {
         batch.hasDeleteHorizon && batch.baseTimestamp <= now
     }

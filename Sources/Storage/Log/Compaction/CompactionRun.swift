@@ -5,6 +5,9 @@
 // - Swap: replace each finished group of segments with its copy (`SegmentSwap`).
 //
 // Steps run one at a time, on any pool thread.
+//
+// `CompactionDriver` creates the run and calls `step`. A group is a run of adjacent segments that are merged into one.
+// Groups that were already swapped stay compacted if the run fails or is aborted.
 
 package import Basics
 import Bytes
@@ -16,22 +19,24 @@ import Synchronization
 package final class CompactionRun: Sendable {
     /// The approximate number of bytes that one step processes.
     package static let stepBytes = 4 << 20
-    /// The maximum decompressed size of one batch; far more than a producer may send.
+    /// The maximum decompressed size of the records retained in a rewritten batch; far more than a producer may send.
     static let maxDecompressedBytes = 1 << 30
 
     /// The result of a step.
     package struct Step: Sendable {
         /// Bytes that were read and written.
         package var bytes = 0
-        /// Paths of the replaced files. Only reads that already have them open still use them.
+        /// The replaced files, renamed to `.deleted`. The caller removes them later, because reads may still have them
+        /// open.
         package var removed: [String] = []
         /// The offset below which the log is compacted. Only the last step sets it.
         package var cleaned: Offset?
     }
 
-    /// Byte counts summed over all steps.
+    /// Byte counts summed over all steps. `bytesProcessed` counts both reads and writes. `bytesBefore` and `bytesAfter`
+    /// are the sizes of the finished groups before and after compaction.
     package struct Totals: Hashable, Sendable {
-        package var bytesRead = 0
+        package var bytesProcessed = 0
         package var bytesBefore = 0
         package var bytesAfter = 0
     }
@@ -127,7 +132,7 @@ package final class CompactionRun: Sendable {
                     throw .closed
                 }
             }
-            state.totals.bytesRead += step.bytes
+            state.totals.bytesProcessed += step.bytes
             return step
         }
     }
@@ -214,7 +219,7 @@ extension CompactionRun.State {
     private mutating func addKeys(
         of batch: RecordBatch, index: Int, position: Int
     ) throws(StorageError) -> Bool {
-        let isAborted = mappingFilter.discards(batch)
+        let isAborted = mappingFilter.scanIsDiscardable(batch)
         guard batch.header.lastOffset >= firstDirty else { return true }
         var hasCapacity = true
         if !batch.header.isControl, !isAborted {
@@ -303,7 +308,7 @@ extension CompactionRun.State {
         _ batch: RecordBatch
     ) throws(RecordError) -> (batch: RecordBatch, isChanged: Bool)? {
         let header = batch.header
-        let retention = rules.retention(of: header, isDiscardable: cleaningFilter.discards(batch))
+        let retention = rules.retention(of: header, isDiscardable: cleaningFilter.scanIsDiscardable(batch))
         let keepsHeader: Bool
         switch retention {
         case .delete(let keeps):
@@ -327,14 +332,15 @@ extension CompactionRun.State {
         return RecordBatch(batch.emptied()).map { ($0, true) }
     }
 
-    /// Replaces a finished group's segments with the cleaned copy. Discards the copy if it is unchanged or too large.
+    /// Replaces a finished group's segments with the cleaned copy. Keeps the originals instead if the copy is too
+    /// large, or if the group is a single segment that did not change.
     private mutating func finish(
         _ group: Int, cleaned: inout CleanedSegment, step: inout CompactionRun.Step, log: PartitionLog
     ) throws(StorageError) {
         let old = Array(segments[groups[group]])
         let before = old.reduce(0) { $0 + $1.sealedSize }
         totals.bytesBefore += before
-        let aborted = cleaningFilter.takeCompleted()
+        let aborted = cleaningFilter.takeRetainedAborts()
         guard !cleaned.isOversized, cleaned.isChanged || old.count > 1 else {
             totals.bytesAfter += before
             return try log.withMaintenanceLock { cleaned.discard() }

@@ -1,9 +1,10 @@
-// Maps each key in the dirty part of a log to its latest offset. This is a fixed-size, open-addressing hash table, so
-// compaction's memory use is bounded regardless of the number of keys.
+// Log compaction's map from each key in the dirty (not yet compacted) part of a log to its latest offset. This is a
+// fixed-size, open-addressing hash table, so memory use is bounded regardless of the number of keys.
 //
 //     slot:  hash of the key, 128 bits | offset + 1, 0 while the slot is empty      24 bytes
 //
-// The table compares only the hashes of keys. `SipHash` explains why that is enough.
+// The table stores and compares only hashes. They are keyed with a secret (`SipHash`), so clients cannot construct
+// collisions, and accidental ones are negligible.
 
 package import Basics
 package import Bytes
@@ -31,7 +32,7 @@ package struct OffsetMap: Sendable {
         words = [UInt64](repeating: 0, count: slots * 3)
     }
 
-    /// Returns the slot of the key, or the empty slot for it.
+    /// Returns the index in `words` of the key's slot, or of the empty slot where it would be inserted.
     private func slot(of digest: SipHash.Digest) -> Int {
         // The high half of the product spreads the hash evenly over the slots.
         var slot = Int(truncatingIfNeeded: digest.first.multipliedFullWidth(by: slotCount).high) * 3

@@ -12,6 +12,8 @@
 //
 // The protocol matches Kafka's, so either broker can open the other's log directories. A .swap file belongs to step 2
 // if its base offset is at or above that of a .cleaned file. In steps 2 and 5, the .log file is renamed first.
+//
+// `PartitionLog` performs a swap. This file has the rename step and the startup recovery, which `LogLoader` runs.
 
 import Basics
 import Bytes
@@ -139,9 +141,10 @@ enum SegmentSwap {
         return SegmentScanner(file, offset: base, fileSize: try file.storage.size())
     }
 
-    /// Throws unless the last segment to be replaced also contains the new segment's last batch. That batch's offset
-    /// determines which old segments are removed, and no checksum covers it, so it must be verified before any removal.
-    /// `logs` lists the base offsets of all segments.
+    /// Checks the new segment's last batch against the last old segment in `range`, and throws if they conflict. That
+    /// batch's offset determines which old segments are removed, and no checksum covers it, so it must be verified
+    /// before any removal. No check is needed if only the segment with the same base offset is replaced. `logs` lists
+    /// the base offsets of all segments.
     private static func verifyLastBatch(
         _ last: LocatedBatch, replacing range: Range<Offset>, of logs: [Offset], directory: String,
         fileSystem: any FileSystem
@@ -170,8 +173,8 @@ enum SegmentSwap {
         )
     }
 
-    /// Whether `batch` could be the result of compacting `old`. Compaction preserves offsets, producer fields and
-    /// record contents.
+    /// Whether `batch` could be the result of compacting `old`. Compares the offsets, the producer fields and the first
+    /// retained record, all of which compaction preserves.
     private static func isCompactedForm(_ batch: RecordBatch, of old: RecordBatch) throws(RecordError) -> Bool {
         let new = batch.header
         let previous = old.header

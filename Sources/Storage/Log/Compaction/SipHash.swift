@@ -1,6 +1,9 @@
 // SipHash-2-4 with a 128-bit output, following J.-P. Aumasson and D. J. Bernstein, "SipHash: a fast short-input PRF"
 // (2012), and the authors' reference code for the longer output. Without the secret key, a client cannot construct
 // colliding record keys. The probability of a collision among 2^32 random keys is below 2^-64.
+//
+// Compaction (`OffsetMap`) and deduplication (`DeduplicationIndex`) store these digests instead of keys and IDs. All
+// constants come from the specification.
 
 package import Bytes
 

@@ -1,6 +1,9 @@
-// A file system wrapper that takes a log directory offline on the first failed sync of any of its files, and then fails
-// every later operation. Retrying is unsafe, because Linux may drop the dirty pages of a failed sync and report success
-// for the next one. All log file access goes through this wrapper, so no failed sync is missed.
+// A file system wrapper that takes a log directory offline on the first failed sync of any of its files. Later reads,
+// writes, syncs and path operations throw `.offline`; locking, free space queries and cache hints still pass through.
+// Other errors, such as a full disk, do not take the directory offline here.
+//
+// Retrying a sync is unsafe, because Linux may drop the dirty pages of a failed sync and report success for the next
+// one. All log file access goes through this wrapper, so no failed sync is missed.
 
 import Bytes
 package import Environment

@@ -18,11 +18,12 @@ package final class DirectoryHealth: Sendable {
     package let freeBytes = Atomic(Int.max)
     /// The size of the disk; 0 before the first measurement.
     package let diskBytes = Atomic(0)
-    // The limits are atomics because every append, on any event loop, reads them.
+    // The two thresholds of `SpaceLimits`, in free bytes: producers are rejected below `reserve` and throttled below
+    // `throttle`. They are atomics because every append, on any event loop, reads them.
     private let reserve = Atomic(SpaceLimits.none.reserve)
     private let throttle = Atomic(SpaceLimits.none.throttle)
     private let lastMeasurement = Mutex(SpaceMeasurement())
-    /// The number of produce requests rejected because the disk is full.
+    /// The number of failed `reserveSpace` calls, that is, appends rejected because the disk is full.
     package let rejectedCount = Atomic(0)
     /// The number of produce responses throttled because the disk is nearly full.
     package let throttledCount = Atomic(0)
@@ -61,7 +62,7 @@ package final class DirectoryHealth: Sendable {
     }
 
     /// Calls `action` once, on any thread, when the log directory goes offline, or immediately if it is already
-    /// offline. `action` must not block.
+    /// offline. Replaces any earlier action. `action` must not block.
     package func onFailure(_ action: @escaping @Sendable (StorageError) -> Void) {
         let failure = state.withLock { state in
             state.onFailure = action
@@ -122,8 +123,8 @@ package final class DirectoryHealth: Sendable {
         return delay
     }
 
-    /// Subtracts `count` bytes from the free space. Returns false, and counts a rejection, if too little would be left
-    /// for `priority`.
+    /// Subtracts `count` bytes from the free space estimate; nothing is allocated on disk. Returns false, and counts a
+    /// rejection, if too little would be left for `priority`.
     package func reserveSpace(_ count: Int, priority: SpacePriority = .producer) -> Bool {
         guard
             freeBytes.load(ordering: .relaxed) - count

@@ -6,6 +6,8 @@
 //     <topic>-<partition>.<32 digits>-stray    a partition unknown to the cluster; an operator may delete it
 //
 // Functions that create or rename a directory sync the log directory before returning.
+//
+// The 32 digits are the `id` argument in hexadecimal, which keeps names unique. `path` is the log directory's path.
 
 package import Basics
 import Bytes

@@ -10,6 +10,8 @@
 //     log-inventory                      each log's `LogFingerprint` at the clean shutdown
 //     believed-time                      the trusted time while `RetentionClock` suspects a wall clock jump
 //     <topic>-<partition>/               the partition directories
+//
+// A log's recovery point is the offset below which it is known to be synced.
 
 package import Basics
 import Bytes
@@ -233,9 +235,9 @@ package final class LogDirectory: Sendable {
         package var previousEnds: [TopicPartition: Offset] { lacksRecoveryPoints ? highWatermarks : recoveryPoints }
     }
 
-    /// Reads the checkpoints. A missing or unreadable file is treated as empty; `keep` backs up an unreadable one
-    /// before it is replaced. `currentId` maps a topic name to its current ID, so that entries of a deleted topic with
-    /// the same name are dropped.
+    /// Reads the checkpoints. A missing or malformed file is treated as empty; a malformed one is listed in
+    /// `unreadable`, so that the caller can back it up. `currentId` maps a topic name to its current ID, so that
+    /// entries of a deleted topic with the same name are dropped.
     package func readCheckpoints(ofCurrent currentId: (String) -> Uuid? = { _ in nil }) throws(StorageError)
         -> Checkpoints
     {

@@ -20,7 +20,7 @@ struct LogFileSystem: FileSystem {
         fileSystem as? LogFileSystem ?? LogFileSystem(inner: fileSystem, gate: LogGate())
     }
 
-    /// Wraps `other`, another view of the same files, with this log's gate.
+    /// Wraps `other`, another view of the same files such as a `SyncBatch`, with this log's gate.
     func wrapping(_ other: any FileSystem) -> LogFileSystem { LogFileSystem(inner: other, gate: gate) }
 
     func open(_ path: String, mode: OpenMode) throws(FileError) -> any File {

@@ -5,6 +5,8 @@
 //
 // The metadata log, checkpoints, indexes and deletions may use the reserve. Appends that lead to deletions may use part
 // of it (`SpacePriority`).
+//
+// `DirectoryHealth` tracks the free space and applies these limits.
 
 import Basics
 

@@ -22,8 +22,8 @@ extension Disk {
 }
 
 extension FileMapping {
-    /// This window, with operations that throw `StorageError`.
-    package var storage: StorageWindow { StorageWindow(window: self) }
+    /// This memory mapping, with operations that throw `StorageError`.
+    package var storage: StorageMapping { StorageMapping(mapping: self) }
 }
 
 /// Operations of a `FileSystem` that throw `StorageError`.
@@ -108,7 +108,8 @@ package struct StorageFile: Sendable {
         do { try file.truncate(to: size) } catch { throw StorageError(error) }
     }
 
-    package func window(count: Int) throws(StorageError) -> any FileMapping {
+    /// Memory-maps the first `count` bytes of the file.
+    package func mapping(count: Int) throws(StorageError) -> any FileMapping {
         do { return try file.mapping(count: count) } catch { throw StorageError(error) }
     }
 }
@@ -123,16 +124,16 @@ package struct StorageDisk: Sendable {
 }
 
 /// Operations of a `FileMapping` that throw `StorageError`.
-package struct StorageWindow: Sendable {
-    fileprivate let window: any FileMapping
+package struct StorageMapping: Sendable {
+    fileprivate let mapping: any FileMapping
 
     package func copy(at position: Int, count: Int, into memory: Memory) throws(StorageError) {
-        do { try window.copy(at: position, count: count, into: memory) } catch { throw StorageError(error) }
+        do { try mapping.copy(at: position, count: count, into: memory) } catch { throw StorageError(error) }
     }
 
     package func load<Value: FixedWidthInteger & BitwiseCopyable>(
         _ type: Value.Type, at position: Int
     ) throws(StorageError) -> Value {
-        do { return try window.load(type, at: position) } catch { throw StorageError(error) }
+        do { return try mapping.load(type, at: position) } catch { throw StorageError(error) }
     }
 }

@@ -9,7 +9,8 @@ package struct UnreadableCheckpoint: Hashable, Sendable {
     package var name: String
     package var reason: String
 
-    /// The consequence of losing this checkpoint, for the log message.
+    /// The consequence of losing this checkpoint, for the log message. The default case is `log-inventory`, which holds
+    /// the log fingerprints from the last clean shutdown.
     package var effect: String {
         switch name {
         case LogDirectory.recoveryPoints:

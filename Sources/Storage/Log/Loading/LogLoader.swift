@@ -1,11 +1,15 @@
-// Loads a log from its partition directory and recovers it after a crash.
+// Loads a log from its partition directory and recovers it after a crash. Also reloads a log after a truncation.
 //
 // After a clean shutdown, the loader trusts the files and reads only the batches after the last index entry. After a
-// crash, it scans every segment that reaches the recovery point, verifies checksums, rebuilds the indexes and truncates
-// a torn write, saving a copy of the removed bytes (`DamageBackups`).
+// crash, it scans every segment that reaches the recovery point (the offset below which the log was synced), verifies
+// checksums, rebuilds the indexes and truncates a torn write. The removed bytes are backed up unless the disk is full
+// (`DamageBackups`).
 //
-// Corruption is reported as an error and never truncated. A bad batch is corruption if it is below the recovery point,
-// or if valid batches follow it and a power failure cannot be the cause (`UnsyncedWrites`).
+// Corruption is reported as an error and never truncated. A bad batch is corruption in these cases:
+//
+// - The shutdown was clean, or the batch is below the recovery point.
+// - It is in a sealed segment, and the machine is not known to have rebooted (`UnsyncedWrites`).
+// - Valid batches follow it, and the machine is known not to have rebooted.
 
 package import Basics
 import Bytes
@@ -84,7 +88,7 @@ package struct LogLoader {
     package mutating func load(
         startOffset: Offset = .zero, highWatermark: Offset? = nil, mayBeInBucket: Bool = false
     ) throws(StorageError) -> PartitionLog {
-        var files = try segmentFiles()
+        var files = try cleanUpAndListFiles()
         if files.hasRemoteRecords { try removeLocalCopies(&files) }
         if mayBeInBucket, files.logs.isEmpty {
             try TieringMarkerFiles.requireBucketCheck(directory, fileSystem: fileSystem)
@@ -195,7 +199,8 @@ package struct LogLoader {
         var indexed: Set<Offset> = []
         /// Segments that have a .txnindex file.
         var withTransactionIndex: Set<Offset> = []
-        /// Whether each of the two `TieringMarkerFiles` markers is present.
+        /// Whether each tiered storage marker file is present (`TieringMarkerFiles`): the first means that earlier
+        /// records are in the bucket, the second that the log must be compared with the bucket before it leads.
         var hasRemoteRecords = false
         var needsBucketCheck = false
     }
@@ -208,7 +213,8 @@ package struct LogLoader {
         return try fileSystem.storage.entries(directory)
     }
 
-    private mutating func segmentFiles() throws(StorageError) -> PartitionFileListing {
+    /// Lists the segment files, after removing `.deleted` files, temporary files and orphaned indexes.
+    private mutating func cleanUpAndListFiles() throws(StorageError) -> PartitionFileListing {
         let entries = try recoveredEntries()
         var found = PartitionFileListing()
         var kinds: [Offset: Set<SegmentFileKind>] = [:]
@@ -314,7 +320,8 @@ package struct LogLoader {
             ?? .empty
     }
 
-    /// Reads the batches after the last index entry, or all if there are no indexes.
+    /// Reads the batches from the last index entry onward, or all if there are no indexes. Extends the indexes,
+    /// truncates a torn write, and seals the segment if another one follows at `next`.
     private mutating func scan(
         _ file: any File, base: Offset, size: Int, sealedBefore next: Offset?, isDurable: Bool,
         offsets: inout OffsetIndex, times: inout TimeIndex, aborted: inout [AbortedTransaction]

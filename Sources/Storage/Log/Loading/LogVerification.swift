@@ -9,7 +9,7 @@ import Bytes
 package import Environment
 import Records
 
-/// Reads the whole log, and decides whether it can be loaded.
+/// Reads the whole log and decides whether it can be loaded. Its only change to the log is to truncate a torn write.
 package struct LogVerification {
     /// Describes a torn write that was truncated.
     package struct Truncation: Hashable, Sendable {

@@ -6,6 +6,8 @@
 //     100 200 0        offsets 100 to 199 are missing; the last number is the `State`
 //
 // The file is removed once no records are missing.
+//
+// `MissingRecordRecovery` drives the state changes.
 
 package import Basics
 package import Environment
@@ -18,7 +20,8 @@ package struct MissingRecords: Hashable, Sendable, CustomStringConvertible {
         case refilling = 1
         /// No replica has the records, so the log continues without them.
         case accepted = 2
-        /// The log directory predates the node's last shutdown, so another replica may have more records.
+        /// The log directory predates the node's last shutdown, so another replica may have more records. The range is
+        /// only a placeholder: one offset at the log end.
         case suspected = 3
     }
 

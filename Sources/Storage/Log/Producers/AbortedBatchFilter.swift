@@ -1,5 +1,8 @@
 // Tracks transactions during log compaction (KIP-98), to find aborted batches and markers whose transaction has no
 // records left.
+//
+// The filter removes nothing itself. `CompactionRules` deletes aborted records immediately, but keeps a discardable
+// marker until its delete horizon has passed.
 
 import Basics
 package import Records
@@ -8,24 +11,26 @@ package import Records
 package struct AbortedBatchFilter: Sendable {
     /// Aborted transactions that the scan has not reached, in descending offset order.
     private var upcoming: [AbortedTransaction]
+    /// Aborted transactions that have started but whose marker the scan has not reached, by producer ID.
     private var aborted: [Int64: Aborted] = [:]
     /// Producers with batches in a committed transaction whose marker the scan has not reached.
     private var committed: Set<Int64> = []
     /// Aborted transactions whose marker is kept, in the order of the markers.
-    private var completed: [AbortedTransaction] = []
+    private var retainedAborts: [AbortedTransaction] = []
 
     private struct Aborted: Sendable {
         var transaction: AbortedTransaction
         var hasBatches = false
     }
 
+    /// `transactions` lists the aborted transactions of the scanned range, from the transaction indexes.
     package init(_ transactions: [AbortedTransaction]) {
         upcoming = transactions.sorted { ($0.firstOffset, $0.lastOffset) > ($1.firstOffset, $1.lastOffset) }
     }
 
-    /// Returns whether `batch` has records of an aborted transaction, or a marker whose transaction has no records
-    /// before it.
-    package mutating func discards(_ batch: RecordBatch) -> Bool {
+    /// Advances the scan past `batch` and returns whether it is discardable: it has records of an aborted transaction,
+    /// or is a marker whose transaction had no batches in this scan.
+    package mutating func scanIsDiscardable(_ batch: RecordBatch) -> Bool {
         while let next = upcoming.last, next.firstOffset <= batch.header.lastOffset {
             upcoming.removeLast()
             if aborted[next.producerId] == nil { aborted[next.producerId] = Aborted(transaction: next) }
@@ -50,13 +55,13 @@ package struct AbortedBatchFilter: Sendable {
         guard let marker = TransactionMarker(batch) else { return false }
         guard !marker.isCommit else { return committed.remove(producer) == nil }
         guard let ongoing = aborted.removeValue(forKey: producer), ongoing.hasBatches else { return true }
-        completed.append(ongoing.transaction)
+        retainedAborts.append(ongoing.transaction)
         return false
     }
 
     /// Returns the aborted transactions whose markers were retained since the last call, for the new .txnindex file.
-    package mutating func takeCompleted() -> [AbortedTransaction] {
-        defer { completed = [] }
-        return completed
+    package mutating func takeRetainedAborts() -> [AbortedTransaction] {
+        defer { retainedAborts = [] }
+        return retainedAborts
     }
 }

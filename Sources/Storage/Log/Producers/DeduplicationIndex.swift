@@ -2,6 +2,10 @@
 // it is the same after a restart or leader change, and rejected batches never affect it.
 //
 // The ID of a transactional record takes effect when the transaction commits.
+//
+// The leader's `Deduplicator` updates and queries the index before each append. An ID is remembered for `window`
+// milliseconds after its arrival. A duplicate can be missed if its ID was evicted from a full index, or lies beyond the
+// bounded scan that builds a new one.
 
 package import Basics
 import Bytes
@@ -38,7 +42,8 @@ package struct DeduplicationIndex: Sendable {
     private var openIdsByProducer: [Int64: [SipHash.Digest]] = [:]
     /// The offset up to which the log has been indexed; nil before the first scan.
     private var end: Offset?
-    /// The number of IDs evicted before their window expired because the index was full.
+    /// The number of IDs evicted early or not indexed because the index was full. The caller resets it when it updates
+    /// the metrics.
     package var evictedCount = 0
 
     /// `window` is in milliseconds.

@@ -7,6 +7,9 @@
 //
 // Only each producer's last batch is stored. If the file is incomplete or damaged, `LogLoader` ignores it and rebuilds
 // the state from the batches.
+//
+// The version and checksum take 6 bytes, and each entry 46. A missing sequence number or offset is -1. Sequence numbers
+// wrap at 31 bits.
 
 package import Basics
 package import Bytes

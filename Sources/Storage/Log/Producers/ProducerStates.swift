@@ -1,6 +1,6 @@
 // Producer state for idempotence and transactions (KIP-98). Each producer's epoch and last five batches are kept to
-// detect duplicates and sequence gaps. Transactions are tracked until their marker is committed, because
-// `read_committed` consumers must stop at the earliest one.
+// detect duplicates and sequence gaps. A transaction is tracked until the high watermark passes its commit or abort
+// marker, because `read_committed` consumers must stop at the earliest one.
 
 package import Basics
 package import Records
@@ -64,7 +64,8 @@ package struct ProducerStates: Sendable {
         case transactionIsOpen
         /// The batch would start a transaction that has not been verified with its coordinator.
         case transactionIsUnknown
-        /// The queue has reached its limit.
+        /// A queue's backlog limit is reached. `PartitionLog` makes this decision and the previous one; this type never
+        /// does.
         case queueIsFull
     }
 
@@ -82,7 +83,8 @@ package struct ProducerStates: Sendable {
             .sorted { $0.firstOffset < $1.firstOffset }
     }
 
-    /// The first offset of the first transaction that is open, or whose marker is not committed; nil if there is none.
+    /// The first offset of the earliest transaction that is open or whose marker is not below the high watermark yet;
+    /// nil if there is none.
     package var firstUnstableOffset: Offset? { transactions.first?.firstOffset }
 
     /// The last record timestamp of the longest-idle open transaction, or nil if none is open.
@@ -92,7 +94,9 @@ package struct ProducerStates: Sendable {
 
     // MARK: Validation
 
-    /// Decides whether a batch is appended. Batches of coordinators have no sequence numbers of their own.
+    /// Decides whether a batch may be appended, without changing any state. An unknown producer may start at any
+    /// sequence number. Batches from coordinators have no sequence numbers of their own. Batches from a delay log
+    /// (delayed records that are now due) may skip sequence numbers, so they are checked only for duplicates.
     package func appendDecision(on batch: RecordBatch, from origin: AppendOrigin = .trusted) -> AppendDecision {
         let header = batch.header
         guard header.hasProducerId, let producer = producers[header.producerId] else { return .append }
@@ -215,7 +219,7 @@ package struct ProducerStates: Sendable {
     // MARK: Removal
 
     /// Removes the transactions whose marker is below `committed`, the high watermark.
-    package mutating func dropCommitted(below committed: Offset) {
+    package mutating func dropStable(below committed: Offset) {
         transactions.removeAll { $0.lastOffset != .none && $0.lastOffset < committed }
     }
 

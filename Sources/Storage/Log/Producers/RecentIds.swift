@@ -1,5 +1,7 @@
 // A bounded FIFO set of deduplication IDs with their arrival times. Each ID takes 32 bytes: its digest and time in a
 // ring buffer, plus two slots in a linear-probing hash table.
+//
+// `DeduplicationIndex` owns the set. An ID is the hash of a record's `martlet-id` header.
 
 package import Basics
 

@@ -4,6 +4,9 @@
 // A permit is the equivalent of Kafka's verification guard and is tied to one verification with the coordinator. A
 // transaction marker invalidates it. Otherwise, a late batch from the completed transaction would start a new one that
 // no coordinator would ever end.
+//
+// The leader acquires the permit before it contacts the coordinator, and presents it with the batch once the
+// coordinator has confirmed.
 
 import Basics
 import Records
@@ -16,8 +19,8 @@ package enum AppendOrigin: Hashable, Sendable {
     case coordinator(permit: UInt64? = nil)
     /// The transaction coordinator, writing a marker. `version` is the transaction's `transaction.version`.
     case marker(version: Int16)
-    /// A delay log releasing due records. Its sequence numbers increase but may have gaps. It retries each batch until
-    /// it is stored before sending the next.
+    /// A delay log (the internal log that holds delayed records) releasing due records. Its sequence numbers increase
+    /// but may have gaps. It retries each batch until it is stored before sending the next.
     case delayLog
     /// The caller has checked the batch.
     case trusted
@@ -35,7 +38,8 @@ package enum AppendOrigin: Hashable, Sendable {
 
 /// Whether a transactional batch must be verified before it is appended.
 package enum TransactionAdmission: Hashable, Sendable {
-    /// No verification is needed, because the log already knows the transaction.
+    /// No verification is needed: the transaction is already open in this log, or the batch repeats an earlier sequence
+    /// number.
     case known
     /// The coordinator must confirm the transaction. After that the log accepts the batch with this permit.
     case needsCoordinator(permit: UInt64)

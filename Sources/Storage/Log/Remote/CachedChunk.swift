@@ -1,5 +1,8 @@
 // A chunk of a tiered storage object, cached in a local file. It is wrapped as a small segment, so reads use the normal
 // log read path, including `sendfile`.
+//
+// A chunk is a run of whole batches that is downloaded as a unit. Batches at or beyond the object's `usableEnd`, where
+// it diverges from this log, are validated but not served.
 
 package import Basics
 package import Environment
@@ -12,7 +15,7 @@ package final class CachedChunk: Sendable {
     package let byteCount: Int
     let segment: Segment
     let aborted: [AbortedTransaction]
-    /// Whether the last read reached the end of the chunk.
+    /// Whether the last read reached the end of the chunk. `ChunkCache` may evict such a chunk early.
     package let isConsumed = Atomic(false)
 
     /// Validates and indexes `file`, which holds chunk `index` of `object`. Reads the whole file, so it must not run on

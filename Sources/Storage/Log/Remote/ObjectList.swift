@@ -36,6 +36,8 @@ package struct ObjectList: Sendable {
 
     package var count: Int { chain.count + redundant.count }
 
+    /// Adds `object` to `chain`, moving any objects that it fully covers to `redundant`. An object that is unusable or
+    /// covered by another one goes to `redundant` itself.
     package mutating func insert(_ object: Object) {
         var first = index(above: object.name.base)
         guard object.usableEnd > object.name.base, first == 0 || chain[first - 1].usableEnd < object.usableEnd else {
@@ -119,7 +121,8 @@ package struct ObjectList: Sendable {
             + redundant.filter { $0.name.end <= offset }
     }
 
-    /// Removes objects below the log start offset. Their offsets must not be queried afterward.
+    /// Drops the named objects from this index; the bucket is not changed. They must be below the log start offset, and
+    /// their offsets must not be queried afterward, because `coveredRanges` is not updated.
     package mutating func remove(_ names: Set<ObjectName>) {
         let end = names.map(\.end).max() ?? .none
         chain.removeAll { $0.name.end <= end && names.contains($0.name) }

@@ -9,6 +9,9 @@
 //
 // Numbers are zero-padded, so a listing is sorted by offset. The keys alone give retention and reads enough information
 // to find an object.
+//
+// `<id>` is the topic's remote ID, normally its topic ID. A history is one lineage of the cluster's data; a cluster
+// started from a copy of the disks begins a different one.
 
 package import Basics
 import Bytes
@@ -16,10 +19,11 @@ import Bytes
 /// The name of a log data object. A name always refers to the same batches.
 package struct ObjectName: Hashable, Sendable, CustomStringConvertible {
     package var base: Offset
-    /// `base < end`.
+    /// The exclusive end offset; `base < end`.
     package var end: Offset
     /// The timestamp used for retention.
     package var time: Timestamp
+    /// Distinguishes uploads of the same offsets. Random until `sign` replaces it with the writer ID and a checksum.
     package var random: UInt64
     /// The leader epoch of the last batch.
     package var epoch: LeaderEpoch
@@ -78,6 +82,7 @@ extension ObjectName {
         return random == signature(of: candidate) ? candidate : nil
     }
 
+    /// Embeds `writer` in the name. This is a checksum, not a cryptographic signature.
     package mutating func sign(as writer: WriterId) { random = signature(of: writer) }
 
     private func signature(of writer: WriterId) -> UInt64 {

@@ -78,7 +78,8 @@ extension PartitionLog {
     /// the thread pool.
     package func markBucketChecked() { isBucketCheckPending.store(false, ordering: .relaxed) }
 
-    /// Keeps the replica from leading until it has been compared with the bucket.
+    /// Keeps the replica from leading until it has been compared with the bucket. Sets only the in-memory flag, not the
+    /// marker file.
     package func requireBucketCheck() { isBucketCheckPending.store(true, ordering: .relaxed) }
 
     /// Removes the `bucket-unseen` file. Errors are ignored: a leftover file costs only one bucket listing at startup,

@@ -2,6 +2,9 @@
 //
 // Reads never wait for the bucket. If a chunk is not cached locally, the read requests its download and throws
 // `.notDownloaded`.
+//
+// A chunk is a run of whole batches within an object, and the unit of download. `RemoteLog` implements the protocol
+// below and is attached to the log as `remote`.
 
 package import Basics
 import Synchronization

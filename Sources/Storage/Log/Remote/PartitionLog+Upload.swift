@@ -1,4 +1,7 @@
 // Selects the next part of a log to upload to tiered storage, and deletes local segments after they are uploaded.
+//
+// The Tiering module calls these functions and sends the requests; nothing here contacts the bucket. An object is a
+// byte range of one segment file. Its metadata divides it into chunks, which readers download individually.
 
 package import Basics
 package import Environment
@@ -20,6 +23,9 @@ extension PartitionLog {
     /// Plans the next upload: consecutive batches from one segment, starting at the beginning of `offsets` and ending
     /// within it. Returns nil if there are none. Syncs and validates the batches, so it must run on the thread pool.
     /// All transactions that started in `offsets` must be complete.
+    ///
+    /// `chunkBytes` is the maximum chunk size, unless a single batch is larger. `random` goes into the object name to
+    /// make it unique.
     package func nextObject(of offsets: Range<Offset>, chunkBytes: Int, random: UInt64) throws(StorageError)
         -> ObjectUpload?
     {
@@ -44,8 +50,8 @@ extension PartitionLog {
         }
     }
 
-    /// Returns the first offset after the damaged batches at the start of `offsets`, or the end of `offsets`. Must run
-    /// on the thread pool.
+    /// Returns the first offset after the damaged batches at the start of `offsets`, or the end of `offsets`. Uses an
+    /// exponential search, and treats any storage error as damage. Must run on the thread pool.
     package func endOfDamage(in offsets: Range<Offset>) -> Offset {
         func isDamaged(_ offset: Offset) -> Bool {
             guard offset < offsets.upperBound else { return false }
@@ -120,8 +126,10 @@ extension PartitionLog {
         return end
     }
 
-    /// Removes the uploaded, sealed segments below `offset` without changing the log start offset. Returns the renamed
-    /// paths. Does nothing if the log's truncation count or remote ID no longer matches `truncationCount` or `id`.
+    /// Removes the uploaded, sealed segments below `offset` without changing the log start offset. Their files are
+    /// renamed to `.deleted`; the caller removes the returned paths later. Does nothing if the log was truncated since
+    /// `truncationCount` was read, or if `id` is no longer the ID in its object keys, because the uploads may then not
+    /// cover these records.
     package func removeLocalCopies(below offset: Offset, truncationCount: Int, id: Uuid) throws(StorageError)
         -> [String]
     {
@@ -139,7 +147,8 @@ extension PartitionLog {
         }
     }
 
-    /// Abandons the log's remote objects by advancing the log start offset to the first local segment.
+    /// Advances the log start offset to the first local segment after tiered storage was disabled. The remote records
+    /// become unreadable; this call does not delete their objects.
     package func abandonRemoteRecords() throws(StorageError) {
         try withMaintenanceLock { () throws(StorageError) in
             try fileSystem.storage.removeIfPresent(directory + "/" + TieringMarkerFiles.localStartName)

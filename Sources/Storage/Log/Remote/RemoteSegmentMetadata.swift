@@ -10,6 +10,8 @@
 //
 // The epochs cover the range from the log start offset to the end of the object. The last section lists every aborted
 // transaction with records in the object, even if its marker is elsewhere.
+//
+// The fixed header takes 10 bytes, an epoch entry 12 and a chunk entry 24.
 
 package import Basics
 package import Bytes
@@ -24,6 +26,7 @@ package struct RemoteSegmentMetadata: Hashable, Sendable {
 
     private static let magic: UInt32 = 0x4d52_5446
 
+    /// The log start offset at the time of the upload.
     package var logStart: Offset
     package var epochs: LeaderEpochs
     /// Never empty. The first chunk is at position 0; positions and offsets are strictly increasing.

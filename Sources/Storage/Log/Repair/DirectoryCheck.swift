@@ -1,10 +1,14 @@
 // Checks the consistency of a log directory's checkpoints and partitions, and rewrites the checkpoints after a repair.
+//
+// The CLI's log check and repair commands use it, and `LogCheck` scans each partition. A fingerprint is a log's offset
+// range and a digest of its segments, saved in `log-inventory` at a clean shutdown.
 
 package import Basics
 import Bytes
 package import Environment
 
 package struct DirectoryCheck {
+    /// This constant and the next three are indexes into `checkpoints`.
     private static let recoveryPoints = 0
     private static let highWatermarks = 1
     private static let startOffsets = 2
@@ -12,7 +16,8 @@ package struct DirectoryCheck {
 
     private let path: String
     private let fileSystem: any FileSystem
-    private let isOnline: Bool
+    /// Whether a running broker is using the directory. If so, checkpoints are not compared with the logs.
+    private let isBrokerRunning: Bool
     /// The last run of the node ended with a clean shutdown.
     package let isClean: Bool
     /// Indexed like `LogDirectory.checkpointNames`, excluding stale entries of recreated topics. Nil for an unreadable
@@ -25,10 +30,10 @@ package struct DirectoryCheck {
     package private(set) var findings: [LogFinding] = []
 
     /// Reads the checkpoints of the log directory at `path`.
-    package init(_ path: String, fileSystem: any FileSystem, isOnline: Bool) throws(StorageError) {
+    package init(_ path: String, fileSystem: any FileSystem, isBrokerRunning: Bool) throws(StorageError) {
         self.path = path
         self.fileSystem = fileSystem
-        self.isOnline = isOnline
+        self.isBrokerRunning = isBrokerRunning
         let clean = try CheckpointFile.content(path + "/" + LogDirectory.cleanShutdownName, fileSystem: fileSystem)
         isClean = clean != nil
         let current = try readTopicIds()
@@ -46,7 +51,7 @@ package struct DirectoryCheck {
                         text: "\(reason); the node ignores this file at startup, and repair recreates it"))
             }
         }
-        if !isOnline, let epoch = clean.flatMap({ LogDirectory.brokerEpoch(in: $0.string) }) {
+        if !isBrokerRunning, let epoch = clean.flatMap({ LogDirectory.brokerEpoch(in: $0.string) }) {
             do throws(StorageError) {
                 fingerprints = try LogDirectory.readInventory(path, brokerEpoch: epoch, fileSystem: fileSystem)?
                     .filter { topicIds[$0.key.topic] == current[$0.key.topic] || current[$0.key.topic] == nil }
@@ -91,7 +96,8 @@ package struct DirectoryCheck {
         }
     }
 
-    /// Returns a finding if the log lacks records that it had at the clean shutdown.
+    /// Returns a finding if the log has unexplained gaps between segments, or differs from its fingerprint at the clean
+    /// shutdown.
     private func missing(_ report: LogReport, partition: TopicPartition) -> LogFinding? {
         let recorded = fingerprints?[partition]
         if recorded != nil, recorded == report.fingerprint { return nil }
@@ -124,9 +130,10 @@ package struct DirectoryCheck {
     ) throws(StorageError) -> LogReport {
         // Ignore the recovery point while a broker is running: it may truncate below that point and write different
         // epochs.
-        let point = isOnline ? nil : partition.flatMap { checkpoints[DirectoryCheck.recoveryPoints]?[$0] }
+        let point = isBrokerRunning ? nil : partition.flatMap { checkpoints[DirectoryCheck.recoveryPoints]?[$0] }
         var check = LogCheck(
-            directory, fileSystem: fileSystem, isOnline: isOnline, isClean: isClean, recoveryPoint: point ?? .zero,
+            directory, fileSystem: fileSystem, isBrokerRunning: isBrokerRunning, isClean: isClean,
+            recoveryPoint: point ?? .zero,
             only: only)
         return try check.run()
     }
@@ -135,12 +142,12 @@ package struct DirectoryCheck {
     package func check(_ partition: TopicPartition) throws(StorageError) -> LogReport {
         var report = try report(on: directory(of: partition), partition: partition)
         // While a broker is running, the checkpoints may be older or newer than the log.
-        if !isOnline, report.segments > 0, !report.findings.contains(where: { $0.damage != nil }),
+        if !isBrokerRunning, report.segments > 0, !report.findings.contains(where: { $0.damage != nil }),
             let finding = missing(report, partition: partition)
         {
             report.findings.append(finding)
         }
-        guard !isOnline, report.segments > 0, !report.findings.contains(where: { $0.kind == .damagedEnd }) else {
+        guard !isBrokerRunning, report.segments > 0, !report.findings.contains(where: { $0.kind == .damagedEnd }) else {
             return report
         }
         for (index, name) in LogDirectory.checkpointNames.enumerated() {

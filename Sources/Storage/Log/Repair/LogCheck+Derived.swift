@@ -1,4 +1,6 @@
-// Checks of the files that are derived from the batches: indexes, aborted transactions, producer snapshots.
+// The part of the read-only log check that covers files derived from the batches. The offset, time and transaction
+// indexes are compared with `batches`, the headers collected while scanning the segment at `base`. Producer snapshots
+// are only checked for being decodable. Problems are added to `report`; nothing is repaired.
 
 import Basics
 import Bytes

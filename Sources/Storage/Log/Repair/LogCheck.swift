@@ -15,7 +15,7 @@ package struct LogCheck {
     /// False if a broker may be running or did not shut down cleanly. The log may then end in a torn write, and the
     /// last segment's indexes may not be written.
     let isCleanlyClosed: Bool
-    private let isOnline: Bool
+    private let isBrokerRunning: Bool
     private let only: Offset?
     var report = LogReport()
     var epochs = LeaderEpochs()
@@ -31,18 +31,18 @@ package struct LogCheck {
         var aborted: [AbortedTransaction] = []
     }
 
-    /// `isOnline` means that a broker is using the log directory, and `isClean` that the last run shut down cleanly.
-    /// Unless the log was closed cleanly, the leader epoch checkpoint is trusted only below `recoveryPoint`. `only`
-    /// restricts the check to the segment with that base offset.
+    /// `isBrokerRunning` means that a broker is using the log directory, and `isClean` that the last run shut down
+    /// cleanly. Unless the log was closed cleanly, the leader epoch checkpoint is trusted only below `recoveryPoint`.
+    /// `only` restricts the check to the segment with that base offset.
     package init(
-        _ directory: String, fileSystem: any FileSystem, isOnline: Bool, isClean: Bool, recoveryPoint: Offset,
+        _ directory: String, fileSystem: any FileSystem, isBrokerRunning: Bool, isClean: Bool, recoveryPoint: Offset,
         only: Offset? = nil
     ) {
         self.directory = directory
         self.fileSystem = fileSystem
-        self.isOnline = isOnline
+        self.isBrokerRunning = isBrokerRunning
         self.only = only
-        isCleanlyClosed = isClean && !isOnline
+        isCleanlyClosed = isClean && !isBrokerRunning
         if !isCleanlyClosed { report.epochsEnd = recoveryPoint }
     }
 
@@ -55,7 +55,7 @@ package struct LogCheck {
             let next = index + 1 < bases.count ? bases[index + 1] : nil
             do throws(StorageError) {
                 try check(base, next: next, kinds: files.filter { $0.base == base }.map(\.kind))
-            } catch .file(let error) where isOnline && error.kind == .notFound {
+            } catch .file(let error) where isBrokerRunning && error.kind == .notFound {
                 // The broker has removed the segment.
             } catch {
                 let path = directory + "/" + SegmentFiles.name(base, kind: .log)
@@ -67,7 +67,7 @@ package struct LogCheck {
         for entry in entries where entry.name.hasSuffix(".checkpoint") && only == nil {
             try checkMetadataSnapshot(directory + "/" + entry.name)
         }
-        if !isOnline, only == nil { try checkSwap() }
+        if !isBrokerRunning, only == nil { try checkSwap() }
         computeCountsAfterDamage()
         if only == nil { report.fingerprint = LogFingerprint(segments, end: report.end, lastChecksum: lastChecksum) }
         return report
@@ -153,7 +153,7 @@ package struct LogCheck {
     private mutating func addDamage(_ damage: Damage, path: String, isLast: Bool, size: Int, bound: Offset) {
         let isEnd = isLast && damage.bytes.upperBound == size
         // This may be a write in progress.
-        if isEnd, isOnline { return }
+        if isEnd, isBrokerRunning { return }
         let upper = isLast && damage.offsets.upperBound >= bound ? nil : damage.offsets.upperBound
         let offsets =
             upper.map { "offsets \(damage.offsets.lowerBound) to \($0 + -1)" }

@@ -1,13 +1,14 @@
-// The results of a log directory consistency check.
+// The results of a log directory consistency check. `LogCheck` and `DirectoryCheck` produce them, the CLI prints them,
+// and `LogRepair` acts on them.
 
 package import Basics
 
 /// One problem found by the check.
 package struct LogFinding: Hashable, Sendable {
     package enum Kind: String, Sendable {
-        /// Damaged bytes of a .log file, with good batches after them.
+        /// Damaged bytes anywhere but at the end of the last segment.
         case damagedBatch = "damaged-batch"
-        /// Damaged bytes at the end of a .log file.
+        /// Damaged bytes at the end of the last segment.
         case damagedEnd = "damaged-end"
         case offsetIndex = "offset-index"
         case timeIndex = "time-index"
@@ -44,7 +45,7 @@ package struct LogFinding: Hashable, Sendable {
         self.text = text
     }
 
-    /// Whether records are lost. Other faults can be repaired from the batches.
+    /// Whether the finding is known to involve lost records, as opposed to, for example, an index that can be rebuilt.
     package var isDataLoss: Bool { [.damagedBatch, .damagedEnd, .metadataSnapshot, .missingRecords].contains(kind) }
 }
 

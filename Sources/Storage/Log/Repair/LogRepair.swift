@@ -6,6 +6,9 @@
 //
 // All log files are synced afterward. The caller must checkpoint the log end offset as the recovery point, because
 // recovery treats a gap above the recovery point as lost records.
+//
+// The CLI's repair command runs this with the `LogReport` of a preceding check. Derived files are the indexes and the
+// leader epoch checkpoint. A damaged producer snapshot is only removed.
 
 package import Basics
 import Bytes

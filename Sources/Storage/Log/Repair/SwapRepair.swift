@@ -3,6 +3,9 @@
 //
 // If the old segments, including `.deleted` files, still contain all records, they are restored. If they are gone, the
 // compacted segment takes their place and is checked like any other.
+//
+// If the old segments exist but lack some records, the repair throws and the operator must choose. `LogRepair` runs
+// this while no broker is using the directory.
 
 import Basics
 import Bytes

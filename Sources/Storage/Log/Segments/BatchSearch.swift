@@ -1,4 +1,7 @@
 // Searches byte by byte for the next valid batch after a damaged region.
+//
+// Only positions with the right magic byte, at byte 16 of a batch header, are examined further. Recovery uses the
+// search to tell corruption from a torn write, and `SegmentWalk` to continue after damage.
 
 import Basics
 import Bytes

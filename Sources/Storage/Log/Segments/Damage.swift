@@ -93,7 +93,8 @@ struct VerifiedRanges: Sendable {
         return low
     }
 
-    /// The state for a walk that begins at `position`; nil unless the bytes before it are verified.
+    /// The expected offset and epoch for a verification scan that begins at `position`. Nil unless `position` is the
+    /// start of the file or directly follows a verified or damaged range.
     func start(at position: Int, base: Offset) -> SegmentWalk.Start? {
         if position == 0 { return SegmentWalk.Start(position: 0, nextOffset: base) }
         if let span = span(before: position), span.bytes.upperBound == position {

@@ -3,6 +3,9 @@
 //     entry:  relative offset int32 | position int32        8 bytes, both ascending
 //
 // An entry says: the batch whose last offset is base + relative begins at byte `position` of the .log file.
+//
+// A sealed segment's index is memory-mapped. With `mayWait: false`, a lookup throws `.wouldBlock` instead of reading a
+// page from disk.
 
 import Basics
 package import Bytes
@@ -28,8 +31,8 @@ package struct OffsetIndexEntry: SparseIndexEntry {
         self.position = bytes.load(Int32.self, at: position + 4)
     }
 
-    package init(_ window: StorageWindow, at position: Int) throws(StorageError) {
-        let both = try window.load(UInt64.self, at: position)
+    package init(_ mapping: StorageMapping, at position: Int) throws(StorageError) {
+        let both = try mapping.load(UInt64.self, at: position)
         relativeOffset = Int32(truncatingIfNeeded: both >> 32)
         self.position = Int32(truncatingIfNeeded: both)
     }

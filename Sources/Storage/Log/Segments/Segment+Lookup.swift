@@ -2,6 +2,10 @@
 //
 // With `mayWait: false`, a function throws `.wouldBlock` instead of blocking on disk I/O. That includes opening an
 // index file.
+//
+// A position is a byte position in the .log file. The first `preexistingSize` bytes were there before this process
+// loaded the segment. `SegmentCursor` verifies them on first read and records the result through the functions under
+// "Verification".
 
 package import Basics
 import Bytes
@@ -42,7 +46,7 @@ extension Segment {
                 guard mayWait else { throw .file(.wouldBlock) }
                 let file = try store.open(base, kind: kind, isWritable: false)
                 let size = try file.storage.size()
-                return SparseIndex<Entry>(window: try file.storage.window(count: size - size % Entry.byteCount))
+                return SparseIndex<Entry>(mapping: try file.storage.mapping(count: size - size % Entry.byteCount))
             }, cache: cache)
         return try body(index)
     }
@@ -106,22 +110,23 @@ extension Segment {
 
     // MARK: Batches
 
-    private func window() throws(StorageError) -> any FileMapping {
+    /// The memory mapping of the .log file, created on first use.
+    private func mapping() throws(StorageError) -> any FileMapping {
         try cachedOrOpen(
-            byName: false, cached: { $0.window },
-            or: { () throws(StorageError) in try file().storage.window(count: capacity) }
+            byName: false, cached: { $0.mapping },
+            or: { () throws(StorageError) in try file().storage.mapping(count: capacity) }
         ) {
-            $0.window = $1
+            $0.mapping = $1
         }
     }
 
     /// Drops the memory mapping. The next read maps the file again.
-    func unmap() { _ = state.withLock { $0.window.take() } }
+    func unmap() { _ = state.withLock { $0.mapping.take() } }
 
     /// Whether the whole range is in the page cache. False if the file is closed.
     func isResident(_ range: Range<Int>) -> Bool {
         guard !range.isEmpty else { return true }
-        guard let file = state.withLock({ $0.file }), let window = try? window() else { return false }
+        guard let file = state.withLock({ $0.file }), let window = try? mapping() else { return false }
         let isCached = file.isCached(range)
         if isCached == true, state.withLock({ $0.residentBytes.covers(range) }) { return true }
         let isResident = isCached != false && window.isResident(range)
@@ -134,7 +139,7 @@ extension Segment {
         guard position >= 0, position + BatchHeader.size <= end else { return nil }
         let copied: ByteSlice
         if position + BatchHeader.size <= capacity {
-            try window().storage.copy(at: position, count: BatchHeader.size, into: scratch)
+            try mapping().storage.copy(at: position, count: BatchHeader.size, into: scratch)
             copied = ByteSlice(scratch, offset: 0, count: BatchHeader.size)
         } else {
             copied = try file().storage.read(at: position, count: BatchHeader.size)

@@ -3,6 +3,9 @@
 //
 // The file size does not change, so readers never see this space. It stays allocated across a shutdown or crash, and
 // later appends use it.
+//
+// `allocatedEnd` is the byte position up to which space is allocated. A failure sets it to `Int.max`, which disables
+// further attempts for this segment. `preexistingSize` is the number of unverified bytes that an earlier process wrote.
 
 import Environment
 import Synchronization
@@ -13,7 +16,7 @@ extension Segment {
     private static let maxAllocation = 16 << 20
 
     /// Preallocates space for a write to `start..<end`, plus an eighth of the segment's size, capped by `maxAllocation`
-    /// and the segment's capacity. The caller must hold the append lane.
+    /// and the segment's capacity. Only the log's single writer may call this.
     func preallocate(in file: any File, from start: Int, to end: Int) {
         let allocated = allocatedEnd.load(ordering: .relaxed)
         guard end > allocated, end >= Segment.minAllocation else { return }

@@ -2,6 +2,9 @@
 //
 // The active segment is append-only, and sealed segments are immutable. Reads stop at the published size rather than
 // the file size.
+//
+// The published size covers the batches visible to readers. The log tracks it for the active segment. `SegmentHandles`
+// limits how many sealed segments keep their files open.
 
 package import Basics
 import Bytes
@@ -14,7 +17,7 @@ import Synchronization
 package final class Segment: Sendable {
     package let base: Offset
     let store: any SegmentStore
-    /// The file system of a local store; nil for any other.
+    /// The file system for writes. Nil only if a test supplies a store other than `LocalSegmentStore`.
     private let localFileSystem: (any FileSystem)?
     let handles: SegmentHandles?
     /// Whether the files were used since the last call of `wasUsed`.
@@ -35,7 +38,7 @@ package final class Segment: Sendable {
         var times: TimeIndex?
         /// Nil until the .txnindex file was read.
         var aborted: [AbortedTransaction]?
-        var window: (any FileMapping)?
+        var mapping: (any FileMapping)?
         /// The size of a sealed segment, in bytes.
         var size: Int
         /// The maximum timestamp of a sealed segment, loaded lazily.
@@ -154,10 +157,11 @@ package final class Segment: Sendable {
         }
     }
 
-    /// Whether the files were used since the last call.
+    /// Whether the files were used since the last read of this property. Reading it clears the flag.
     var wasUsed: Bool { isUsed.exchange(false, ordering: .relaxed) }
 
-    /// Closes the files until they are needed again. Does nothing after `invalidatePaths`.
+    /// Closes the files until they are needed again. They stay open if the segment is not yet sealed and synced, or is
+    /// pinned open, for example by `invalidatePaths`.
     func close() {
         let dropped = state.withLock { state -> State.Files? in
             state.isTracked = false
@@ -327,7 +331,8 @@ package final class Segment: Sendable {
         }
     }
 
-    /// The modification time of the .log file.
+    /// The modification time of the .log file. If the file is missing, returns the maximum timestamp, which never
+    /// expires.
     package func lastModified() throws(StorageError) -> Timestamp {
         try store.lastModified(base) ?? Timestamp(milliseconds: .max)
     }
@@ -336,23 +341,23 @@ package final class Segment: Sendable {
 extension Segment.State {
     struct Files {
         var file: (any File)?
-        var window: (any FileMapping)?
+        var mapping: (any FileMapping)?
         var offsets: OffsetIndex?
         var times: TimeIndex?
     }
 
-    var isOpen: Bool { file != nil || window != nil || offsets != nil || times != nil }
+    var isOpen: Bool { file != nil || mapping != nil || offsets != nil || times != nil }
 
     /// Removes the open files of a sealed segment and returns them. The caller drops them after it has released the
     /// lock.
     mutating func takeOpenFiles() -> Files {
         defer {
             file = nil
-            window = nil
+            mapping = nil
             offsets = nil
             times = nil
             residentBytes = ResidentBytes(from: .max)
         }
-        return Files(file: file, window: window, offsets: offsets, times: times)
+        return Files(file: file, mapping: mapping, offsets: offsets, times: times)
     }
 }

@@ -3,6 +3,9 @@
 //
 // An event loop must not block on disk I/O. Its reads throw `.wouldBlock` if they need bytes outside the page cache or
 // would have to verify too much data, and are then retried on the thread pool.
+//
+// A position is a byte position in the .log file, and "resident" means in the page cache. The segment remembers
+// verification results, so later cursors do not repeat the work.
 
 import Basics
 import Bytes
@@ -32,10 +35,13 @@ struct SegmentCursor {
 
     let segment: Segment
     private let log: PartitionLog
+    /// The segment's readable size in bytes.
     private let end: Int
+    /// An exclusive upper bound on the segment's offsets.
     private let bound: Offset
     private let isActive: Bool
-    /// `ReadView.lastAppend`, in the active segment.
+    /// The offset and position of the latest append's first batch, which lets caught-up readers skip the index. Nil for
+    /// a sealed segment.
     private let lastAppend: (offset: Offset, position: Int)?
     private let access: DiskAccess
     private let scratch: Memory

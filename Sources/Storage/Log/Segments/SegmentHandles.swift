@@ -9,7 +9,8 @@ import Synchronization
 
 /// The open sealed segments of all logs on a node.
 package final class SegmentHandles: Sendable {
-    /// How many segments may be open; each has up to three files mapped.
+    /// The maximum number of tracked segments; each has up to three files mapped. Active, unsynced and pinned segments
+    /// stay open regardless.
     package let limit: Int
     /// In the order of opening.
     private let tracked = Mutex(Deque<Entry>())

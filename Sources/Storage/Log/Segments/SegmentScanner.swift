@@ -23,7 +23,8 @@ package struct SegmentScanner {
         nextOffset = offset
     }
 
-    /// Returns the next batch; nil at the end of the file or at damage.
+    /// Returns the next batch, or nil at the end of the file or at damage. Damage does not throw, so check `cause`
+    /// after nil. Offset gaps are allowed.
     package mutating func next() throws(StorageError) -> RecordBatch? {
         guard cause == nil, position < fileSize else { return nil }
         switch try blocks.batch(at: position) {

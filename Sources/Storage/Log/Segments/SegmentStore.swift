@@ -1,8 +1,8 @@
-// Abstracts the location of a log's segment files. A `Segment` reads only through its store, and only local stores are
-// writable.
+// The interface through which a `Segment` opens and reads its files. All methods block.
 //
-// All methods are blocking, so a store must be about as fast as a local disk. Tiered storage data is first downloaded
-// to a local file (`CachedChunk`).
+// `LocalSegmentStore` is the only production implementation; the only other one is a test double. Tiered storage is not
+// a store: it downloads data to a local file first (`CachedChunk`). A segment writes its index files directly through
+// the local store's file system, not through this protocol.
 
 package import Basics
 package import Bytes

@@ -8,6 +8,9 @@
 //   wrong and the batches valid.
 //
 // A batch is therefore reported as valid only after the next one has been read.
+//
+// `SegmentCursor` uses the walk to verify data on first read, and `LogCheck` to check a whole log. `SegmentScanner`, in
+// contrast, stops at the first damage.
 
 package import Basics
 import Bytes

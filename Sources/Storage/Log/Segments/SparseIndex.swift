@@ -11,7 +11,7 @@ package protocol SparseIndexEntry: Hashable, Sendable {
     /// The encoded size of an entry.
     static var byteCount: Int { get }
     init(_ bytes: ByteSlice, at position: Int)
-    init(_ window: StorageWindow, at position: Int) throws(StorageError)
+    init(_ mapping: StorageMapping, at position: Int) throws(StorageError)
     func write(to writer: inout ByteWriter)
     /// Whether no field is negative.
     var isValid: Bool { get }
@@ -25,9 +25,10 @@ package struct SparseIndex<IndexEntry: SparseIndexEntry>: Sendable {
     package typealias Entry = IndexEntry
     package static var entrySize: Int { Entry.byteCount }
 
+    /// The in-memory entries. Empty for a memory-mapped index.
     package private(set) var entries: [Entry] = []
-    private var window: (any FileMapping)?
-    private var windowEntryCount = 0
+    private var mapping: (any FileMapping)?
+    private var mappedEntryCount = 0
     /// The number of entries covered by one `isResident` call. The system call overhead outweighs the cost of a larger
     /// range.
     private static var entriesPerResidencyCheck: Int { (128 << 10) / entrySize }
@@ -35,10 +36,10 @@ package struct SparseIndex<IndexEntry: SparseIndexEntry>: Sendable {
     /// An empty index, for an active segment.
     package init() {}
 
-    /// The index of a sealed segment, read through `window`.
-    package init(window: any FileMapping) {
-        self.window = window
-        windowEntryCount = window.count / Self.entrySize
+    /// The index of a sealed segment, read through `mapping`.
+    package init(mapping: any FileMapping) {
+        self.mapping = mapping
+        mappedEntryCount = mapping.count / Self.entrySize
     }
 
     /// Loads an index into memory for appending. Stops at the first invalid or out-of-order entry.
@@ -57,13 +58,13 @@ package struct SparseIndex<IndexEntry: SparseIndexEntry>: Sendable {
     }
 
     /// Whether the index is memory-mapped. A mapped index is immutable, and reading it may block on disk I/O.
-    var isMapped: Bool { window != nil }
+    var isMapped: Bool { mapping != nil }
 
-    package var count: Int { window == nil ? entries.count : windowEntryCount }
+    package var count: Int { mapping == nil ? entries.count : mappedEntryCount }
 
     /// Appends `entry`, unless the index ends with it or with a later one.
     package mutating func append(_ entry: Entry) {
-        precondition(window == nil, "cannot append to a sealed index")
+        precondition(mapping == nil, "cannot append to a sealed index")
         guard entry.isValid, entries.last.map(entry.follows) ?? true else { return }
         entries.append(entry)
     }
@@ -83,22 +84,22 @@ package struct SparseIndex<IndexEntry: SparseIndexEntry>: Sendable {
         return try entry(at: index, mayWait: mayWait, resident: &resident)
     }
 
-    /// Returns the entry at `index`. `resident` is the range of entries that are known to be in memory; the call
-    /// extends it.
+    /// Returns the entry at `index`. `resident` caches a range of entries known to be in the page cache; the call may
+    /// replace it.
     func entry(at index: Int, mayWait: Bool, resident: inout Range<Int>) throws(StorageError) -> Entry {
-        guard let window else { return entries[index] }
+        guard let mapping else { return entries[index] }
         let position = index * Self.entrySize
         if !mayWait, !resident.contains(index) {
             let start = index / Self.entriesPerResidencyCheck * Self.entriesPerResidencyCheck
             let checked = start..<min(count, start + Self.entriesPerResidencyCheck)
             let bytes = checked.lowerBound * Self.entrySize..<checked.upperBound * Self.entrySize
-            if window.isResident(bytes) {
+            if mapping.isResident(bytes) {
                 resident = checked
-            } else if !window.isResident(position..<position + Self.entrySize) {
+            } else if !mapping.isResident(position..<position + Self.entrySize) {
                 throw .file(.wouldBlock)
             }
         }
-        return try Entry(window.storage, at: position)
+        return try Entry(mapping.storage, at: position)
     }
 
     /// Returns the last entry; nil if the index is empty.

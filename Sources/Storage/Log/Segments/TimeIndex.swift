@@ -27,9 +27,9 @@ package struct TimeIndexEntry: SparseIndexEntry {
         relativeOffset = bytes.load(Int32.self, at: position + 8)
     }
 
-    package init(_ window: StorageWindow, at position: Int) throws(StorageError) {
-        timestamp = Timestamp(milliseconds: try window.load(Int64.self, at: position))
-        relativeOffset = try window.load(Int32.self, at: position + 8)
+    package init(_ mapping: StorageMapping, at position: Int) throws(StorageError) {
+        timestamp = Timestamp(milliseconds: try mapping.load(Int64.self, at: position))
+        relativeOffset = try mapping.load(Int32.self, at: position + 8)
     }
 
     package func write(to writer: inout ByteWriter) {

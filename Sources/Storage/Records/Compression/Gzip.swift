@@ -6,7 +6,7 @@ import CZlib
 /// A gzip decompression stream.
 @safe
 final class Gzip: DecompressionStream {
-    /// gzip framing with the largest window.
+    /// 15 selects the largest window (32 KiB), and adding 16 selects gzip framing.
     private static let windowBits: Int32 = 15 + 16
     private static let contextPool = CodecContextPool()
 
@@ -84,6 +84,7 @@ final class Gzip: DecompressionStream {
         }
     }
 
+    /// Compresses `bytes` as one gzip member. Level -1 and memory level 8 are zlib's defaults.
     static func compress(_ bytes: ByteSlice, level: Int?) throws(CompressionError) -> ByteSlice {
         var stream = unsafe z_stream()
         var result = unsafe deflateInit2_(

@@ -13,8 +13,8 @@ final class Lz4: DecompressionStream {
     private var consumed = 0
     /// The library's hint for the next input size, which is 0 at the end of a frame.
     private var nextInputHint = 1
-    /// A context retains memory for the largest block size it has seen, so such contexts are not pooled. Clients use 64
-    /// KiB blocks, but LZ4 allows 4 MiB.
+    /// Whether a frame may have blocks larger than 64 KiB. A context retains memory for the largest block size it has
+    /// seen, so it is not pooled in that case. Clients use 64 KiB blocks, but LZ4 allows 4 MiB.
     private var hasLargeBlocks: Bool
     // Safety: a context owned by this object from init to deinit.
     private let context: OpaquePointer
@@ -45,7 +45,8 @@ final class Lz4: DecompressionStream {
         }
     }
 
-    /// Whether `frame` starts with a frame header that declares the minimum block size, 64 KiB.
+    /// Whether `frame` starts with the LZ4 magic number and declares the minimum block size, 64 KiB (the value 4 in
+    /// bits 4 to 6 of byte 5).
     private static func hasSmallBlocks(_ frame: ByteSlice) -> Bool {
         frame.count > 5 && frame.load(UInt32.self, at: 0) == 0x0422_4d18 && frame[5] >> 4 & 7 == 4
     }

@@ -57,6 +57,7 @@ final class Snappy: DecompressionStream {
         return try Snappy.decompress(source, limit: limit)
     }
 
+    /// Decompresses one block. The factor 22 is the maximum expansion, 64 / 3, rounded up.
     private static func decompress(_ source: ByteSlice, limit: Int) throws(CompressionError) -> ByteSlice {
         // Safety: the ranges stay valid during the calls, and the output has the size that the library requires.
         var length = 0

@@ -1,5 +1,9 @@
-// Encodes Kafka strings, bytes, structs and arrays. `nullable` is false in versions where the field cannot be null; nil
-// is then written as an empty value to keep the frame well-formed. `unsupportedField` detects such values in advance.
+// Encodes Kafka strings, bytes, structs and arrays for the generated message code. `flexible` selects the compact
+// encodings of KIP-482. `splice` lets the output refer to a large payload or file region instead of copying it.
+//
+// Encoding never fails. Strings are truncated to 32,767 bytes. `nullable` is false in versions where the field cannot
+// be null; nil is then written as an empty value to keep the frame well-formed. A sender can detect such nulls in
+// advance with `WireStruct.unsupportedField`.
 
 package import Bytes
 

@@ -1,4 +1,6 @@
-// Computes the encoded sizes of Kafka field types. Must match the encoders in `ByteWriter+Wire`.
+// Computes the encoded sizes of Kafka field types, in bytes, for the generated message code. Must match the encoders in
+// `ByteWriter+Wire`. `flexible` selects varint lengths (KIP-482). Null and empty values have the same size, so
+// `nullable` matters only for structs.
 
 package import Bytes
 

@@ -1,11 +1,12 @@
-// Protocols for generic encoding and decoding of Kafka primitive types and arrays of them.
+// Protocols for generic encoding and decoding of Kafka primitive types and arrays of them. `flexible` selects varint
+// lengths (KIP-482), and `field` is the name reported in decoding errors.
 
 package import Basics
 package import Bytes
 
 /// A primitive value or an array of primitives.
 package protocol WireValue: Dumpable, Sendable, Equatable {
-    /// The minimum encoded size in bytes.
+    /// The minimum encoded size in bytes, used to reject impossible array lengths before allocating.
     static var minimumSize: Int { get }
     static func read(_ reader: inout ByteReader, flexible: Bool, field: StaticString) throws(DecodeError) -> Self
     func write(_ writer: inout ByteWriter, flexible: Bool)
@@ -89,6 +90,7 @@ extension ErrorCode: WireValue {
         ErrorCode(rawValue: try reader.readInteger(Int16.self, field))
     }
 
+    /// The writer also collects the code for error metrics.
     package func write(_ writer: inout ByteWriter, flexible: Bool) { writer.writeErrorCode(rawValue) }
     package func size(_ flexible: Bool) -> Int { 2 }
 }

@@ -1,4 +1,5 @@
-// Field visitors that dump and compare `WalkedStruct` values.
+// Field visitors that dump and compare `WalkedStruct` values: generated Kafka message structs whose `walk` method
+// passes each field to a visitor. Dumps omit unknown tagged fields, but comparisons include them.
 
 import Bytes
 

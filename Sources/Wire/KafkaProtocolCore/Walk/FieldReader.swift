@@ -1,4 +1,6 @@
-// The field visitor that decodes a `WalkedStruct`.
+// The field visitor that decodes a `WalkedStruct`: a generated Kafka message struct whose `walk` method passes each
+// field to a visitor in wire order. Visitor methods cannot throw, so the caller checks `error` after the walk.
+// `flexible` selects varint lengths (KIP-482), and `minimum` is the smallest encoded size of an array element.
 
 import Bytes
 

@@ -1,4 +1,5 @@
-// Field visitors that encode a `WalkedStruct` and compute its exact encoded size.
+// Field visitors that encode a `WalkedStruct` and compute its exact encoded size. Such a generated Kafka message struct
+// passes each field to a visitor in wire order. The fields are `inout` only because the decoder uses the same protocol.
 
 import Bytes
 

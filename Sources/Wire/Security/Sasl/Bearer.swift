@@ -62,6 +62,9 @@ struct BearerServer {
         self.now = now
     }
 
+    /// Validates the client's token. An unknown signing key requests one JWKS refresh, after which the caller submits
+    /// the same message again. An invalid token returns an error challenge, and the client's next message throws. A
+    /// malformed message throws immediately.
     mutating func respond(to message: [UInt8]) throws(SecurityError) -> SaslReply {
         if let failure { throw failure }
         let message = try BearerMessage(message)

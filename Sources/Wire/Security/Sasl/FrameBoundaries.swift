@@ -1,4 +1,9 @@
-// Tracks frame boundaries in a byte stream without consuming it. Each frame starts with a big-endian int32 length.
+// Tracks frame boundaries in the responses that a client receives, without buffering or altering them. Each frame
+// starts with a big-endian int32 length.
+//
+// Only the client side (`SaslClientTransport`) uses the tracker. It normally passes the broker's bytes straight
+// through, but must parse frames itself while it reauthenticates (KIP-368), and can make that switch only between two
+// responses.
 
 import Bytes
 

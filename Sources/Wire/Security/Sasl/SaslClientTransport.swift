@@ -80,6 +80,8 @@ final class SaslClientTransport: Transport, TransportHandler {
 
     func receiveTarget() -> ReceiveTarget? { state == .open ? handler?.receiveTarget() : nil }
 
+    /// Passes bytes to the handler, or parses them here during authentication. `isInTarget` means that they were read
+    /// directly into the handler's buffer; such a read is never split to start reauthentication.
     func received(_ bytes: ByteSlice, isInTarget: Bool) {
         guard state == .open else { return assemble(bytes) }
         guard boundaries != nil else { return handler?.received(bytes, isInTarget: isInTarget) ?? () }

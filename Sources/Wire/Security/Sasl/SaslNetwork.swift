@@ -1,4 +1,6 @@
-// A `Network` wrapper that authenticates each outgoing connection with SASL. The wrapped network may use TLS.
+// A `Network` wrapper that authenticates each outgoing connection with SASL. The wrapped network may use TLS. `connect`
+// completes before authentication, which begins when the transport is started; a failure then closes the transport.
+// Incoming connections are not wrapped.
 
 package import Environment
 

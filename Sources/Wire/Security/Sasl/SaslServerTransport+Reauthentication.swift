@@ -1,5 +1,9 @@
 // Server-side SASL reauthentication on an open connection (KIP-368). These requests take the normal request path, so
 // that responses stay in order.
+//
+// `authenticated` holds the current session's user and mechanism, neither of which may change. `exchange` is the SASL
+// exchange in progress, and `advance` feeds it a client message. `reject` reports a generic authentication failure
+// after a delay.
 
 import Basics
 import Bytes
@@ -10,7 +14,8 @@ extension SaslServerTransport {
     /// The minimum time between reauthentications, unless a short session lifetime requires less.
     private static let minReauthenticationInterval: Duration = .seconds(1)
 
-    /// Starts reauthentication.
+    /// Starts reauthentication. Returns ILLEGAL_SASL_STATE if the client has not authenticated, or if its previous
+    /// reauthentication began too recently.
     package func handleReauthentication(_ request: SaslHandshakeRequest) -> SaslHandshakeResponse {
         let interval = min(
             SaslServerTransport.minReauthenticationInterval,

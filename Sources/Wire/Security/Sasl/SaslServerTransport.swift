@@ -101,7 +101,8 @@ package final class SaslServerTransport: Transport, TransportHandler {
     private var hasReceived = false
     /// Called after each authentication attempt. `mechanism` is nil if the requested one is not offered.
     package var onAuthentication: ((_ mechanism: SaslMechanism?, _ isAccepted: Bool) -> Void)?
-    /// Called with true when the session expires, and with false after reauthentication.
+    /// Called with true when the session expires, and with false after reauthentication. This layer does not close an
+    /// expired connection; its handler does so on the next request other than reauthentication.
     package var onSessionExpiryChange: ((Bool) -> Void)?
 
     package init(
@@ -320,6 +321,8 @@ package final class SaslServerTransport: Transport, TransportHandler {
             ], atMostEvery: .seconds(1))
     }
 
+    /// Ends the exchange and completes after `rejectionDelay`. The client gets a generic error; `reason` is only
+    /// logged.
     func reject(_ reason: SecurityError, mechanism: SaslMechanism, completion: @escaping (SaslStep) -> Void) {
         if exchange?.isLogged != true { reportFailure(reason, mechanism: mechanism) }
         exchange = nil

@@ -13,7 +13,9 @@ package enum CertificateName {
     /// decodes as UTF-8.
     private static let textTags: Set<UInt8> = [0x0c, 0x13, 0x14, 0x16, 0x1b, 0x1e]
 
-    /// Formats a DER-encoded distinguished name, with its RDNs in reverse order.
+    /// Formats a DER-encoded distinguished name, with its RDNs in reverse order. The name is a SEQUENCE (tag 0x30) of
+    /// SETs (0x31) of attributes, each a SEQUENCE of an OID (0x06) and a value. Also throws if the result is too long
+    /// for a principal.
     package static func text(_ name: [UInt8]) throws(SecurityError) -> String {
         var outer = DerReader(name[...])
         var sets = DerReader(try outer.content(tag: 0x30))

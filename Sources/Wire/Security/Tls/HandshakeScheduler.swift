@@ -1,5 +1,6 @@
-// Limits an event loop to starting one TLS handshake per iteration. Each takes milliseconds of CPU time, and many
-// clients connect at once after a restart. With this limit, established connections wait for at most one handshake.
+// Limits an event loop to starting one server-side TLS handshake per iteration. Each takes milliseconds of CPU time,
+// and many clients connect at once after a restart. The limit lets established connections make progress in between.
+// Only a handshake's first step is queued, so any number of handshakes can be in progress.
 
 import Basics
 import Environment

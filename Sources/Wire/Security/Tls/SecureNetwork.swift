@@ -1,4 +1,5 @@
-// A `Network` wrapper that adds TLS to every connection.
+// A `Network` wrapper that adds TLS to every connection. Transports are handed to the caller before their handshake,
+// which begins when they are started.
 
 package import Basics
 package import Environment
@@ -12,7 +13,8 @@ package final class SecureNetwork: Network {
     private let server: Mutex<TlsContext?>
     private let client: Mutex<TlsContext>
     private let principalMapper: CertificatePrincipalMapper
-    /// Called on the connection's loop when a handshake fails, with the peer's address and the error.
+    /// Called on the connection's loop when an incoming connection's handshake fails, with the peer's address and the
+    /// error.
     private let onFailure: @Sendable (SocketAddress, NetworkError) -> Void
     /// One scheduler per event loop that has accepted a connection, by loop index.
     private let schedulers = Mutex<[Int: Confined<HandshakeScheduler>]>([:])
@@ -44,18 +46,18 @@ package final class SecureNetwork: Network {
         try inner.listen(address) { [self] transport in
             guard let context = server.withLock(\.self),
                 let secure = SecureTransport(
-                    transport, context: context, side: .server(principalMapper, schedulers(of: transport.loop)),
+                    transport, context: context, side: .server(principalMapper, scheduler(of: transport.loop)),
                     onFailure: onFailure)
             else { return transport.close() }
             accept(secure)
         }
     }
 
-    private func schedulers(of loop: any EventLoop) -> HandshakeScheduler {
-        schedulers.withLock { schedulers in
-            if let existing = schedulers[loop.index] { return existing }
+    private func scheduler(of loop: any EventLoop) -> HandshakeScheduler {
+        schedulers.withLock { scheduler in
+            if let existing = scheduler[loop.index] { return existing }
             let created = Confined(HandshakeScheduler(loop), to: loop)
-            schedulers[loop.index] = created
+            scheduler[loop.index] = created
             return created
         }.value
     }

@@ -24,7 +24,7 @@ final class SecureTransport: Transport, TransportHandler {
         case handshake, open, closed
     }
 
-    /// The component that encrypts outgoing data.
+    /// The component that encrypts outgoing data. `libraryOnly` means OpenSSL, after enabling kernel TLS has failed.
     private enum Sender {
         /// OpenSSL; kernel TLS has not been tried yet.
         case library
@@ -221,6 +221,8 @@ final class SecureTransport: Transport, TransportHandler {
         timer = nil
     }
 
+    /// Continues the handshake, then decrypts any input. The C function returns 1 when the handshake is complete, 0 if
+    /// it needs more input, and a negative value on failure.
     private func advance() {
         if state == .handshake {
             let result = withInput { unsafe martlet_tls_handshake(session) }
@@ -439,8 +441,8 @@ final class SecureTransport: Transport, TransportHandler {
         if bytesWithCurrentKey > SecureTransport.maxBytesPerKey { closeAfterSending() }
     }
 
-    /// Sends the closing alert, retrying while the socket buffer is full. Until then the kernel may hold part of the
-    /// last record, which closing would discard.
+    /// If the connection is draining, sends the closing alert and closes it, retrying for up to five seconds while the
+    /// socket buffer is full. Until then the kernel may hold part of the last record, which closing would discard.
     private func closeKernelTls(attemptsLeft: Int = 250) {
         guard isDraining, timer == nil, inner.unsentBytes == 0, let socket = inner.descriptor else { return }
         guard martlet_tls_end_in_kernel(socket) == 0, attemptsLeft > 0 else { return inner.closeAfterSending() }

@@ -33,7 +33,8 @@ package struct TlsCertificate: Hashable, Sendable {
     /// The subject name for use in messages.
     package var name: String { (try? CertificateName.text(subject)) ?? "(unreadable subject)" }
 
-    /// The first few subject alternative names, formatted for error messages.
+    /// The first few DNS names (tag 0x82) and IP addresses (tag 0x87) among the subject alternative names, formatted
+    /// for error messages.
     var readableHostNames: [String] {
         let found = hostNames.compactMap { name -> String? in
             var reader = DerReader(name[...])

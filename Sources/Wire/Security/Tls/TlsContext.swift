@@ -97,6 +97,7 @@ package final class TlsContext: Sendable {
     /// Obsolete protocol versions. They are ignored because copied configurations often list them.
     private static let oldVersions: Set<String> = ["sslv2hello", "sslv3", "tlsv1", "tlsv1.1"]
 
+    /// Returns the range of enabled protocol versions, where 12 means TLS 1.2 and 13 means TLS 1.3.
     private static func versions(_ names: [String]) throws(SecurityError) -> (lowest: Int32, highest: Int32) {
         let known: [String: Int32] = ["tlsv1.2": 12, "tlsv1.3": 13]
         var found: [Int32] = []
@@ -123,7 +124,8 @@ package final class TlsContext: Sendable {
     }
 
     /// Detects a store's format from its content. File names and configured types are unreliable, because Java's
-    /// keytool writes PKCS#12 even to files named .jks.
+    /// keytool writes PKCS#12 even to files named .jks. 0x30 starts a DER sequence; the other magic numbers identify
+    /// JKS and JCEKS, which are rejected.
     private static func format(_ store: TlsStore) throws(SecurityError) -> Format {
         let bytes = store.content
         if contains(bytes, marker: "-----BEGIN") { return .pem }

@@ -11,7 +11,7 @@ package struct JsonWebKey: Hashable, Sendable {
         case curve(size: Int)
     }
 
-    /// Shorter RSA keys are insecure.
+    /// The minimum modulus size: 2048 bits. Shorter RSA keys are insecure.
     private static let minRsaBytes = 256
     private static let maxRsaBytes = 2048
 
@@ -76,7 +76,8 @@ package struct JsonWebKey: Hashable, Sendable {
         }
     }
 
-    /// Verifies the token's signature with this key.
+    /// Verifies the token's signature with this key. An ECDSA signature is first converted from the concatenated R and
+    /// S of JWS to the DER form that OpenSSL expects.
     func verifiesSignature(_ token: JsonWebToken) -> Bool {
         guard let algorithm = token.algorithm, supports(algorithm) else { return false }
         var signature = token.signature
@@ -102,8 +103,11 @@ private enum Der {
         case sequence = 0x30
     }
 
+    /// The object identifier rsaEncryption.
     static let rsa = value(.name, content: [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x01])
+    /// The object identifier id-ecPublicKey.
     static let curve = value(.name, content: [0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01])
+    /// Each supported curve's coordinate size in bytes and object identifier.
     static let curves: [String: (size: Int, name: [UInt8])] = [
         "P-256": (32, value(.name, content: [0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07])),
         "P-384": (48, value(.name, content: [0x2b, 0x81, 0x04, 0x00, 0x22])),

@@ -1,5 +1,5 @@
-// JSON Web Tokens (RFC 7519) in compact serialization: header, claims and signature in unpadded base64url, separated by
-// dots.
+// Parses JSON Web Tokens (RFC 7519) in compact serialization: header, claims and signature in unpadded base64url,
+// separated by dots. Parsing checks only the structure; `TokenValidator` verifies the signature and claims.
 
 import Basics
 import Bytes

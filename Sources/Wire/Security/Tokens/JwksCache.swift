@@ -42,7 +42,7 @@ package final class JwksCache: Sendable {
         }
     }
 
-    /// Each unknown key ID triggers at most one fetch per interval.
+    /// Each unknown key ID triggers at most one fetch per interval, and at most `maxUnknownKeyIds` of them do so.
     private static let unknownKeyInterval: Duration = .seconds(60)
     private static let maxUnknownKeyIds = 16
     private static let maxKeyIdBytes = 1000
@@ -72,7 +72,7 @@ package final class JwksCache: Sendable {
         state = Mutex(State(keys: keys))
     }
 
-    /// Whether the token's key ID is known.
+    /// Whether the token's key ID is known. A token without a key ID matches any cached key.
     func hasKey(of token: JsonWebToken) -> Bool {
         state.withLock { state in state.keys.contains { token.keyId == nil || $0.id == token.keyId } }
     }

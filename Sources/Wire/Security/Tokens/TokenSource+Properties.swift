@@ -1,4 +1,6 @@
-// Client-side OAUTHBEARER settings, accepted under both their Kafka Java and librdkafka names.
+// Creates a `TokenSource`, which supplies a client's OAUTHBEARER tokens, from settings under their Kafka Java or
+// librdkafka names. A fixed token takes precedence. Otherwise the endpoint URL names either a token file (`file:`) or
+// an issuer, which requires a client ID and secret.
 
 import Basics
 package import Environment
@@ -69,7 +71,8 @@ extension TokenSource {
 }
 
 extension WebRequest {
-    /// Applies the connect and read timeout settings.
+    /// Applies the connect and read timeout settings, each clamped to between one millisecond and one hour. `timeout`
+    /// covers the whole request, so it is their sum.
     package mutating func setTimeouts(_ value: (String) -> String?) {
         func time(_ key: String) -> Duration? {
             value(key).flatMap { Int64($0) }.map { .milliseconds(min(max($0, 1), 3_600_000)) }

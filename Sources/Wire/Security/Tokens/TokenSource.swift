@@ -26,7 +26,8 @@ package final class TokenSource: Sendable {
         var waiting: [Confined<(Result<String, SecurityError>) -> Void>] = []
     }
 
-    /// The fraction of a token's lifetime after which it is renewed.
+    /// The fraction of a token's lifetime after which the next authentication requests a new token and waits for it.
+    /// There is no background refresh.
     private static let renewalFraction = 0.8
     private static let maxFileSize = 64 << 10
 

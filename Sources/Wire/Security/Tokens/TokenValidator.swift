@@ -14,7 +14,8 @@ package struct TokenValidator: Sendable {
     /// The claim that contains the user name.
     package var userClaim = "sub"
     package var scopeClaim = "scope"
-    /// For testing only, because anyone can forge an unsigned token.
+    /// For testing only, because anyone can forge an unsigned token. Such tokens also skip the audience and issuer
+    /// checks, and need no `iat` claim.
     package var acceptsUnsigned = false
 
     package init(keys: JwksCache, audiences: [String], issuer: String?) {

@@ -1,4 +1,5 @@
-// HTTP requests to an OAuth token issuer.
+// Adapts the HTTP client's `WebRequest` for fetching tokens and signing keys from an OAuth issuer, reporting failures
+// as `SecurityError`.
 
 import Bytes
 package import Environment

@@ -11,7 +11,8 @@ extension ShareScenario {
     func fetch(_ index: Int) {
         let limits = ShareAcquireLimits(
             maxRecords: number(in: 1...30), batchSize: number(in: 1...30), isExact: chance(40))
-        let ranges = settings.needsTraits ? fetchInOrder(index, limits: limits) : fetchNext(index, limits: limits)
+        let ranges =
+            settings.ordersByKeyOrPriority ? fetchInOrder(index, limits: limits) : fetchNext(index, limits: limits)
         let until = now + settings.lockDuration
         for range in ranges {
             for offset in range.first...range.last {

@@ -129,8 +129,7 @@ extension ShareGroupScenario {
         let reply = decide { core, token, moment in
             core.alterShareOffsets(
                 ShareGroupScenario.group, startOffsets: [topic.id: Dictionary(uniqueKeysWithValues: starts)],
-                token: token,
-                moment: moment)
+                token: token, moment: moment)
         }
         if let initialization = reply?.initialization { begin(initialization, isReset: true) }
     }

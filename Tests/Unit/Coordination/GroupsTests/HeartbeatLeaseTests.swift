@@ -73,13 +73,13 @@ extension TestCoordinator {
         let session: Duration = isClassic ? .seconds(10) : .seconds(45)
         for _ in 0..<40 {
             coordinator.advance(.seconds(3))
-            #expect(lease.renew(at: coordinator.now))
+            #expect(lease.recordHeartbeat(at: coordinator.now))
         }
         coordinator.advance(session + .milliseconds(-1))
         #expect(coordinator.groupState == "Stable")
         coordinator.advance(.milliseconds(1))
         #expect(coordinator.groupState == "Empty")
-        #expect(!lease.renew(at: coordinator.now))
+        #expect(!lease.recordHeartbeat(at: coordinator.now))
     }
 
     @Test(arguments: [true, false])
@@ -105,9 +105,9 @@ extension TestCoordinator {
         ]
         for (label, change) in changes {
             let (coordinator, id, lease) = try leased(isClassic)
-            #expect(lease.renew(at: coordinator.now))
+            #expect(lease.recordHeartbeat(at: coordinator.now))
             change(coordinator, id)
-            #expect(!lease.renew(at: coordinator.now), "\(label)")
+            #expect(!lease.recordHeartbeat(at: coordinator.now), "\(label)")
         }
     }
 
@@ -116,17 +116,17 @@ extension TestCoordinator {
         #expect(
             coordinator.commit(5, member: id, generation: 1) == .none
                 && coordinator.heartbeat("nobody", 1) == .unknownMemberId)
-        #expect(lease.renew(at: coordinator.now))
+        #expect(lease.recordHeartbeat(at: coordinator.now))
         let (second, _, other) = try leased(false)
         #expect(second.commit(5, member: "m", generation: 2) == .none && second.lease("m", epoch: 7) == nil)
-        #expect(other.renew(at: second.now))
+        #expect(other.recordHeartbeat(at: second.now))
     }
 
     @Test(arguments: [true, false])
     func `querying a group sees leased heartbeats and revokes no leases`(isClassic: Bool) throws {
         let (coordinator, _, lease) = try leased(isClassic)
         coordinator.advance(.seconds(3))
-        #expect(lease.renew(at: coordinator.now))
+        #expect(lease.recordHeartbeat(at: coordinator.now))
         coordinator.advance(.seconds(1))
         let token = coordinator.token()
         coordinator.apply(coordinator.core.explain("g", token: ReplyToken(token), moment: coordinator.moment))
@@ -135,23 +135,23 @@ extension TestCoordinator {
             return
         }
         #expect(explanation.members.map(\.heartbeatAge) == [.seconds(1)])
-        #expect(lease.renew(at: coordinator.now))
+        #expect(lease.recordHeartbeat(at: coordinator.now))
     }
 
     @Test func `a consumer-protocol lease ends when a topic refresh is due`() throws {
         let (coordinator, _, lease) = try leased(false)
         coordinator.now = coordinator.now + .seconds(3600)
-        #expect(!lease.renew(at: coordinator.now))
+        #expect(!lease.recordHeartbeat(at: coordinator.now))
     }
 
     @Test func `a lease survives an unchanged image but is revoked when a topic is created`() throws {
         let (coordinator, _, lease) = try leased(false)
         var image = coordinator.core.image
         coordinator.apply(coordinator.core.applyImage(image, moment: coordinator.moment))
-        #expect(lease.renew(at: coordinator.now))
+        #expect(lease.recordHeartbeat(at: coordinator.now))
         image = TestCoordinator.image(["t", "u", "v"])
         coordinator.apply(coordinator.core.applyImage(image, moment: coordinator.moment))
-        #expect(!lease.renew(at: coordinator.now), "a new topic may match a pattern")
+        #expect(!lease.recordHeartbeat(at: coordinator.now), "a new topic may match a pattern")
     }
 
     @Test func `a rebalancing group grants no leases`() throws {

@@ -34,8 +34,7 @@ private struct InMemoryDelayLog {
         var found: [DueEntry] = []
         for batch in batches.prefix(count) {
             guard let controlRecord = DelayLogBatch.controlRecords(in: batch.bytes).first,
-                controlRecord.target == target,
-                case .delayHeader = controlRecord.content
+                controlRecord.target == target, case .delayHeader = controlRecord.content
             else {
                 continue
             }
@@ -175,7 +174,7 @@ private struct InMemoryDelayLog {
             isDueSoon: false)
         let controlRecords = DelayLogBatch.controlRecords(in: batch?.bytes ?? .empty)
         let headerRecord = try #require(controlRecords.first)
-        for content in [headerRecord.content, .release(release), .arrived, .cancel([1, 5]), .cancelAll]
+        for content in [headerRecord.content, .release(release), .releaseCompleted, .cancel([1, 5]), .cancelAll]
             as [DelayControlRecord.Content]
         {
             let controlRecord = DelayControlRecord(DelayTarget(exchange: Uuid(high: 1, low: 2)), content: content)

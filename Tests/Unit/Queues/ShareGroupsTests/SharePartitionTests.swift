@@ -342,7 +342,8 @@ final class SharePartitionHarness {
         let marker = ShareLogBatch(first: 10, last: 10, isSkipped: true)
         let records = ShareLogBatch(first: 11, last: 20)
         let didSkip = [
-            harness.window.skipEmptyBatches([marker, records]), harness.window.skipEmptyBatches([records]),
+            harness.window.skipUndeliverableBatches([marker, records]),
+            harness.window.skipUndeliverableBatches([records]),
         ]
         harness.store()
         #expect(didSkip == [true, false] && harness.window.startOffset == 11)

@@ -247,11 +247,11 @@ import Testing
             (try marker(at: 9, producer: 3, isCommit: false), true),
         ]
         for (batch, isDiscarded) in passed {
-            let answer = filter.discards(batch)
+            let answer = filter.scanIsDiscardable(batch)
             #expect(answer == isDiscarded, "at \(batch.header.baseOffset)")
         }
-        let ended = filter.takeCompleted()
-        let more = filter.takeCompleted()
+        let ended = filter.takeRetainedAborts()
+        let more = filter.takeRetainedAborts()
         #expect(ended == [aborted] && more.isEmpty)
     }
 

@@ -41,7 +41,7 @@ import Testing
     @Test func `a directory written by Kafka passes the check`() throws {
         let directory = Directory()
         let data = try directory.unpack("data-clean")
-        let check = try DirectoryCheck(data, fileSystem: RealFileSystem(), isOnline: false)
+        let check = try DirectoryCheck(data, fileSystem: RealFileSystem(), isBrokerRunning: false)
         #expect(check.findings == [] && check.isClean)
         for partition in try check.partitions() {
             let report = try check.check(partition)

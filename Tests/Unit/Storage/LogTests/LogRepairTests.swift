@@ -43,7 +43,7 @@ import Testing
     }
 
     private func check() throws -> LogReport {
-        try DirectoryCheck(folder.path, fileSystem: files, isOnline: false).check(partition)
+        try DirectoryCheck(folder.path, fileSystem: files, isBrokerRunning: false).check(partition)
     }
 
     private func flip(_ path: String, _ position: Int) throws {
@@ -54,7 +54,7 @@ import Testing
     @discardableResult
     private func repair(_ mode: LogRepair.Mode?, _ fileSystem: any FileSystem = RealFileSystem()) throws -> Offset {
         try LogRepair.recoverInterruptedSwaps(directory, fileSystem: fileSystem)
-        let checked = try DirectoryCheck(folder.path, fileSystem: fileSystem, isOnline: false)
+        let checked = try DirectoryCheck(folder.path, fileSystem: fileSystem, isBrokerRunning: false)
         let report = try checked.check(partition)
         var repair = LogRepair(directory, fileSystem: fileSystem, report: report, configuration: configuration())
         let isDamaged = report.findings.contains { $0.damage != nil }
@@ -176,9 +176,10 @@ import Testing
         try files.open(points, mode: .replace).write([ByteSlice(Array("0\n1\nt 0".utf8))], at: 0)
         let kinds = try check().findings.map(\.kind)
         #expect(Set(kinds) == [.timeIndex, .producerSnapshot, .leaderEpochs])
-        #expect(try DirectoryCheck(folder.path, fileSystem: files, isOnline: false).findings.map(\.path) == [points])
+        #expect(
+            try DirectoryCheck(folder.path, fileSystem: files, isBrokerRunning: false).findings.map(\.path) == [points])
         try repair(nil)
-        #expect(try DirectoryCheck(folder.path, fileSystem: files, isOnline: false).findings == [])
+        #expect(try DirectoryCheck(folder.path, fileSystem: files, isBrokerRunning: false).findings == [])
         try expectOpens(Array(0..<40), end: Offset(40))
         let again = try openLog(directory, configuration()).log
         #expect(again.producers.producers[5]?.batches.last?.lastSequence == 39)

@@ -43,12 +43,12 @@ func makeTransactional(
         _ = try log.append([try makeTransactional(["b"], (2, 0, 0)), try makeBatch(["plain"])])
         #expect(log.firstUnstableOffset == Offset(1))
         _ = try log.append([try makeMarker((1, 0), isCommit: true)])
-        log.dropCommittedTransactions(below: Offset(4))
+        log.dropStableTransactions(below: Offset(4))
         #expect(log.firstUnstableOffset == Offset(1), "the marker at 4 is not committed")
-        log.dropCommittedTransactions(below: Offset(5))
+        log.dropStableTransactions(below: Offset(5))
         #expect(log.firstUnstableOffset == Offset(2))
         _ = try log.append([try makeMarker((2, 0), isCommit: false)])
-        log.dropCommittedTransactions(below: Offset(6))
+        log.dropStableTransactions(below: Offset(6))
         #expect(log.firstUnstableOffset == nil)
     }
 

@@ -54,8 +54,7 @@ struct ForeignBatch: Sendable {
             ]),
         ForeignBatch(
             producer: "kafka-python", compression: .snappy, recordCount: 15, headerCount: 0,
-            lastTimestamp: 1767240000014,
-            contentChecksum: 0x1ee7_22a0,
+            lastTimestamp: 1767240000014, contentChecksum: 0x1ee7_22a0,
             base64: [
                 "AAAAAAAAAM0AAAFGAAAAAAI/OOYFAAIAAAAOAAABm3e2YgAAAAGbd7ZiDgAAAAAAAAAHAAAAAAAAAAAAD4JTTkFQUFkAAAAA",
                 "AQAAAAEAAAEBswhciAEAAAAEcHl4a2Fma2EtcHl0aG9uIDAgsg8AFACIAQACAkJGAAAxNkYAfg8AAUYEBARCRgAAMjZGAH4P",

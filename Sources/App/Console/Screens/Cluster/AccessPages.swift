@@ -57,8 +57,7 @@ enum AccessPages {
                 acl.permission == .allow ? Layout.badge(.good, text: "allow") : Layout.badge(.bad, text: "deny"),
                 "\(AclForms.displayName(acl.operation))",
                 "\(AclForms.displayName(acl.type)) \(acl.name)\(acl.pattern == .prefixed ? "…" : "")",
-                "\(acl.host == "*" ? "any" : acl.host)",
-                AclForms.deleteButton(acl, userSession: request.userSession),
+                "\(acl.host == "*" ? "any" : acl.host)", AclForms.deleteButton(acl, userSession: request.userSession),
             ]
         }
         let body: Html = """

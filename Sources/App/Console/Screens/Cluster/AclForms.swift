@@ -45,6 +45,8 @@ enum AclForms {
 
     // MARK: Permission check
 
+    /// Evaluates the permission check in the console, against the listed ACLs and without a client address. Empty if no
+    /// check was requested.
     static func permissionCheckResult(_ request: PageRequest, acls: [AclBinding]) throws -> Html {
         guard !request.query["user"].isEmpty else { return .none }
         let requested = try parseAcl(request.query, permission: .allow)

@@ -1,4 +1,6 @@
-// The balancer page: broker load and the active controller's planned moves.
+// The console's read-only page for the balancer, which runs on the active controller and moves replicas and leaders to
+// even out load. Shows each broker's current and planned load, the running and planned moves, and the partitions that
+// cannot move.
 
 import AdminClient
 import Balance

@@ -1,4 +1,5 @@
-// The log directories and metrics of all brokers, as they report them.
+// Fetches the log directories and metrics of all live brokers for a console page, and derives consumer lag from the
+// metrics.
 
 import AdminClient
 import Basics
@@ -48,7 +49,7 @@ struct BrokerReports {
         metrics = condition.metrics
     }
 
-    /// Whether the user may view broker metrics.
+    /// Whether any broker returned metrics. False if the user may not view them.
     var hasMetrics: Bool { !metrics.isEmpty }
 
     func sum(_ name: String) -> Double { metrics.reduce(0) { $0 + ($1.name == name ? $1.value : 0) } }

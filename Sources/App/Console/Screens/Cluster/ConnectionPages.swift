@@ -86,8 +86,7 @@ enum ConnectionPages {
             "Connections",
             columns: [
                 .text("Client"), .text("Software"), .text("User"), .text("Address"), .text("Broker"),
-                .number("Bytes in"),
-                .number("Bytes out"), .number("Age"), .number("Idle"), .text("State"), .text(""),
+                .number("Bytes in"), .number("Bytes out"), .number("Age"), .number("Idle"), .text("State"), .text(""),
             ])
         table.emptyMessage =
             request.query["q"].isEmpty

@@ -35,6 +35,7 @@ enum QuotaForms {
         """
     }
 
+    /// A nil name is the default entity. It is submitted as an empty string, and any other name with a leading `=`.
     static func deleteButton(_ names: [String: String?], key: String, userSession: UserSession) -> Html {
         let entity = names.sorted { $0.key < $1.key }.flatMap { type, name in
             [(name: "entity", value: type), (name: "entity-name", value: name.map { "=\($0)" } ?? "")]

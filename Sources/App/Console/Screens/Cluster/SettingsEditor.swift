@@ -96,7 +96,8 @@ enum SettingsEditor {
             """
     }
 
-    /// Applies the submitted setting change.
+    /// Applies the submitted setting change. A change that would make retention delete existing records is rejected
+    /// unless the user has checked the confirmation box.
     static func change(_ resource: ConfigResource, request: PageRequest) throws -> PageResponse {
         let form = request.form ?? Query()
         guard !form["key"].isEmpty else { throw PageError("Enter a setting name. Nothing was changed.") }

@@ -56,6 +56,7 @@ enum TransactionPages {
         !["Empty", "CompleteCommit", "CompleteAbort", "Dead"].contains(state)
     }
 
+    /// Shows one transaction. A POST aborts it by fencing its producer.
     static func show(_ request: PageRequest) throws -> PageResponse {
         let id = request.query["id"]
         guard !id.isEmpty else { throw PageError("The URL is missing a transactional ID.", status: 404) }

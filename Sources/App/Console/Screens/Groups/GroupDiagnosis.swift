@@ -1,4 +1,5 @@
-// Explains why a group is lagging and suggests a fix. The first matching cause wins.
+// Explains on the console's group page why a group is lagging, and suggests a fix. The first matching cause wins. A
+// redrive group has no consumers: its offsets only record which dead letters were sent back to their source topic.
 
 import AdminClient
 import Basics
@@ -141,7 +142,7 @@ struct GroupDiagnosis {
                 """)
     }
 
-    /// Compares the consume rate with the produce rate.
+    /// Compares the consume rate with the produce rate. A lag below 15 seconds' worth of produced records is healthy.
     private static func diagnoseThroughput(_ report: GroupLagReport) -> GroupDiagnosis {
         let backlog = backlog(report)
         guard let read = report.readRate, let write = report.writeRate else {

@@ -1,4 +1,5 @@
-// The group list page. Consumer lag comes from broker metrics, so one request per broker is enough.
+// The console's group list. Consumer lag comes from broker metrics, with one request per broker; share groups are
+// queried individually. Redrive groups, whose offsets only record which dead letters were redriven, are hidden.
 
 import AdminClient
 import Basics

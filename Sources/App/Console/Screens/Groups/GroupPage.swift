@@ -99,6 +99,8 @@ enum GroupPage {
         return "\(move)<a class=\"button quiet\" href=\"\(pause)\">Pause consumers</a>"
     }
 
+    /// Pauses or resumes the group. Pausing is a Martlet extension that revokes the members' partitions. An end time of
+    /// -1 pauses the group until it is resumed.
     private static func change(_ name: String, action: String, request: PageRequest) throws -> PageResponse {
         switch action {
         case "pause": try request.userSession.perform { $0.setPause(of: name, end: "-1", completion: $1) }
@@ -113,8 +115,7 @@ enum GroupPage {
             "Partitions",
             columns: [
                 .text("Partition"), .number("Lag"), .number("Oldest unread"), .number("Committed"),
-                .number("End offset"),
-                .number("Consume rate"), .text("Consumer"),
+                .number("End offset"), .number("Consume rate"), .text("Consumer"),
             ])
         table.emptyMessage = "The group has no partitions."
         table.fill(

@@ -1,5 +1,7 @@
 // Resets a group's committed offsets in three steps: choose a target, preview, and apply exactly the previewed offsets.
 // A forward move is skipped if the group has since passed its target, so that it cannot rewind the group.
+//
+// Unlike in Kafka, the group may be active: it is paused during the reset, which revokes its members' partitions.
 
 import AdminClient
 import Basics

@@ -1,5 +1,5 @@
-// Collects share group backlogs and dead-letter counts. No metric provides them, so each group is queried within a time
-// budget.
+// Collects share group backlogs and dead-letter counts for the console by querying each group. Groups beyond
+// `maxGroups` or the time budget are omitted, and a failed query yields an empty backlog.
 
 import AdminClient
 import Basics
@@ -45,7 +45,7 @@ struct ShareBacklogs {
             var backlog = Backlog()
             let ages = userSession.ages(of: (offsets ?? []).filter { $0.lag ?? 0 > 0 }.map { ($0.partition, $0.start) })
             for offset in offsets ?? [] {
-                // A missing age means that only transaction markers remain.
+                // A partition that is present with a nil age has only transaction markers left.
                 let isFinished = ages[offset.partition] == .some(nil)
                 backlog.topics[offset.partition.topic, default: 0] += isFinished ? 0 : offset.lag ?? 0
             }
@@ -62,7 +62,7 @@ struct ShareBacklogs {
         }
     }
 
-    /// Dead-letter topics with pending records.
+    /// Dead-letter topics with records that have not been redriven.
     var deadLetters: [DeadLetterTopic] {
         let all = groups.values.compactMap(\.deadLetters).filter { $0.pendingCount > 0 }
         return Dictionary(all.map { ($0.name, $0) }) { first, _ in first }.values.sorted { $0.name < $1.name }

@@ -57,7 +57,7 @@ enum AmqpClientPages {
             providedName.isEmpty ? link : "\(link)<br><span class=\"off\">\(address)</span>",
             "<span class=\"name\">\(software["product"].text) \(software["version"].text)</span>",
             "\(connection["user"].text)", "\(connection["vhost"].text)",
-            connection["node"].broker, connection["channels"].count,
+            connection["node"].brokerLink, connection["channels"].countHtml,
             DisplayFormat.time(Timestamp(milliseconds: Int64(connection["connected_at"].number)), withZone: false),
             connection["ssl"].isTrue ? "\(state) \(Layout.badge(.note, text: "TLS"))" : state,
             close.html(for: userSession),
@@ -101,9 +101,10 @@ enum AmqpClientPages {
             <a \
             href=\"amqp-connections?q=\(query: connection["name"].text)\">\(address)</a>&nbsp;(\(channel["number"].number))
             """,
-            "\(channel["user"].text)", "\(channel["vhost"].text)", "\(mode)", channel["consumer_count"].count,
-            channel["prefetch_count"].limit + (globalPrefetch.number > 0 ? ", \(globalPrefetch.count) global" : .none),
-            channel["messages_unacknowledged"].count, channel["messages_unconfirmed"].count,
+            "\(channel["user"].text)", "\(channel["vhost"].text)", "\(mode)", channel["consumer_count"].countHtml,
+            channel["prefetch_count"].prefetchHtml
+                + (globalPrefetch.number > 0 ? ", \(globalPrefetch.countHtml) global" : .none),
+            channel["messages_unacknowledged"].countHtml, channel["messages_unconfirmed"].countHtml,
             channel.rate(of: "publish"), channel.rate(of: "deliver_get"),
             Layout.badge(channel["state"].text == "running" ? .good : .warning, text: channel["state"].text),
         ]

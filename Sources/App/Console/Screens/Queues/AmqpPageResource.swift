@@ -18,12 +18,12 @@ struct AmqpPageResource {
     static let defaultExchange = "amq.default"
 
     let kind: Kind
-    let host: String
+    let virtualHost: String
     let name: String
 
     init(_ kind: Kind, name: String, in host: String) {
         self.kind = kind
-        self.host = host
+        self.virtualHost = host
         self.name = kind == .exchange && name.isEmpty ? AmqpPageResource.defaultExchange : name
     }
 
@@ -38,11 +38,11 @@ struct AmqpPageResource {
     var isDefaultExchange: Bool { kind == .exchange && name == AmqpPageResource.defaultExchange }
 
     /// The management API path.
-    var path: [String] { ["\(kind.rawValue)s", host, name] }
+    var path: [String] { ["\(kind.rawValue)s", virtualHost, name] }
 
     func url(_ tab: Tab = .summary) -> String {
         let pageName = kind.rawValue + (tab == .summary ? "" : "-\(tab.rawValue.lowercased())")
-        return "\(pageName)?\(Query().with(("vhost", host == "/" ? "" : host), ("name", name)).text)"
+        return "\(pageName)?\(Query().with(("vhost", virtualHost == "/" ? "" : virtualHost), ("name", name)).text)"
     }
 
     /// Names with invalid UTF-8 are not linked: JSON encoding has replaced those bytes, so a lookup would fail.
@@ -55,7 +55,7 @@ struct AmqpPageResource {
 
     /// The arguments of a CLI command that targets this queue or exchange.
     func command(_ verb: String, arguments: [String] = []) -> [String] {
-        ["martlet", kind.rawValue, verb, name] + arguments + (host == "/" ? [] : ["-p", host])
+        ["martlet", kind.rawValue, verb, name] + arguments + (virtualHost == "/" ? [] : ["-p", virtualHost])
     }
 
     /// `object` is the management API's description of this queue or exchange.
@@ -67,7 +67,7 @@ struct AmqpPageResource {
             + object.badges("durable", "auto_delete", "exclusive", "internal")
         let title = isDefaultExchange ? "Default exchange" : name
         let content: Html = """
-            \(host == "/" ? Layout.breadcrumbs(list) : Layout.breadcrumbs(list, (host, "\(list.address)?vhost=\(Query.encoded(host))")))
+            \(virtualHost == "/" ? Layout.breadcrumbs(list) : Layout.breadcrumbs(list, (virtualHost, "\(list.address)?vhost=\(Query.encoded(virtualHost))")))
             <div class="title"><h1>\(title)</h1><span>\(badges.joined(by: " "))</span></div>
             <nav class="tabs" aria-label="This \(kind.rawValue)"><ul>\(links)</ul></nav>
             \(body)

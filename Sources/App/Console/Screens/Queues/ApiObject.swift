@@ -1,4 +1,4 @@
-// Helpers for calling the management API and rendering its JSON responses.
+// Helpers with which console pages call the RabbitMQ-compatible management API and render its JSON responses.
 
 import AdminClient
 import Basics
@@ -17,13 +17,13 @@ struct ApiObject {
     var number: Int { Int(value.integer ?? 0) }
     var isTrue: Bool { if case .bool(true) = value { true } else { false } }
 
-    var count: Html { value.integer.map { "\(DisplayFormat.count($0))" } ?? "–" }
+    var countHtml: Html { value.integer.map { "\(DisplayFormat.count($0))" } ?? "–" }
 
     /// Formats a prefetch count, where 0 means unlimited.
-    var limit: Html { number == 0 ? "<span class=\"off\">no limit</span>" : count }
+    var prefetchHtml: Html { number == 0 ? "<span class=\"off\">no limit</span>" : countHtml }
 
     /// Links to the broker identified by a node name such as `martlet@1`.
-    var broker: Html {
+    var brokerLink: Html {
         guard let id = text.split(separator: "@").last.flatMap({ Int($0) }) else { return "–" }
         return "<a href=\"broker?id=\(id)\" aria-label=\"Broker \(id)\">\(id)</a>"
     }
@@ -89,7 +89,8 @@ struct ApiList {
 }
 
 extension UserSession {
-    /// Calls the management API. Not-found and invalid-request errors are thrown as `PageError`.
+    /// Calls the management API and blocks: directly for a login on the management port, otherwise tunneled through the
+    /// user's Kafka connection. Not-found and invalid-request errors are thrown as `PageError`.
     @discardableResult
     func api(
         _ method: ManagementCall.Method, path: [String], query: [(name: String, value: String)] = [],

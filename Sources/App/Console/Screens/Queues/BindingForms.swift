@@ -18,9 +18,9 @@ enum BindingForms {
             columns: [.text(isIncoming ? "From exchange" : "To"), .text("Routing key"), .text("Arguments"), .text("")])
         table.emptyMessage = isIncoming ? "No incoming bindings." : "Nothing is bound to this exchange."
         list.fill(&table) { binding in
-            let source = AmqpPageResource(.exchange, name: binding["source"].text, in: resource.host)
+            let source = AmqpPageResource(.exchange, name: binding["source"].text, in: resource.virtualHost)
             let kind = AmqpPageResource.Kind(rawValue: binding["destination_type"].text) ?? .queue
-            let target = AmqpPageResource(kind, name: binding["destination"].text, in: resource.host)
+            let target = AmqpPageResource(kind, name: binding["destination"].text, in: resource.virtualHost)
             // URL-encode the names, because form submission would alter their control characters.
             let endpoints = Query().with(
                 ("source", source.name), ("kind", kind.rawValue), ("target", target.name),
@@ -41,7 +41,7 @@ enum BindingForms {
     static func unbind(_ form: Query, at resource: AmqpPageResource, userSession: UserSession) throws -> PageResponse {
         let endpoints = Query(form["binding"])
         guard let kind = AmqpPageResource.Kind(rawValue: endpoints["kind"]) else { throw PageError.incompleteForm }
-        let target = AmqpPageResource(kind, name: endpoints.untrimmed("target"), in: resource.host)
+        let target = AmqpPageResource(kind, name: endpoints.untrimmed("target"), in: resource.virtualHost)
         try userSession.api(
             .delete, path: path(from: endpoints.untrimmed("source"), to: target) + [endpoints.untrimmed("key")])
         return .redirect(resource.url())
@@ -62,7 +62,7 @@ enum BindingForms {
                 isQueue
                 ? resource
                 : AmqpPageResource(
-                    AmqpPageResource.Kind(rawValue: form["kind"]) ?? .queue, name: other, in: resource.host)
+                    AmqpPageResource.Kind(rawValue: form["kind"]) ?? .queue, name: other, in: resource.virtualHost)
             let bindingFields: [(String, Json)] = [
                 ("routing_key", .string(form.untrimmed("key"))),
                 ("arguments", .object(try form.pairs(in: "arguments"))),
@@ -74,7 +74,7 @@ enum BindingForms {
         if request.form != nil, outcome.status == 200 { return .redirect(resource.url()) }
         let kinds = FormField.menu(
             "To", name: "kind", options: [("queue", "queue"), ("exchange", "exchange")], selected: form["kind"])
-        let command = isQueue ? resource : AmqpPageResource(.queue, name: "QUEUE", in: resource.host)
+        let command = isQueue ? resource : AmqpPageResource(.queue, name: "QUEUE", in: resource.virtualHost)
         let body: Html = """
             \(outcome.html)
             <form method="post" class="stacked">\(Layout.csrfField(request.userSession))
@@ -90,6 +90,6 @@ enum BindingForms {
     }
 
     private static func path(from source: String, to target: AmqpPageResource) -> [String] {
-        ["bindings", target.host, "e", source, target.kind == .queue ? "q" : "e", target.name]
+        ["bindings", target.virtualHost, "e", source, target.kind == .queue ? "q" : "e", target.name]
     }
 }

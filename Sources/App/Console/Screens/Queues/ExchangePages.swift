@@ -34,7 +34,7 @@ enum ExchangePages {
         let policy = exchange["policy"].text
         let hint: Html = "<p>Every queue is bound to the default exchange, with the queue name as the routing key.</p>"
         let body: Html = """
-            \(Layout.definitionList([("Virtual host", "\(resource.host)"), ("Policy", "\(policy.isEmpty ? "none" : policy)")]))
+            \(Layout.definitionList([("Virtual host", "\(resource.virtualHost)"), ("Policy", "\(policy.isEmpty ? "none" : policy)")]))
             \(resource.isDefaultExchange ? hint : .none)
             <h2>Outgoing bindings</h2>\(try BindingForms.table(.outgoing, of: resource, request: request))
             <h2>Incoming bindings</h2>\(try BindingForms.table(.incoming, of: resource, request: request))

@@ -42,7 +42,7 @@ enum PublishPage {
         }
         let (exchange, key) =
             resource.kind == .queue
-            ? (AmqpPageResource(.exchange, name: "", in: resource.host), resource.name)
+            ? (AmqpPageResource(.exchange, name: "", in: resource.virtualHost), resource.name)
             : (resource, form.untrimmed("key"))
         // Browsers submit line breaks as CRLF.
         let message: [(String, Json)] = [

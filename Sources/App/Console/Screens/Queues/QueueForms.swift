@@ -26,7 +26,7 @@ enum QueueForms {
             let them = found.count == 1 ? "it" : "them"
             return Layout.note(
                 .good, content: "Got \(DisplayFormat.count(found.count, singular: "message")) and requeued \(them).")
-                + found.enumerated().map { message($1, number: $0 + 1, in: resource.host) }.joined()
+                + found.enumerated().map { message($1, number: $0 + 1, in: resource.virtualHost) }.joined()
         }
         let count = request.form?["count"] ?? "1"
         let body: Html = """
@@ -78,7 +78,7 @@ enum QueueForms {
             }
             let result = try request.userSession.api(.post, path: resource.path + ["move"], body: parameters)
             remaining = result["remaining"].number
-            let target = AmqpPageResource(.queue, name: destination, in: resource.host).link
+            let target = AmqpPageResource(.queue, name: destination, in: resource.virtualHost).link
             let rest =
                 remaining > 0 ? " \(DisplayFormat.count(remaining, singular: "is", plural: "are")) left to move." : ""
             return Layout.note(

@@ -1,5 +1,5 @@
 // The queue list for all virtual hosts, using the terms of RabbitMQ's overview page. The broker sorts and paginates the
-// list.
+// list. A user with Kafka access whom the management API refuses gets `QueueTopicList` instead.
 
 import AdminClient
 import ClientCore
@@ -35,7 +35,7 @@ enum QueueList {
             : "No queues match “\(query["q"])”."
         let totals = overview["object_totals"]
         let clients: [(name: String, value: Html)] = [
-            ("Consumers", totals["consumers"].count), ("Connections", totals["connections"].count),
+            ("Consumers", totals["consumers"].countHtml), ("Connections", totals["connections"].countHtml),
         ]
         let body: Html = """
             \(Layout.definitionList(counts(overview["queue_totals"]) + rates(overview) + clients))
@@ -50,8 +50,8 @@ enum QueueList {
     /// Message counts for one queue or for the totals.
     static func counts(_ object: ApiObject) -> [(name: String, value: Html)] {
         [
-            ("Ready", object["messages_ready"].count), ("Unacked", object["messages_unacknowledged"].count),
-            ("Total", object["messages"].count),
+            ("Ready", object["messages_ready"].countHtml), ("Unacked", object["messages_unacknowledged"].countHtml),
+            ("Total", object["messages"].countHtml),
         ]
     }
 
@@ -86,7 +86,7 @@ enum QueueList {
                 resource.link + (queue["state"].text == "down" ? " " + Layout.badge(.bad, text: "down") : .none)
             ]
             cells += hosts.cells(queue) + ["\(queue["type"].text)"]
-            cells += counts(queue).map(\.value) + [queue["consumers"].count] + rates(queue).map(\.value)
+            cells += counts(queue).map(\.value) + [queue["consumers"].countHtml] + rates(queue).map(\.value)
             return cells + [report?.delayed ?? "–", report?.deadLetters ?? "–", storageLinks(of: queue)]
         }
         return table

@@ -1,4 +1,5 @@
-// The queue detail page: message counts, consumers, bindings, arguments and policy.
+// The queue detail page: message counts, consumers, bindings, arguments and policy. A POST removes a binding. A durable
+// queue is backed by a topic and a share group, so it may also have Kafka consumers, which are only counted here.
 
 import AdminClient
 import ClientCore
@@ -34,10 +35,11 @@ enum QueuePage {
     private static func placement(_ queue: ApiObject) -> [(name: String, value: Html)] {
         let inSync = queue["online"].items.map(\.text)
         let replicas = queue["members"].items.map { member -> Html in
-            member.broker + (inSync.contains(member.text) ? .none : " " + Layout.badge(.warning, text: "out of sync"))
+            member.brokerLink
+                + (inSync.contains(member.text) ? .none : " " + Layout.badge(.warning, text: "out of sync"))
         }
         var details: [(name: String, value: Html)] = [
-            ("Virtual host", "\(queue["vhost"].text)"), ("Leader", queue["node"].broker),
+            ("Virtual host", "\(queue["vhost"].text)"), ("Leader", queue["node"].brokerLink),
         ]
         if !replicas.isEmpty { details.append(("Replicas", replicas.joined(by: ", "))) }
         return details + [("Storage", QueueList.storageLinks(of: queue))]
@@ -63,7 +65,7 @@ enum QueuePage {
                 <a \
                 href=\"amqp-channels?connection=\(query: channel["connection_name"].text)\">\(channel["name"].text)</a>
                 """,
-                "\(channel["user"].text)", consumer["prefetch_count"].limit,
+                "\(channel["user"].text)", consumer["prefetch_count"].prefetchHtml,
                 consumer["ack_required"].isTrue ? "yes" : "no",
                 ([state] + consumer.badges("exclusive")).joined(by: " "),
             ]

@@ -1,4 +1,8 @@
 // The dead-letter topic page: lists pending dead letters and their sources, and redrives or deletes them.
+//
+// Redriving produces a copy of a dead letter to its source topic, or to a chosen one. The dead letter stays in its
+// topic but is no longer pending. A dead letter holds either the record's content or only a reference to the source
+// record.
 
 import Basics
 import Bytes

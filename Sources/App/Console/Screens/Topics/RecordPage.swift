@@ -1,4 +1,5 @@
-// The record detail page. A dead letter can be redriven to its source topic from here.
+// The record detail page. A POST redrives a dead letter: it produces a copy to the source topic and marks the dead
+// letter as redriven.
 
 import Basics
 import Bytes

@@ -62,7 +62,7 @@ enum RecordText {
         return "<pre class=\"data\" tabindex=\"0\">\(text)</pre>\(rest)"
     }
 
-    /// A hex dump with 16 bytes per line, offsets and an ASCII column.
+    /// A hex dump with 16 bytes per line, offsets and an ASCII column. The caller passes at most the first 4 KiB.
     private static func hexDump(_ bytes: ByteSlice) -> String {
         stride(from: 0, to: bytes.count, by: 16).map { start in
             let line = bytes.dropFirst(start).prefix(16)

@@ -26,8 +26,7 @@ enum TopicDetails {
             "Partitions",
             columns: [
                 .number("Partition"), .text("Leader"), .text("Replicas"), .number("Start offset"),
-                .number("End offset"),
-                .number("Size"), .text("State"),
+                .number("End offset"), .number("Size"), .text("State"),
             ])
         table.rows = shown.map { partition in
             let offsets = bounds[TopicPartition(topic.name, partition.partition)]

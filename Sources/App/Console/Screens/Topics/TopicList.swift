@@ -69,8 +69,8 @@ enum TopicList {
                 "<a href=\"topic?name=\(query: topic.name)\">\(topic.name)</a> \(TopicBadges.html(topic))",
                 "\(topic.partitions.count)", "\(topic.partitions.map(\.replicas.count).max() ?? 0)",
                 topicStatistics.map { "\(DisplayFormat.count($0.records))" } ?? "–",
-                topicStatistics?.recent.map { "\(DisplayFormat.count($0))" } ?? "–",
-                topicStatistics?.last.map { DisplayFormat.time($0, withZone: false) } ?? "–",
+                topicStatistics?.recordsInLastMinute.map { "\(DisplayFormat.count($0))" } ?? "–",
+                topicStatistics?.latestTimestamp.map { DisplayFormat.time($0, withZone: false) } ?? "–",
                 sizes[topic.name].map { "\(DisplayFormat.bytes($0))" } ?? "–",
             ]
         }

@@ -11,7 +11,7 @@ enum TopicPageHeader {
         case delayed = "Delayed"
         case settings = "Settings"
         case produce = "Produce"
-        /// Only for topics that contain dead letters.
+        /// Listed only while it is the current tab; other pages link to it.
         case deadLetters = "Dead letters"
 
         var pageName: String {

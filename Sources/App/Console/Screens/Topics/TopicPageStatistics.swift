@@ -1,4 +1,5 @@
-// Record statistics shown in the topic list and on a topic's page.
+// Record statistics shown in the topic list and on a topic's page. Counts are offset differences, so they include
+// compaction gaps and transaction markers.
 
 import AdminClient
 import Basics
@@ -15,9 +16,9 @@ struct TopicPageStatistics {
 
     var records: Int64 = 0
     /// Records with a timestamp in the last minute, or nil if not queried.
-    var recent: Int64?
+    var recordsInLastMinute: Int64?
     /// The latest record timestamp.
-    var last: Timestamp?
+    var latestTimestamp: Timestamp?
 
     /// Statistics by topic, omitting topics that the user may not view. Empty if there are too many partitions.
     static func all(_ topics: [TopicInfo], userSession: UserSession) -> [String: TopicPageStatistics] {
@@ -43,10 +44,11 @@ struct TopicPageStatistics {
             case .time:
                 // The offset is negative if no record is that recent.
                 let count = item.offset < .zero ? 0 : max(0, end - item.offset)
-                statistics[topic, default: TopicPageStatistics()].recent = (statistics[topic]?.recent ?? 0) + count
+                statistics[topic, default: TopicPageStatistics()].recordsInLastMinute =
+                    (statistics[topic]?.recordsInLastMinute ?? 0) + count
             case .maxTimestamp where item.timestamp.milliseconds >= 0:
-                statistics[topic, default: TopicPageStatistics()].last = max(
-                    statistics[topic]?.last ?? item.timestamp, item.timestamp)
+                statistics[topic, default: TopicPageStatistics()].latestTimestamp = max(
+                    statistics[topic]?.latestTimestamp ?? item.timestamp, item.timestamp)
             default: continue
             }
         }

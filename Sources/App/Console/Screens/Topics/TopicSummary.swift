@@ -16,8 +16,8 @@ enum TopicSummary {
         if let statistics {
             details += [
                 ("Records", "\(DisplayFormat.count(statistics.records))"),
-                ("Last minute", statistics.recent.map { "\(DisplayFormat.count($0))" } ?? "–"),
-                ("Last record", statistics.last.map { DisplayFormat.time($0) } ?? "–"),
+                ("Last minute", statistics.recordsInLastMinute.map { "\(DisplayFormat.count($0))" } ?? "–"),
+                ("Last record", statistics.latestTimestamp.map { DisplayFormat.time($0) } ?? "–"),
             ]
         }
         if let size { details.append(("Size", "\(DisplayFormat.bytes(size))")) }
@@ -30,14 +30,14 @@ enum TopicSummary {
         guard let policy = settings["cleanup.policy"], let time = settings["retention.ms"].flatMap({ Int64($0) }) else {
             return nil
         }
-        let newest = policy.contains("compact") ? "compacted" : ""
-        guard policy.contains("delete") else { return newest.isEmpty ? "unlimited" : newest }
+        let compactionText = policy.contains("compact") ? "compacted" : ""
+        guard policy.contains("delete") else { return compactionText.isEmpty ? "unlimited" : compactionText }
         let bytes = settings["retention.bytes"].flatMap { Int64($0) }.flatMap { $0 < 0 ? nil : $0 }
         let limits = [
             time < 0 ? nil : DisplayFormat.span(.milliseconds(time)),
             bytes.map { "\(DisplayFormat.bytes($0)) per partition" },
         ]
         let text = limits.compactMap(\.self).joined(separator: ", at most ")
-        return [newest, text.isEmpty ? "unlimited" : text].filter { !$0.isEmpty }.joined(separator: ", ")
+        return [compactionText, text.isEmpty ? "unlimited" : text].filter { !$0.isEmpty }.joined(separator: ", ")
     }
 }

@@ -1,4 +1,5 @@
-// AlterShareGroupOffsets and DeleteShareGroupOffsets, which change the start offsets of an empty share group.
+// AlterShareGroupOffsets and DeleteShareGroupOffsets, which change or delete the start offsets of a share group without
+// members. The `initializer` applies the change through the group coordinator and the share coordinators.
 
 import Authorization
 import Basics
@@ -17,9 +18,12 @@ enum AlterShareOffsetsHandler {
     private typealias Topic = AlterShareGroupOffsetsResponse.AlterShareGroupOffsetsResponseTopic
     private typealias Partition = AlterShareGroupOffsetsResponse.AlterShareGroupOffsetsResponsePartition
 
+    /// A start offset of -1 clears the offset, and lower values are invalid. If the group belongs to a queue,
+    /// `announceReset` notifies the queue's leader before the response, because AMQP consumers stay subscribed during a
+    /// reset.
     static func handle(_ request: AlterShareGroupOffsetsRequest, call: Call) {
         if let code = validationError(request.groupId, shard: call.shard) { return fail(code, call: call) }
-        call.markWaiting()
+        call.startRemoteTime()
         var codes: [SharePartitionKey: ErrorCode] = [:]
         var startOffsets: [Uuid: [Int32: Int64?]] = [:]
         for topic in request.topics {
@@ -81,7 +85,7 @@ enum DeleteShareOffsetsHandler {
 
     static func handle(_ request: DeleteShareGroupOffsetsRequest, call: Call) {
         if let code = validationError(request.groupId, shard: call.shard) { return fail(code, call: call) }
-        call.markWaiting()
+        call.startRemoteTime()
         let ids = Set(request.topics.compactMap { call.shard.view.topic($0.topicName)?.id })
         call.shard.shares.initializer.delete(topics: ids, of: request.groupId) { code, results in
             guard code == .none else { return fail(code, call: call) }

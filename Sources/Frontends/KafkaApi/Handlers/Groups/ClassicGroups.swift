@@ -1,4 +1,6 @@
-// Handlers for the classic group protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
+// Handlers for the classic group protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup. Each runs the request on the
+// group's coordinator on this node and maps coordinator errors for the client. A heartbeat reply may include a lease,
+// which lets the connection answer identical heartbeats from a cache while the lease is valid.
 
 import CoordinatorKit
 import CoordinatorRuntime
@@ -11,8 +13,8 @@ enum JoinGroupHandler {
 
     static func handle(_ request: JoinGroupRequest, call: Call) {
         let client = call.groupClient(isNew: request.memberId.isEmpty)
-        call.submitToCoordinator(of: request.groupId, waitsForMembers: true) { core, token, moment in
-            core.joinGroup(request, client: client, token: token, moment: moment)
+        call.submitToCoordinator(of: request.groupId, waitsForMembers: true) { coordinator, token, moment in
+            coordinator.joinGroup(request, client: client, token: token, moment: moment)
         } completion: { outcome in
             var response = outcome.reply { .error(request.memberId, code: $0) }
             if call.version < firstVersionWithNullProtocol { response.protocolName = response.protocolName ?? "" }
@@ -29,8 +31,8 @@ enum SyncGroupHandler {
         if call.version >= firstVersionWithProtocolName, request.protocolType == nil || request.protocolName == nil {
             return call.respond(SyncGroupResponse { $0.errorCode = .inconsistentGroupProtocol })
         }
-        call.submitToCoordinator(of: request.groupId, waitsForMembers: true) { core, token, moment in
-            core.syncGroup(request, token: token, moment: moment)
+        call.submitToCoordinator(of: request.groupId, waitsForMembers: true) { coordinator, token, moment in
+            coordinator.syncGroup(request, token: token, moment: moment)
         } completion: { outcome in
             switch outcome {
             case .success(let response): call.respond(response)
@@ -45,8 +47,8 @@ enum SyncGroupHandler {
 
 enum HeartbeatHandler {
     static func handle(_ request: HeartbeatRequest, call: Call) {
-        call.submitToCoordinator(of: request.groupId) { core, token, moment in
-            core.leasedHeartbeat(request, token: token, moment: moment)
+        call.submitToCoordinator(of: request.groupId) { coordinator, token, moment in
+            coordinator.leasedHeartbeat(request, token: token, moment: moment)
         } completion: { outcome in
             switch outcome {
             case .success(let reply): call.respond(reply.response, cachedUnder: reply.lease)
@@ -61,8 +63,8 @@ enum HeartbeatHandler {
 enum LeaveGroupHandler {
     static func handle(_ request: LeaveGroupRequest, call: Call) {
         let client = call.groupClient()
-        call.submitToCoordinator(of: request.groupId) { core, token, moment in
-            core.leaveGroup(request, client: client, token: token, moment: moment)
+        call.submitToCoordinator(of: request.groupId) { coordinator, token, moment in
+            coordinator.leaveGroup(request, client: client, token: token, moment: moment)
         } completion: { outcome in
             call.respond(outcome.reply { code in LeaveGroupResponse { $0.errorCode = code } })
         }

@@ -1,4 +1,6 @@
-// Handlers for the consumer group protocol (KIP-848): ConsumerGroupHeartbeat and ConsumerGroupDescribe.
+// Handlers for the consumer group protocol (KIP-848): ConsumerGroupHeartbeat and ConsumerGroupDescribe. Each runs the
+// request on the group's coordinator on this node. A heartbeat reply may include a lease, which lets the connection
+// answer identical heartbeats from a cache while the lease is valid.
 
 import ClusterImage
 import Configuration
@@ -18,8 +20,8 @@ enum ConsumerGroupHeartbeatHandler {
     static func handle(_ request: ConsumerGroupHeartbeatRequest, call: Call) {
         guard servesConsumerGroups(call.shard) else { return fail(.unsupportedVersion, call: call) }
         let client = call.groupClient(isNew: request.memberId.isEmpty)
-        call.submitToCoordinator(of: request.groupId) { core, token, moment in
-            core.leasedHeartbeat(request, client: client, token: token, moment: moment)
+        call.submitToCoordinator(of: request.groupId) { coordinator, token, moment in
+            coordinator.leasedHeartbeat(request, client: client, token: token, moment: moment)
         } completion: { outcome in
             switch outcome {
             case .success(let reply): call.respond(reply.response, cachedUnder: reply.lease)

@@ -21,17 +21,19 @@ enum DeleteGroupsHandler {
         }
     }
 
+    /// Deletes one group. If it still has share state, deletes that state and retries once; a group that has new state
+    /// by then gets NON_EMPTY_GROUP. `Result` only pairs the group ID with a code, which is NONE on success.
     private static func delete(
         _ groupId: String, call: Call, isLastAttempt: Bool = false, add: @escaping (Result) -> Void
     ) {
-        call.shard.groups.submit(groupId) { core, token, moment in
-            core.deleteGroup(groupId, token: token, moment: moment)
+        call.shard.groups.submit(groupId) { coordinator, token, moment in
+            coordinator.deleteGroup(groupId, token: token, moment: moment)
         } completion: { outcome in
             switch outcome {
             case .success(.finished(let code)): add(Result(refusing: groupId, code))
             case .success(.needsStateDeletion(let partitions)):
                 guard !isLastAttempt else { return add(Result(refusing: groupId, .nonEmptyGroup)) }
-                call.markWaiting()
+                call.startRemoteTime()
                 call.shard.shares.initializer.delete(partitions, of: groupId) { codes in
                     if let code = codes.values.first(where: \.isError) { return add(Result(refusing: groupId, code)) }
                     delete(groupId, call: call, isLastAttempt: true, add: add)

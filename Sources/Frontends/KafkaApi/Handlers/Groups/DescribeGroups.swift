@@ -1,4 +1,6 @@
-// ListGroups and DescribeGroups: the coordinator of each group handles its part of the request.
+// ListGroups and DescribeGroups for the groups that this node coordinates; nothing is forwarded to other brokers.
+// ListGroups merges the lists of all local coordinators, one per `__consumer_offsets` partition that this node leads.
+// DescribeGroups reports errors per group.
 
 import CoordinatorKit
 import CoordinatorRuntime

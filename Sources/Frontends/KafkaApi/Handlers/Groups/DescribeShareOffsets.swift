@@ -1,4 +1,7 @@
-// DescribeShareGroupOffsets: a share group's start offset and lag in each partition (KIP-1226).
+// DescribeShareGroupOffsets: a share group's start offset and lag in each partition (KIP-1226). If the request lists no
+// topics (null), the group coordinator supplies the group's partitions. `findProgress` then queries the share
+// coordinators and partition leaders. An unknown topic, or a partition without a start offset, reports -1 rather than
+// an error.
 
 import Authorization
 import Basics
@@ -15,7 +18,7 @@ enum DescribeShareOffsetsHandler {
     private typealias Partition = DescribeShareGroupOffsetsResponse.DescribeShareGroupOffsetsResponsePartition
 
     static func handle(_ request: DescribeShareGroupOffsetsRequest, call: Call) {
-        call.markWaiting()
+        call.startRemoteTime()
         let isEnabled = call.shard.shares.isEnabled
         GroupResponseCollector<Group>.collect(request.groups, call: call) {
             failed($0.groupId, code: $1)
@@ -26,15 +29,16 @@ enum DescribeShareOffsetsHandler {
                 return describe(
                     requested.groupId, topics: topics.map { ($0.topicName, $0.partitions) }, call: call, add: add)
             }
-            call.shard.groups.submit(requested.groupId) { core, token, _ in
-                core.sharePartitions(of: requested.groupId, token: token)
+            call.shard.groups.submit(requested.groupId) { coordinator, token, _ in
+                coordinator.sharePartitions(of: requested.groupId, token: token)
             } completion: { outcome in
                 switch outcome {
                 case .success(let known):
                     var topics = known.compactMap { id, partitions in
                         call.shard.view.topic(id).map { (name: $0.name, partitions: partitions) }
                     }
-                    // AMQP consumers use a queue's share group without joining it.
+                    // An AMQP queue is partition 0 of a topic, with a share group of the same name. AMQP consumers use
+                    // that group without joining it, so the group coordinator knows no partitions for it.
                     if topics.isEmpty, call.shard.view.topic(requested.groupId)?.configuration.queue.isQueue == true {
                         topics = [(requested.groupId, [0])]
                     }

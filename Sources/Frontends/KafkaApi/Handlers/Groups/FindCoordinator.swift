@@ -58,7 +58,7 @@ enum FindCoordinatorHandler {
             })
     }
 
-    /// Returns an error for a transaction key if the cluster does not support transactions yet.
+    /// Returns an error for a transaction key while some node's release does not support transactions.
     private static func missingFeature(_ type: KeyType, call: Call) -> (code: ErrorCode, text: String)? {
         type == .transaction ? call.shard.node.error(without: .transactions) : nil
     }

@@ -1,7 +1,8 @@
 // Fans out a multi-group request to the groups' coordinators with bounded concurrency, and collects the results in
-// request order.
+// request order. DescribeTransactions also uses it, for transactional IDs.
 //
-// A request may list any number of groups, but the response size is limited. Groups beyond the limit get an error.
+// A request may list any number of groups, but the response size is limited. Once the limit is reached, groups that
+// have not been submitted yet get INVALID_REQUEST. The collector has no timeout.
 
 import Basics
 import Environment

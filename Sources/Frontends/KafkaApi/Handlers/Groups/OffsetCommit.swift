@@ -12,6 +12,8 @@ enum OffsetCommitHandler {
     /// The first version that names topics by ID.
     private static let firstVersionWithTopicIds: Int16 = 10
 
+    /// `ResolvedOffsetCommit` looks the topics up in the cluster metadata. `postDelay` is not a timeout, but how long
+    /// the handoff to the coordinator's event loop may be deferred for batching.
     static func handle(_ request: OffsetCommitRequest, call: Call) {
         let resolved = ResolvedOffsetCommit(
             OffsetCommit(request), usesIds: call.version >= firstVersionWithTopicIds, view: call.shard.view)
@@ -74,8 +76,8 @@ enum OffsetDeleteHandler {
         }
         let requested = known
         let client = call.groupClient()
-        call.submitToCoordinator(of: request.groupId) { core, token, moment in
-            core.deleteOffsets(requested, client: client, token: token, moment: moment)
+        call.submitToCoordinator(of: request.groupId) { coordinator, token, moment in
+            coordinator.deleteOffsets(requested, client: client, token: token, moment: moment)
         } completion: { outcome in
             var response = outcome.reply { code in OffsetDeleteResponse { $0.errorCode = code } }
             if !response.errorCode.isError {

@@ -66,8 +66,8 @@ enum OffsetFetchHandler {
             }
         }
         let resolved = known
-        call.submitToCoordinator(of: requested.groupId) { core, token, moment in
-            core.fetchOffsets(resolved, requiresStable: requiresStable, token: token, moment: moment)
+        call.submitToCoordinator(of: requested.groupId) { coordinator, token, moment in
+            coordinator.fetchOffsets(resolved, requiresStable: requiresStable, token: token, moment: moment)
         } completion: { outcome in
             switch outcome {
             case .success(var found):

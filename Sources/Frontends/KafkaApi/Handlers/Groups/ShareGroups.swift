@@ -1,4 +1,6 @@
-// ShareGroupHeartbeat and ShareGroupDescribe.
+// ShareGroupHeartbeat and ShareGroupDescribe (KIP-932), which run on the group's coordinator on this node. If a
+// heartbeat finds partitions without share state, the handler starts initializing them after it has responded, and does
+// not wait for the result.
 
 import Basics
 import ClusterImage
@@ -13,13 +15,13 @@ import ShareGroups
 enum ShareGroupHeartbeatHandler {
     static func handle(_ request: ShareGroupHeartbeatRequest, call: Call) {
         guard call.shard.shares.isEnabled else { return fail(.unsupportedVersion, call: call) }
-        // Only joins need the feature. Existing members may stay.
+        // Reject joins (epoch 0) while some node's release lacks share groups. Existing members may stay.
         if request.memberEpoch == 0, let error = call.shard.node.error(without: .shareGroups) {
             return fail(error.code, call: call, message: error.text)
         }
         let client = call.groupClient()
-        call.shard.groups.submit(request.groupId) { core, token, moment in
-            core.shareGroupHeartbeat(request, client: client, token: token, moment: moment)
+        call.shard.groups.submit(request.groupId) { coordinator, token, moment in
+            coordinator.shareGroupHeartbeat(request, client: client, token: token, moment: moment)
         } completion: { outcome in
             switch outcome {
             case .success(let reply):

@@ -25,15 +25,17 @@ private func streamsError(_ shard: Shard) -> String? {
 enum StreamsGroupHeartbeatHandler {
     private static let creationTimeout: Duration = .seconds(10)
 
+    /// Responds without waiting for missing internal topics to be created. The reply may include a lease, which lets
+    /// the connection answer identical heartbeats from a cache.
     static func handle(_ request: StreamsGroupHeartbeatRequest, call: Call) {
         if let text = streamsError(call.shard) { return fail(.unsupportedVersion, call: call, message: text) }
-        // Only joins need the feature. Existing members may stay.
+        // Reject joins (epoch 0) while some node's release lacks streams groups. Existing members may stay.
         if request.memberEpoch == 0, let error = call.shard.node.error(without: .streamsGroups) {
             return fail(error.code, call: call, message: error.text)
         }
         let client = call.groupClient()
-        call.submitToCoordinator(of: request.groupId) { core, token, moment in
-            core.streamsGroupHeartbeat(request, client: client, token: token, moment: moment)
+        call.submitToCoordinator(of: request.groupId) { coordinator, token, moment in
+            coordinator.streamsGroupHeartbeat(request, client: client, token: token, moment: moment)
         } completion: { outcome in
             switch outcome {
             case .success(let reply):
@@ -54,8 +56,8 @@ enum StreamsGroupHeartbeatHandler {
             // TOPIC_ALREADY_EXISTS only means that this node's metadata is behind.
             let failures = response.topics.filter { $0.errorCode.isError && $0.errorCode != .topicAlreadyExists }
                 .map { (topic: $0.name, reason: $0.errorMessage ?? $0.errorCode.message) }
-            shard.groups.submit(groupId) { core, token, _ in
-                core.endTopicCreation(of: groupId, failures: failures, token: token)
+            shard.groups.submit(groupId) { coordinator, token, _ in
+                coordinator.endTopicCreation(of: groupId, failures: failures, token: token)
             } completion: { _ in
             }
         }
@@ -75,8 +77,9 @@ enum StreamsGroupDescribeHandler {
         let isEnabled = streamsError(call.shard) == nil
         call.describeGroups(request.groupIds, withOperations: request.includeAuthorizedOperations, isEnabled: isEnabled)
         {
-            core, id, token, _ in
-            core.describeStreamsGroup(id, wantsTopologyDescription: request.includeTopologyDescription, token: token)
+            coordinator, id, token, _ in
+            coordinator.describeStreamsGroup(
+                id, wantsTopologyDescription: request.includeTopologyDescription, token: token)
         } completion: { groups in
             call.respond(StreamsGroupDescribeResponse { $0.groups = groups })
         }

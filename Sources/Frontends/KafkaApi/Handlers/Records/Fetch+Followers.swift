@@ -1,4 +1,6 @@
-// The leader's handling of follower fetches: progress tracking and replication throttling.
+// The leader's handling of follower fetches: progress tracking, ISR expansion and replication throttling. A
+// `FetchHandler` serves one Fetch request. `partitions` holds its fetch positions, and errors stored in
+// `followerErrors` replace those partitions' results.
 
 import Basics
 import DataPath
@@ -10,11 +12,13 @@ import ReplicaManagement
 
 extension FetchHandler {
     /// Records that `follower` has all records below its fetch offsets. Called once per request, because the offsets do
-    /// not change while it is parked.
+    /// not change while it is parked. A follower that has caught up is proposed for the ISR if it is eligible: neither
+    /// fenced nor shutting down, and fetching with its registered broker epoch (KIP-841). A negative epoch means that
+    /// the request has none.
     func recordFollowerProgress(_ follower: NodeId, brokerEpoch: Int64) {
         let replicas = shard.replicas
         let view = shard.view
-        let eligibleEpoch = view.eligibleEpoch(of: follower)
+        let eligibleBrokerEpoch = view.eligibleEpoch(of: follower)
         for state in partitions {
             let key = state.key
             guard let replica = topic(key)?.replicas[key.partition], let epoch = replica.leaderEpoch,
@@ -30,7 +34,7 @@ extension FetchHandler {
             }
             let fetch = ReplicaFetch(
                 replica: follower, brokerEpoch: brokerEpoch, offset: offset, startOffset: Offset(state.logStartOffset),
-                isEligible: eligibleEpoch != nil && (brokerEpoch < 0 || brokerEpoch == eligibleEpoch))
+                isEligible: eligibleBrokerEpoch != nil && (brokerEpoch < 0 || brokerEpoch == eligibleBrokerEpoch))
             switch replica.recordFetch(fetch, in: epoch, at: call.loop.now, maxLag: replicas.maxReplicaLag) {
             case .success(let mayJoin):
                 if mayJoin { replicas.proposeInSyncChange(replica, eligible: view.eligibleEpochs) }

@@ -32,7 +32,7 @@ final class FetchHandler: ReadClient {
     /// records, it is served without allocating a handler or an operation. Returns false, without side effects, for
     /// other requests and unknown topics.
     static func handleSingle(_ reader: ByteReader, call: Call) -> Bool {
-        guard !call.context.origin.isForControllers, let request = SingleFetchRequest(reader, version: call.version)
+        guard !call.context.origin.isControllerListener, let request = SingleFetchRequest(reader, version: call.version)
         else {
             return false
         }
@@ -134,6 +134,8 @@ final class FetchHandler: ReadClient {
         shard.context.topic(key.topicName, id: key.topicId, usesIds: usesTopicIds)
     }
 
+    /// Tells `ReadOperation` where to read each partition. `.known` is a result that needs no read: an error, or an
+    /// empty result for a throttled follower.
     func sources() -> [PartitionReader.Source] {
         let access = call.access
         let partitions = partitions
@@ -163,6 +165,8 @@ final class FetchHandler: ReadClient {
 
     // MARK: Response
 
+    /// Called by `ReadOperation` with one result per partition. Charges quotas and responds. A single result with only
+    /// offsets and records (`isPlain`) uses the fast-path encoder.
     func finish(_ results: [PartitionRead]) {
         var throttleTimeMs: Int32 = 0
         if follower != nil {
@@ -178,7 +182,7 @@ final class FetchHandler: ReadClient {
             recordFetchMetrics(
                 results[index].byteCount, hasFailed: results[index].error != nil, replica: results[index].replica)
         }
-        guard results.count == 1, throttleTimeMs == 0, !call.isTimed, results[0].isPlain,
+        guard results.count == 1, throttleTimeMs == 0, !call.hasRequestQuota, results[0].isPlain,
             mustInclude(results[0], sent: partitions[0].sent)
         else {
             return respond(results, throttleTimeMs: throttleTimeMs)
@@ -294,6 +298,7 @@ final class FetchHandler: ReadClient {
 }
 
 extension FetchRequestParameters {
+    /// How far the client may read. Isolation level 1 is READ_COMMITTED.
     var limit: PartitionReader.Limit { replicaId >= 0 ? .logEnd : isolationLevel == 1 ? .lastStable : .highWatermark }
 
     func maxBytes(in shard: Shard) -> Int { min(Int(max(0, maxBytes)), shard.limits.maxFetchBytes) }

@@ -123,7 +123,9 @@ struct FetchSessions {
 
     init(max: Int) { self.max = max }
 
-    /// Returns the partitions that a request reads; opens, continues or closes its session.
+    /// Returns the partitions that a request reads; opens, continues or closes its session. The initial epoch (0)
+    /// requests a new session, and the final epoch (-1) a sessionless fetch. Both close the session that the request
+    /// names.
     mutating func partitions(
         _ parameters: FetchRequestParameters, listed: [RequestedPartition], forgotten: [PartitionKey], version: Int16,
         now: Instant, random: any RandomSource

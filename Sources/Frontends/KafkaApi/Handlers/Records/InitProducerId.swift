@@ -14,6 +14,8 @@ enum InitProducerIdHandler {
     /// The first version that supports PRODUCER_FENCED.
     private static let firstVersionWithFenced: Int16 = 4
 
+    /// `submitWithProducerId` runs the closure on the transaction coordinator, and runs it again with a newly allocated
+    /// producer ID if the coordinator needs one.
     static func handle(_ request: InitProducerIdRequest, call: Call) {
         guard (request.producerId == -1) == (request.producerEpoch == -1) else {
             return reject(.invalidRequest, call: call)
@@ -22,9 +24,9 @@ enum InitProducerIdHandler {
         guard !transactionalId.isEmpty else { return reject(.invalidRequest, call: call) }
         // The client may have found this coordinator before a node with an older release joined.
         if let error = call.shard.node.error(without: .transactions) { return reject(error.code, call: call) }
-        call.markWaiting()
-        call.shard.transactions.submitWithProducerId(transactionalId) { core, newProducerId, token, moment in
-            core.initProducerId(request, newProducerId: newProducerId, token: token, moment: moment)
+        call.startRemoteTime()
+        call.shard.transactions.submitWithProducerId(transactionalId) { coordinator, newProducerId, token, moment in
+            coordinator.initProducerId(request, newProducerId: newProducerId, token: token, moment: moment)
         } completion: { outcome in
             var response = outcome.reply(or: InitProducerIdResponse.rejected)
             if call.version < firstVersionWithFenced { response.errorCode = response.errorCode.forOldProducers }

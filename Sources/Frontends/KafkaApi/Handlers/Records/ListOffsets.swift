@@ -59,6 +59,11 @@ enum ListOffsetsHandler {
     }
 
     /// Maps a request timestamp to a search target; nil for a special value that `version` does not support.
+    ///
+    /// -1 to -6 are Kafka's sentinels. The `LogEdge` values are Martlet's tiered storage extensions: `.flushToBucket`
+    /// starts an upload and returns the number of records that remain, in place of an offset. `.initialState`, which
+    /// only other nodes may request, returns the point from which a follower restarts when its next records exist only
+    /// in remote storage.
     private static func target(_ timestamp: Int64, version: Int16) -> OffsetSearch.Target? {
         switch (timestamp, version) {
         case (0..., _): .time(Timestamp(milliseconds: timestamp))

@@ -1,5 +1,9 @@
-// The Produce handler: passes a request's batches to a `SingleAppend` or an `AppendOperation`, and builds the response
-// from the results.
+// The Produce handler: passes a request's batches to an `AppendOperation`, or to its single-batch fast path
+// `SingleAppend`, and builds the response from the results. Those types append the batches and wait for the required
+// acks.
+//
+// Some errors come from Martlet's extensions: `.queueIsFull` from a topic's length limit, `.idIsInTransaction` from
+// deduplication by the `martlet-id` header, and `.notDelayed` from a failure to store records for delayed delivery.
 
 import Authorization
 import Basics
@@ -149,13 +153,16 @@ enum ProduceHandler {
         call.respond(response)
     }
 
+    /// Responds with one entry per element of `parts`. Closes the connection instead if the delayed records of an
+    /// idempotent producer's first batch could not be stored, because the log would accept the next batch and then
+    /// reject every retry of this one.
     private static func respond(
         _ topics: [ProducedTopic], parts: [AppendOperation.Part], acks: Int16, throttleTime: Duration, call: Call
     ) {
         let throttleTime = max(throttleTime, call.recordProduce())
         for index in parts.indices {
             guard case .failed(.notDelayed(wasFirst: true)) = parts[index].result else { continue }
-            return call.fail("cannot write the delayed records in a producer's first batch to the delay log")
+            return call.closeConnection("cannot write the delayed records in a producer's first batch to the delay log")
         }
         guard acks != 0 else { return finishWithoutResponse(parts, throttleTime: throttleTime, call: call) }
         var response = ProduceResponse()
@@ -186,7 +193,7 @@ enum ProduceHandler {
             call.shard.counters.count(error(failure, call: call).code, of: .produce)
             hasError = true
         }
-        guard !hasError else { return call.fail("a produce request with acks=0 failed") }
+        guard !hasError else { return call.closeConnection("a produce request with acks=0 failed") }
         call.completeWithoutResponse()
         call.mute(for: throttleTime)
     }

@@ -1,5 +1,6 @@
-// ShareFetch and ShareAcknowledge: pass a member's request to `LocalShareGroups` and build the response from the
-// outcome.
+// ShareFetch and ShareAcknowledge (KIP-932): pass a member's request to `LocalShareGroups`, which manages share
+// sessions and record acquisition on this broker, and build the response from the outcome, which has one part per
+// partition.
 
 import Authorization
 import Basics
@@ -108,7 +109,7 @@ extension ShareClient {
     fileprivate func submit(_ call: Call, send: () -> Void) {
         let shares = call.shard.shares
         guard call.onConnectionClose("share:" + groupId, action: { shares.endConnection(of: self) }) else {
-            return call.fail("too many share groups on one connection; use additional connections")
+            return call.closeConnection("too many share groups on one connection; use additional connections")
         }
         send()
         call.park { if $0 == .nodeStopping { shares.finishFetches(of: self) } }
@@ -136,7 +137,8 @@ extension ShareFetchRequest.AcknowledgementBatch: AcknowledgementRange {}
 extension ShareAcknowledgeRequest.AcknowledgementBatch: AcknowledgementRange {}
 
 extension PartitionAcknowledgements {
-    /// The ranges must be ascending. Locks can be renewed only if `isRenewal` is set.
+    /// The ranges must be ascending. Locks can be renewed only if `isRenewal` is set. If any range is invalid, `list`
+    /// is nil, which rejects all of the partition's acknowledgements.
     fileprivate init(_ key: TopicIdPartition, ranges: [some AcknowledgementRange], isRenewal: Bool) {
         var acknowledgements: [ShareAcknowledgement] = []
         var previous: Int64 = 0
@@ -168,6 +170,7 @@ extension PartitionAcknowledgements {
 }
 
 extension ShareFetchRequest {
+    /// Acquire mode 1 (`record_limit`, KIP-1206) makes `maxRecords` a strict limit, even in the middle of a batch.
     func fetchParameters(byteLimit: Int) -> ShareFetchParameters {
         var fetchParameters = ShareFetchParameters()
         fetchParameters.added = topics.flatMap { topic in

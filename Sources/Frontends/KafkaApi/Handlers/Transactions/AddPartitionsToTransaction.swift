@@ -20,7 +20,7 @@ enum AddPartitionsHandler {
     static let firstVersionWithFenced: Int16 = 2
 
     static func handle(_ request: AddPartitionsToTxnRequest, call: Call) {
-        call.markWaiting()
+        call.startRemoteTime()
         guard call.version < firstInterBrokerVersion else { return handleAll(request.transactions, call: call) }
         let transaction = Transaction {
             $0.transactionalId = request.v3AndBelowTransactionalId
@@ -41,6 +41,10 @@ enum AddPartitionsHandler {
         }
     }
 
+    /// Adds the partitions at this node's transaction coordinator. For `verifyOnly`, it only checks that they are
+    /// already in the transaction, which is what `addOrVerifyLocally` does without transaction version 2. Brokers add
+    /// partitions only for producers that use transaction version 2; a client that adds its own is recorded as version
+    /// 0.
     private static func handle(_ transaction: Transaction, call: Call, completion: @escaping (Result) -> Void) {
         let partitions = Set(
             transaction.topics.flatMap { topic in topic.partitions.map { TopicPartition(topic.name, $0) } })
@@ -59,8 +63,8 @@ enum AddPartitionsHandler {
                 completion(result(transaction) { codes[$0] ?? .unknownServerError })
             }
         }
-        let clientVersion: Int16 = call.version >= firstInterBrokerVersion ? 2 : 0
-        call.shard.transactions.add(partitions, to: id, producer: producer, clientVersion: clientVersion) { code in
+        let transactionVersion: Int16 = call.version >= firstInterBrokerVersion ? 2 : 0
+        call.shard.transactions.add(partitions, to: id, producer: producer, clientVersion: transactionVersion) { code in
             completion(result(transaction) { _ in call.version < firstVersionWithFenced ? code.forOldProducers : code })
         }
     }
@@ -114,7 +118,7 @@ enum AddOffsetsHandler {
             return respond(.coordinatorNotAvailable)
         }
         let producer = ProducerIdentity(id: request.producerId, epoch: request.producerEpoch)
-        call.markWaiting()
+        call.startRemoteTime()
         let offsets = TopicPartition(CoordinatorTopic.groups.name, partition)
         call.shard.transactions.add(
             [offsets], to: request.transactionalId, producer: producer, clientVersion: 0, completion: respond)

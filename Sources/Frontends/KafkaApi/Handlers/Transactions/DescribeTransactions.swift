@@ -16,7 +16,7 @@ enum ListTransactionsHandler {
         guard pattern == nil || regex != nil else {
             return call.respond(ListTransactionsResponse { $0.errorCode = .invalidRegularExpression })
         }
-        call.shard.transactions.submitToAll({ core, token, _ in core.list(token) }) { outcome in
+        call.shard.transactions.submitToAll({ coordinator, token, _ in coordinator.list(token) }) { outcome in
             var response = ListTransactionsResponse()
             response.unknownStateFilters = request.stateFilters.filter { !TransactionState.isKnown($0) }
             var found: [ListedTransaction] = []
@@ -66,8 +66,8 @@ enum DescribeTransactionsHandler {
         GroupResponseCollector<State>.collect(request.transactionalIds, call: call) {
             State(refusing: $0, $1)
         } request: { id, add in
-            call.shard.transactions.submit(id) { core, token, _ in
-                core.describe(id, token: token)
+            call.shard.transactions.submit(id) { coordinator, token, _ in
+                coordinator.describe(id, token: token)
             } completion: { outcome in
                 add(outcome.reply { State(refusing: id, $0) })
             }

@@ -1,4 +1,6 @@
-// EndTxn: a producer commits or aborts its transaction.
+// EndTxn: a producer commits or aborts its transaction at this node's transaction coordinator. Transaction version 2
+// bumps the producer epoch after every transaction. When the epoch is exhausted, `submitWithProducerId` allocates a new
+// producer ID and runs the request again. Old clients get INVALID_PRODUCER_EPOCH instead of PRODUCER_FENCED.
 
 import CoordinatorRuntime
 import KafkaProtocol
@@ -20,9 +22,10 @@ enum EndTransactionHandler {
             return respond(EndTxnResponse { $0.errorCode = .invalidRequest })
         }
         let isTransactionV2 = call.version >= firstVersionWithTransactionV2
-        call.markWaiting()
-        call.shard.transactions.submitWithProducerId(request.transactionalId) { core, newProducerId, token, moment in
-            core.endTransaction(
+        call.startRemoteTime()
+        call.shard.transactions.submitWithProducerId(request.transactionalId) {
+            coordinator, newProducerId, token, moment in
+            coordinator.endTransaction(
                 request, isTransactionV2: isTransactionV2, newProducerId: newProducerId, token: token, moment: moment)
         } completion: { outcome in
             respond(outcome.reply { code in EndTxnResponse { $0.errorCode = code } })

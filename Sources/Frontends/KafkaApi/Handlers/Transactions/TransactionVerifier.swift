@@ -41,8 +41,10 @@ final class TransactionVerifier {
         completion(.failure(ProduceError(code: .transactionalIdAuthorizationFailed)))
     }
 
-    /// Admits a batch whose transaction is open in the log. A transaction's first batch is verified with the
-    /// coordinator first.
+    /// Called by `AppendOperation` before it appends a transactional batch. Admits the batch if its transaction is
+    /// already open in the log. Otherwise the coordinator must first verify the partition or, in transaction version 2,
+    /// add it. The log then accepts the batch with the `permit` that it issued beforehand (Kafka's verification guard).
+    /// Before version 2, verification can be disabled.
     func check(
         _ operation: AppendOperation, header: BatchHeader, replica: Partition,
         completion: @escaping (Result<AppendOrigin, any Error>) -> Void

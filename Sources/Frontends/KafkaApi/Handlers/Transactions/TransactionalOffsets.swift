@@ -16,6 +16,9 @@ enum TransactionalOffsetsHandler {
     /// The first version that names topics by ID.
     fileprivate static let firstVersionWithTopicIds: Int16 = 6
 
+    /// Writes the offsets immediately if the transaction is already open in that partition (`.known`). Otherwise the
+    /// transaction coordinator first adds or verifies the partition, and the write presents the log's `permit` (Kafka's
+    /// verification guard). Before transaction version 2, verification can be disabled.
     static func handle(_ request: TxnOffsetCommitRequest, call: Call) {
         let resolved = ResolvedOffsetCommit(
             OffsetCommit(request), usesIds: call.version >= firstVersionWithTopicIds, view: call.shard.view)
@@ -37,7 +40,7 @@ enum TransactionalOffsetsHandler {
             client.version = call.version >= firstVersionWithTopicIds ? 9 : 8
             call.shard.groups.commit(resolved, in: transaction, by: client, within: call.postDelay, completion: respond)
         }
-        call.markWaiting()
+        call.startRemoteTime()
         let producer = ProducerIdentity(id: request.producerId, epoch: request.producerEpoch)
         let isTransactionV2 = call.version >= firstVersionWithTransactionV2
         call.shard.groups.admitTransaction(of: producer, in: partition, isTransactionV2: isTransactionV2) { admission in

@@ -155,15 +155,15 @@ import Testing
         var lease = try #require(try coordinator.send(Heartbeat("a", 2)).lease)
         for _ in 0..<30 {
             coordinator.advance(.seconds(5))
-            #expect(lease.renew(at: coordinator.now))
+            #expect(lease.recordHeartbeat(at: coordinator.now))
         }
         coordinator.changeImage { ConsumerHarness.addPartition($0.topicIds["t"] ?? .zero, 2, to: &$0) }
-        #expect(!lease.renew(at: coordinator.now))
+        #expect(!lease.recordHeartbeat(at: coordinator.now))
         #expect(try coordinator.send(Heartbeat("a", 2)).response.tasks?.count == 3)
         lease = try #require(try coordinator.send(Heartbeat("a", 3)).lease)
         var fatal = Heartbeat("a", 3)
         fatal.shutdownApplication = true
-        #expect(try coordinator.send(fatal).lease == nil && !lease.renew(at: coordinator.now))
+        #expect(try coordinator.send(fatal).lease == nil && !lease.recordHeartbeat(at: coordinator.now))
     }
 
     @Test func `group settings apply, and changing the standby count triggers a rebalance`() throws {
@@ -205,7 +205,7 @@ import Testing
         #expect(coordinator.commit(5) == .none)
         let lease = try #require(try coordinator.send(Heartbeat("a", 3)).lease)
         coordinator.advance(.seconds(21))
-        #expect(!lease.renew(at: coordinator.now))
+        #expect(!lease.recordHeartbeat(at: coordinator.now))
         #expect(try coordinator.reloaded().send(Heartbeat("a", 3)).response.tasks?.text == "0_0")
     }
 

@@ -32,7 +32,7 @@ final class ConsumerHarness {
 
     var context: GroupContext {
         GroupContext(
-            SharedGroupContext(image: image, settings: settings),
+            GroupContextStorage(image: image, settings: settings),
             moment: Moment(now: now, wallClock: Timestamp(milliseconds: wallClock)))
     }
 

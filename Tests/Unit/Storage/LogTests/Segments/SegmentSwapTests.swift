@@ -73,14 +73,14 @@ import Testing
         let files = RealFileSystem()
         #expect(try LogRepair.recoverInterruptedSwaps(directory.path, fileSystem: files).count == 1)
         var check = LogCheck(
-            directory.path, fileSystem: files, isOnline: false, isClean: true, recoveryPoint: Offset(12))
+            directory.path, fileSystem: files, isBrokerRunning: false, isClean: true, recoveryPoint: Offset(12))
         let report = try check.run()
         #expect(report.findings.filter { $0.damage != nil }.count == 1)
         var repair = LogRepair(directory.path, fileSystem: files, report: report, configuration: configuration)
         _ = try repair.run(.dropDamaged)
         #expect(try openLog(directory.path, configuration, recoveryPoint: Offset(12)).log.endOffset == Offset(12))
         var again = LogCheck(
-            directory.path, fileSystem: files, isOnline: false, isClean: true, recoveryPoint: Offset(12))
+            directory.path, fileSystem: files, isBrokerRunning: false, isClean: true, recoveryPoint: Offset(12))
         let repaired = try again.run()
         #expect(repaired.findings == [] && repaired.records == 11)
     }

@@ -1,10 +1,11 @@
-// Queries leaders on other nodes for log start offsets and high watermarks.
+// Queries partition leaders on other brokers for log start offsets and high watermarks, using ListOffsets. `NodeSample`
+// needs them to compute consumer lag for partitions that have no replica on this node.
 
 import Basics
 import Peers
 import ReplicaManagement
 
-enum RemoteLogEnds {
+enum PeerLogOffsets {
     struct Bounds: Sendable {
         /// Nil if the leader did not report it, in which case the log is assumed to start at 0.
         var start: Offset?

@@ -1,10 +1,17 @@
-// An index from topics to the groups that use them, so a topic change visits only the affected groups.
+// The group coordinator's index from topic names to share groups, so that a topic change visits only the affected
+// groups.
+//
+// A group is listed under each topic that a member subscribes to, and under each topic for which it has share-partition
+// state (initializing, initialized or being deleted). Groups without members are therefore listed too, and learn when
+// such a topic is deleted.
 
-struct TopicIndex: Sendable {
+struct ShareGroupTopicIndex: Sendable {
+    /// Group IDs by topic name.
     private var groups: [String: Set<String>] = [:]
     /// The reverse index: topics by group.
     private var topics: [String: Set<String>] = [:]
 
+    /// Replaces the group's topics. An empty set removes the group from the index.
     mutating func set(_ names: Set<String>, of groupId: String) {
         let before = topics[groupId] ?? []
         guard names != before else { return }
@@ -16,7 +23,7 @@ struct TopicIndex: Sendable {
         topics[groupId] = names.isEmpty ? nil : names
     }
 
-    /// Returns the sorted IDs of the groups that use any of these topics.
+    /// Returns the sorted IDs of the groups that are listed under any of these topics.
     func groups(of names: Set<String>) -> [String] {
         groups.isEmpty ? [] : names.reduce(into: Set<String>()) { $0.formUnion(groups[$1] ?? []) }.sorted()
     }
