@@ -53,7 +53,7 @@ import Testing
     }
 
     @Test func `the architecture guide describes each module`() {
-        let guide = Tree.lines("Docs/architecture.md").joined()
+        let guide = Tree.lines("Docs/internals/architecture.md").joined()
         for module in Self.modules.keys { #expect(guide.contains("| `\(module)` |"), "\(module) is missing") }
     }
 

@@ -12,7 +12,9 @@ package struct BrokerOptions: Sendable {
     /// The configuration options of `broker`, `config check` and `storage format`.
     package static let specs = [
         OptionSpec("--set", "--override", value: "KEY=VALUE", help: "Override a setting. May be repeated."),
-        OptionSpec("--accept-unbuilt", "Start even if the configuration has unsupported settings, and log them."),
+        OptionSpec(
+            "--allow-unsupported", "--accept-unbuilt",
+            "Start even if the configuration has unsupported settings, and log them."),
     ]
 
     private var file: String?
@@ -34,7 +36,7 @@ package struct BrokerOptions: Sendable {
     package init(_ arguments: Arguments, file: String? = nil) throws(UsageError) {
         try arguments.requireAtMost(1)
         self.file = file ?? arguments.positional.first
-        acceptsUnsupported = arguments.has("--accept-unbuilt")
+        acceptsUnsupported = arguments.has("--allow-unsupported")
         for pair in arguments.all("--set") {
             guard let equals = pair.firstIndex(of: "=") else {
                 throw UsageError(description: "--set \(Arguments.key(in: pair)): expected KEY=VALUE")

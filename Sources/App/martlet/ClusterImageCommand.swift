@@ -10,7 +10,7 @@ import Reactor
 
 enum ClusterImageCommand {
     static let spec = CommandSpec(
-        name: "image", summary: "Print the cluster metadata from a node's metadata log.", arguments: "FOLDER",
+        name: "image", summary: "Print the cluster metadata from a node's metadata log.", arguments: "DIR",
         details: """
             Reads the latest snapshot and the log that follows it; the node may be running. With -o json, prints
             topics and their replicas, settings, brokers, controllers, features, voters, ACLs, SCRAM credentials
@@ -25,12 +25,12 @@ enum ClusterImageCommand {
         isClient: false, runReturningExitCode: run)
 
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
-        let directory = try arguments.only("FOLDER")
+        let directory = try arguments.only("DIR")
         let inspection = try MetadataInspection(directory, fileSystem: RealFileSystem())
         if try arguments.wantsJson() {
             try inspection.json.print()
         } else {
-            var table = TextTable("WHAT", "COUNT")
+            var table = TextTable("RESOURCE", "COUNT")
             table.rows = inspection.counts.map { [$0.what, "\($0.count)"] }
             try table.print(arguments)
         }
@@ -49,7 +49,7 @@ extension MetadataInspection {
             ("partitions", image.topics.values.reduce(0) { $0 + $1.partitions.count }),
             ("brokers", image.brokers.count),
             ("controllers", image.controllers.count), ("voters", voters.count), ("features", image.features.count),
-            ("configured resources", image.configurations.count), ("rules", security.acls.count),
+            ("configured resources", image.configurations.count), ("ACLs", security.acls.count),
             ("credentials", security.credentials.count),
             ("quotas", image.quotas.sorted.reduce(0) { $0 + $1.values.count }),
             ("tokens", security.tokens.count),

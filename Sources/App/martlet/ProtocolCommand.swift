@@ -8,7 +8,7 @@ import KafkaAdminApi
 enum ProtocolCommand {
     static let spec = CommandSpec(
         name: "protocol", summary: "Print the supported Kafka APIs and versions as Markdown.",
-        examples: [("martlet protocol > Docs/protocol-support.md", "update the documentation page")],
+        examples: [("martlet protocol > Docs/reference/protocol-support.md", "update the documentation page")],
         isClient: false,
         run: { arguments in
             try TextTable.printText(ProtocolSupport.markdown)

@@ -115,7 +115,7 @@ enum StorageCommand {
         let node = try options.configuration()
         let runtime = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
         let directories = Storage.directories(runtime.environment, node: node)
-        var table = TextTable("FOLDER", "CLUSTER", "NODE", "DIRECTORY")
+        var table = TextTable("PATH", "CLUSTER", "NODE", "DIRECTORY-ID")
         table.rows = directories.map { directory in
             guard let identity = directory.identity else {
                 return [directory.path, directory.problem ?? "not formatted", "-", "-"]

@@ -9,10 +9,10 @@ import Reactor
 
 enum TryCommand {
     static let spec = CommandSpec(
-        name: "try", summary: "Run a local three-node cluster until Ctrl-C.", arguments: "[FOLDER]",
+        name: "try", summary: "Run a local three-node cluster until Ctrl-C.", arguments: "[DIR]",
         details: """
             Each node is a combined broker and controller on 127.0.0.1, with its own directory for its
-            server.properties, data and log. These directories are created in FOLDER (default: ./data-cluster)
+            server.properties, data and log. These directories are created in DIR (default: ./data-cluster)
             on the first run, and you can edit the files afterward. A node that exits is restarted.
             """,
         options: [

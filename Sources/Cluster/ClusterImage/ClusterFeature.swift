@@ -2,8 +2,8 @@
 //
 // A release that adds such a feature increments the `martlet.version` level, which each node advertises in its
 // registration. The level is never finalized, so Apache Kafka controllers store it but ignore it. A node without the
-// level runs Apache Kafka or an older Martlet release; `NodeVersionDetector` determines which. See `Docs/hacking.md`
-// for how to add a feature.
+// level runs Apache Kafka or an older Martlet release; `NodeVersionDetector` determines which. See
+// `Docs/internals/contributing.md` for how to add a feature.
 
 package import Basics
 import KafkaProtocol

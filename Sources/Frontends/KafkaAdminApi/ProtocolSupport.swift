@@ -1,4 +1,4 @@
-// Lists the Kafka APIs and versions that the broker supports, and generates `Docs/protocol-support.md`.
+// Lists the Kafka APIs and versions that the broker supports, and generates `Docs/reference/protocol-support.md`.
 
 import KafkaApi
 import KafkaProtocol

@@ -1,7 +1,7 @@
 // The table of Kafka APIs that a node serves, and the dispatch of requests to their handlers. An entry describes
 // everything about an API except its required permissions, which the request type defines. The ApiVersions response,
-// metric names, the requests allowed in an Envelope, and Docs/protocol-support.md are derived from the entries, which
-// are in `ApiTable+Serving` and `ApiTable+Administration`.
+// metric names, the requests allowed in an Envelope, and Docs/reference/protocol-support.md are derived from the
+// entries, which are in `ApiTable+Serving` and `ApiTable+Administration`.
 
 package import Authorization
 package import Bytes
@@ -60,7 +60,7 @@ package final class Api: Sendable {
     let handle: @Sendable (inout ByteReader, Call) throws(DecodeError) -> Void
     /// The type of the request if brokers forward it to the active controller.
     fileprivate let forwardedType: (any ControllerRequest.Type)?
-    /// A note for Docs/protocol-support.md, such as a difference from Kafka.
+    /// A note for Docs/reference/protocol-support.md, such as a difference from Kafka.
     package let remark: String
 
     /// By default, inter-node requests are `long` and run concurrently with anything; other requests are `short` and

@@ -1,5 +1,5 @@
 // Serializes the metadata that a cluster restore needs as JSON, without secrets. `Catalog` stores it in the tiered
-// storage bucket. `Docs/data-files.md` lists the fields.
+// storage bucket. `Docs/reference/storage-format.md` lists the fields.
 
 import Acl
 import Balance

@@ -1,6 +1,6 @@
 // The control records of a delay log, an internal partition that holds delayed records until they are due at their
 // target (a topic partition or an AMQP exchange). They are not Kafka transaction markers: each is the value of an
-// ordinary record without a key. See `Docs/data-files.md` for the layout.
+// ordinary record without a key. See `Docs/reference/storage-format.md` for the layout.
 //
 // A delayed batch has a header control record, followed by the delayed records with their due times as timestamps.
 // Every other batch holds only control records.

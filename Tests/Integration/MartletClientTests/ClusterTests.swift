@@ -56,7 +56,7 @@ import Testing
         #expect(texts == ["Hello!", "Hello!", "Hello!"])
         // The test must contain the lines of the example.
         let root = packageRoot
-        let text = try String(contentsOf: root.appendingPathComponent("Docs/client.md"), encoding: .utf8)
+        let text = try String(contentsOf: root.appendingPathComponent("Docs/guides/swift-client.md"), encoding: .utf8)
         let example = text.components(separatedBy: "```")[1].split(separator: "\n").dropFirst(3)
         let source = try String(contentsOfFile: #filePath, encoding: .utf8)
         for line in example { #expect(source.contains(line.trimmingCharacters(in: .whitespaces)), "\(line)") }

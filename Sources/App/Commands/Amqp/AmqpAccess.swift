@@ -13,7 +13,7 @@ enum AmqpAccess {
         name: "user", summary: "Manage AMQP users and their tags.",
         subcommands: [setUser, listUsers, deleteUser])
     static let permissions = CommandSpec(
-        name: "rights", summary: "Manage user permissions.",
+        name: "permissions", aliases: ["rights"], summary: "Manage user permissions.",
         subcommands: [setPermissions, listPermissions, deletePermissions])
 
     // MARK: Users
@@ -79,7 +79,7 @@ enum AmqpAccess {
         try session.sendManagementRequest(.put, path: ["users", name], fields: fields)
         if existingUser == nil {
             session.printDiagnostic(
-                "created user \(name.printable); grant access to a virtual host with martlet amqp rights set")
+                "created user \(name.printable); grant access to a virtual host with martlet amqp permissions set")
         }
         if let generated { try TextTable.printText(generated + "\n") }
     }
@@ -115,9 +115,9 @@ enum AmqpAccess {
             OptionSpec("--exchange", value: "NAME", help: "Set topic permissions on this exchange."),
         ],
         examples: [
-            ("martlet amqp rights set alice '.*' '.*' '.*'", "give alice full access to the virtual host /"),
+            ("martlet amqp permissions set alice '.*' '.*' '.*'", "give alice full access to the virtual host /"),
             (
-                #"martlet amqp rights set alice --exchange amq.topic '^eu\.' '.*'"#,
+                #"martlet amqp permissions set alice --exchange amq.topic '^eu\.' '.*'"#,
                 "restrict the routing keys that alice can publish with"
             ),
         ]
@@ -138,7 +138,7 @@ enum AmqpAccess {
     private static let listPermissions = CommandSpec(
         name: "list", aliases: ["ls"], summary: "List the permissions of all users.",
         options: CommandSpec.virtualHostListOptions + [OptionSpec("--topics", "List topic permissions.")],
-        examples: [("martlet amqp rights list", "list permissions in all virtual hosts")]
+        examples: [("martlet amqp permissions list", "list permissions in all virtual hosts")]
     ) { arguments in
         let listsTopicPermissions = arguments.has("--topics")
         let path =
@@ -158,7 +158,7 @@ enum AmqpAccess {
             OptionSpec(
                 "--topics", "Delete only the topic permissions, on all exchanges. This allows all routing keys."),
         ],
-        examples: [("martlet amqp rights delete alice", "revoke alice's access to the virtual host /")]
+        examples: [("martlet amqp permissions delete alice", "revoke alice's access to the virtual host /")]
     ) { arguments in
         let exchange = Array(arguments.all("--exchange").suffix(1))
         let list = exchange.isEmpty && !arguments.has("--topics") ? "permissions" : "topic-permissions"

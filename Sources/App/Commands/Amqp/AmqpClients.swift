@@ -21,7 +21,7 @@ enum AmqpClients {
             .field("channels"), .field("ssl", heading: "TLS"), .field("node"),
             .time("SINCE", key: "connected_at") { $0["connected_at"]?.integer.map(timestamp) },
             .field("client_properties.product", heading: "CLIENT", key: "product"),
-            .field("user_provided_name", heading: "CALLED"))
+            .field("user_provided_name", heading: "CLIENT-NAME"))
     }
 
     private static func timestamp(_ milliseconds: Int64) -> Timestamp { Timestamp(milliseconds: milliseconds) }

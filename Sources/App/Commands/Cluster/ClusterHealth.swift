@@ -97,7 +97,7 @@ enum ClusterHealth {
     private static func listing(_ problems: [ClusterProblem]) -> Listing<ClusterProblem> {
         Listing(
             problems, .both("PROBLEM", key: "kind") { .string($0.kind) },
-            .both("WHAT", key: "text") { .string($0.line) },
+            .both("DETAILS", key: "text") { .string($0.line) },
             .json("partitions") { .array($0.partitions.map { .string("\($0)") }) })
     }
 
@@ -127,7 +127,7 @@ enum ClusterHealth {
             try Json.object(statistics.map { ($0.name, $0.value) }).print()
             return
         }
-        var table = TextTable("FIGURE", "VALUE")
+        var table = TextTable("NAME", "VALUE")
         table.rows = statistics.map { [$0.name, $0.text] }
         try table.print(arguments)
     }

@@ -16,11 +16,11 @@ package enum ConfigCommand {
         arguments: "[server.properties]",
         details: """
             ORIGIN is default, file, environment or flag. SUPPORT is one of:
-              works      supported
-              pointless  no effect: Martlet has nothing for the setting to tune
-              later      not implemented: the setting only affects sizing or tuning
-              refused    unsupported: ignoring the setting could weaken security or durability
-              unknown    not a Kafka or Martlet setting
+              supported        the setting works (in JSON: works)
+              no-effect        Martlet has nothing for the setting to tune (in JSON: pointless)
+              not-implemented  the setting only affects sizing or tuning (in JSON: later)
+              unsupported      ignoring it could weaken security or durability (in JSON: refused)
+              unknown          not a Kafka or Martlet setting
             The exit code is 1 if a node would reject the configuration.
             """,
         options: BrokerOptions.specs + [
@@ -51,7 +51,7 @@ package enum ConfigCommand {
         try Listing(
             rows, .both("KEY", key: "name") { .string($0.name) }, .both("VALUE", key: "value") { .optional($0.value) },
             .both("ORIGIN", key: "origin") { .string($0.origin.rawValue) },
-            .both("SUPPORT", key: "support") { .string($0.support) }
+            .table("SUPPORT") { supportLabels[$0.support] ?? $0.support }, .json("support") { .string($0.support) }
         ).print(arguments) {
             .object([("valid", .bool(true)), ("warnings", .array(node.warnings.map(Json.string))), ("values", $0)])
         }
@@ -67,6 +67,10 @@ package enum ConfigCommand {
         }
         return .object([("valid", .bool(false)), ("error", errors.first ?? .null), ("errors", .array(errors))])
     }
+
+    private static let supportLabels = [
+        "works": "supported", "pointless": "no-effect", "later": "not-implemented", "refused": "unsupported",
+    ]
 
     private struct Row {
         var name: String

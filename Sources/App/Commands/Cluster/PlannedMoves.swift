@@ -42,7 +42,7 @@ struct PlannedMoves: Sendable {
             steps, .both("TOPIC", key: "topic") { .string($0.move.partition.topic) },
             .both("PARTITION", key: "partition") { .int($0.move.partition.partition) },
             .both("FROM", key: "from") { .nodes($0.move.from) },
-            .both("TO", key: "to") { .nodes($0.move.to) }, .both("WHAT", key: "kind") { .string($0.kind) })
+            .both("TO", key: "to") { .nodes($0.move.to) }, .both("ACTION", key: "kind") { .string($0.kind) })
         if try arguments.wantsJson() {
             let stuck = plan.unassignable.map { stuck in
                 Json.object([
@@ -66,7 +66,7 @@ struct PlannedMoves: Sendable {
             table.rows += directories.map {
                 [
                     $0.partition.topic, "\($0.partition.partition)", "\($0.broker)", "\($0.broker):\($0.directory)",
-                    "folder",
+                    "directory",
                 ]
             }
             try table.print(arguments)

@@ -22,17 +22,17 @@ package enum TokenCommand {
             OptionSpec("--owner", value: "USER", help: "Create the token for another user, if you have permission."),
             OptionSpec("--renewer", value: "USER", help: "Another user that may renew the token. May be repeated."),
             OptionSpec(
-                "--max-life", value: "TIME",
+                "--max-lifetime", "--max-life", value: "TIME",
                 help: "The token's maximum lifetime, including renewals. Default: the cluster's maximum."),
             CommandSpec.outputOption,
         ],
         examples: [
             ("martlet token create >> job.properties", "let a job authenticate as you"),
-            ("martlet token create --renewer scheduler --max-life 2d", "let another user renew the token"),
+            ("martlet token create --renewer scheduler --max-lifetime 2d", "let another user renew the token"),
         ], run: runCreate)
 
     @Sendable private static func runCreate(_ arguments: Arguments) throws {
-        let lifetime = try arguments.duration("--max-life")
+        let lifetime = try arguments.duration("--max-lifetime")
         let isJson = try arguments.wantsJson()
         let session = try Session(arguments)
         let token = try session.admin {
@@ -62,7 +62,7 @@ package enum TokenCommand {
             .json("renewers") { .array($0.renewers.map { .string("\($0)") }) },
             .table("RENEWERS") { $0.renewers.map(\.name).joined(separator: ",") },
             .both("EXPIRES", key: "expires") { .string(TimeExpression.text($0.expiresAt)) },
-            .both("ENDS", key: "ends") { .string(TimeExpression.text($0.maxExpiresAt)) },
+            .both("MAX-EXPIRY", key: "ends") { .string(TimeExpression.text($0.maxExpiresAt)) },
         ]
     }
 

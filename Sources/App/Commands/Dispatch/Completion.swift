@@ -134,7 +134,7 @@ struct Completion {
         if name.hasPrefix("GROUP") { return .groups }
         if name.hasPrefix("NODE") || name.hasPrefix("ID") { return .nodes }
         if name.hasPrefix("KEY") { return .settings(withValue: name.hasPrefix("KEY=VALUE")) }
-        if ["FILE", "DIR", "FOLDER", "server.properties"].contains(where: name.hasPrefix) { return .files }
+        if ["FILE", "DIR", "server.properties"].contains(where: name.hasPrefix) { return .files }
         guard name.contains("|") else { return .none }
         return .words(name.split(separator: "|").map(String.init))
     }

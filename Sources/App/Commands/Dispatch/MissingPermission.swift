@@ -30,7 +30,7 @@ struct MissingPermission {
         default: return nil
         }
         let resourceName =
-            arguments.resourceNames.first(where: text.contains)
+            arguments.resourceNames.filter(text.contains).max { $0.count < $1.count }
             ?? (type == .topic ? arguments.resourceNames.first : nil)
         // The broker does not reveal which of a streams group's topics was denied.
         name = text.contains("group uses topics") ? nil : resourceName

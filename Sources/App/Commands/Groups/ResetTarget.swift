@@ -18,7 +18,7 @@ enum ResetTarget {
 
     static let options = [
         OptionSpec(
-            "--to", value: "PLACE", help: "Reset to start, end, an offset, or a time such as -2h or 2026-11-21."),
+            "--to", value: "POSITION", help: "Reset to start, end, an offset, or a time such as -2h or 2026-11-21."),
         OptionSpec("--to-earliest", "Reset to the first offset."), OptionSpec("--to-latest", "Reset to the end."),
         OptionSpec("--to-current", "Keep the current offsets."),
         OptionSpec("--to-offset", value: "N", help: "Reset to an offset."),

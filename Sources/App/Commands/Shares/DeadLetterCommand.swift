@@ -173,6 +173,11 @@ package enum DeadLetterCommand {
     @Sendable private static func runPurge(_ arguments: Arguments) throws {
         let session = try Session(arguments)
         let topic = try topic(arguments, session: session)
+        // Purging does not require permission to read the topic's settings.
+        let enabled = try? session.values(of: DeadLetterTopic.enabledKey, for: [.topic(topic.name)])
+        guard enabled?[topic.name] != "false" else {
+            throw Failure("topic '\(topic.name)' is not a dead-letter topic; use martlet topic delete-records instead")
+        }
         let onlyRedriven = arguments.has("--redriven")
         let ranges = topic.partitions.map {
             (partition: $0.partition, start: $0.start, end: onlyRedriven ? min($0.redriven, $0.end) : $0.end)

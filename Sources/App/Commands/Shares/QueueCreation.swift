@@ -13,12 +13,13 @@ struct QueueCreation {
     static let settings: [(option: OptionSpec, key: String)] = [
         (
             OptionSpec(
-                "--tries", value: "N", help: "Maximum delivery attempts per message, from 2 to 10. Default: 5."),
+                "--max-attempts", "--tries", value: "N",
+                help: "Maximum delivery attempts per message, from 2 to 10. Default: 5."),
             "share.delivery.count.limit"
         ),
         (
             OptionSpec(
-                "--delays", value: "TIME,…",
+                "--retry-delays", "--delays", value: "TIME,…",
                 help: "The delay before each retry; the last one applies to all further retries."),
             "martlet.share.retry.delays"
         ),
@@ -50,7 +51,7 @@ struct QueueCreation {
         ),
         (
             OptionSpec(
-                "--keep", value: "TIME",
+                "--acked-retention", "--keep", value: "TIME",
                 help: "How long acknowledged messages are retained for other readers. Default: 1m."),
             QueueConfiguration.keepKey
         ),

@@ -75,7 +75,8 @@ package enum ScheduledCommand {
         } else {
             try Listing(
                 found.counts.sorted(by: <),
-                .both("TOPIC", key: "topic") { .string($0.key.isEmpty ? "(exchanges of AMQP)" : $0.key) },
+                .table("TOPIC") { $0.key.isEmpty ? "(AMQP exchanges)" : $0.key },
+                .json("topic") { .string($0.key.isEmpty ? "(exchanges of AMQP)" : $0.key) },
                 .both("WAITING", key: "waiting") { .int($0.value) }
             ).print(arguments)
         }

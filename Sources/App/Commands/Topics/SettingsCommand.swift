@@ -24,7 +24,7 @@ struct SettingsCommand: Sendable {
         noun: "topic", argument: "TOPIC", keys: { .topic }, example: ("retention.ms=1d", "keep records for a day"))
     static let group = SettingsCommand(
         noun: "group", argument: "GROUP", keys: { .group },
-        example: ("consumer.session.timeout.ms=10s", "detect failed members sooner"))
+        example: ("consumer.session.timeout.ms=60s", "tolerate longer pauses of members"))
     static let cluster = SettingsCommand(
         noun: "cluster", argument: nil, keys: { .broker },
         example: ("log.retention.ms=3d", "set the default for all topics"))
@@ -252,7 +252,8 @@ extension ConfigEntry {
         Listing(
             entries, .both("SETTING", key: "name") { .string($0.name) },
             .both("VALUE", key: "value", value: { .optional($0.value) }, cell: \.shownValue),
-            .table("MEANS") { $0.humanReadableValue ?? "-" }, .both("FROM", key: "source") { .string($0.sourceName) },
+            .table("READABLE") { $0.humanReadableValue ?? "-" },
+            .both("FROM", key: "source") { .string($0.sourceName) },
             .json("readOnly") { .bool($0.isReadOnly) })
     }
 }

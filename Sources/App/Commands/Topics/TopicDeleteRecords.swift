@@ -18,7 +18,8 @@ enum TopicDeleteRecords {
             """,
         options: [
             OptionSpec(
-                "--before", "--offset", value: "PLACE", help: "Delete before an offset, the end, or a time such as -7d."
+                "--before", "--offset", value: "POSITION",
+                help: "Delete before an offset, the end, or a time such as -7d."
             ),
             OptionSpec("--partitions", "-p", value: "N,…", help: "Delete only in these partitions of the topics."),
             OptionSpec(

@@ -82,7 +82,8 @@ package enum ConsumeCommand {
             "-o", "--output", value: "FORMAT", choices: ["table", "json"],
             help: "json prints one object per line. Also accepts kcat-style offsets."),
         OptionSpec("-J", "--json", "Same as -o json."),
-        OptionSpec("--idle", "--timeout-ms", value: "TIME", help: "Exit if no record arrives for this long."),
+        OptionSpec(
+            "--idle-timeout", "--idle", "--timeout-ms", value: "TIME", help: "Exit if no record arrives for this long."),
         OptionSpec(
             "--formatter-property", "--consumer-property", value: "KEY=VALUE",
             help: "Same as -X. Accepts kafka-console-consumer properties."),
@@ -112,7 +113,7 @@ package enum ConsumeCommand {
 private final class ConsumeJob {
     private enum Event: Sendable {
         case consumer(Consumer.Event)
-        /// The `--idle` timeout may have expired.
+        /// The `--idle-timeout` timeout may have expired.
         case idle
     }
 
@@ -144,7 +145,8 @@ private final class ConsumeJob {
         let partitions = try topics.flatMap(partitions)
         let starts = try resolve(partitions)
         startConsumer(starts)
-        idle = try arguments.duration("--idle").map { [events] in IdleTimer($0, on: session.loop) { events.put(.idle) }
+        idle = try arguments.duration("--idle-timeout").map { [events] in
+            IdleTimer($0, on: session.loop) { events.put(.idle) }
         }
         while !unfinished.isEmpty {
             for event in events.takeAll() where try handle(event) { return try printer.output.flush() }

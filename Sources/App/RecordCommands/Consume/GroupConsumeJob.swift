@@ -17,7 +17,7 @@ final class GroupConsumeJob {
         case consumer(GroupConsumer.Event)
         /// The member has had no partitions assigned for `assignmentTimeout`.
         case unassigned
-        /// The `--idle` timeout may have expired.
+        /// The `--idle-timeout` timeout may have expired.
         case idle
         case stop
     }
@@ -41,7 +41,7 @@ final class GroupConsumeJob {
     init(_ arguments: Arguments) throws {
         settings = try arguments.groupSettings()
         maxRecords = try arguments.int("-n", in: 1...Int.max)
-        idleTimeout = try arguments.duration("--idle")
+        idleTimeout = try arguments.duration("--idle-timeout")
         stopsAtEnd = arguments.has("-e")
         printer = RecordPrinter(try arguments.recordFormat(), isJson: try arguments.wantsJson() || arguments.has("-J"))
         for option in ["--offset", "--until", "-p"] where arguments.value(option) != nil {

@@ -59,14 +59,14 @@ package enum WorkCommand {
         OptionSpec(
             "--from-beginning", "Start a new group at the earliest record, by setting its share.auto.offset.reset."),
         OptionSpec("-n", "--max-messages", "-c", "--num", value: "N", help: "Stop after N records."),
-        OptionSpec("--idle", value: "TIME", help: "Exit if no record arrives for this long."),
+        OptionSpec("--idle-timeout", "--idle", value: "TIME", help: "Exit if no record arrives for this long."),
         OptionSpec(
-            "-f", "--format", value: "FORMAT", help: "Without --exec: print each record in this format. Default: %s\\n."
+            "-f", "--format", value: "FORMAT", help: "Format of printed records. Default: %s\\n."
         ),
         OptionSpec(
-            "-K", "--key-separator", value: "SEP", help: "Without --exec: print the key and SEP before each value."),
+            "-K", "--key-separator", value: "SEP", help: "Put the key and SEP before each printed value."),
         OptionSpec(
             "-o", "--output", value: "FORMAT", choices: ["table", "json"],
-            help: "json prints each record, or passes it to the command, as one line of JSON."),
+            help: "json outputs each record as one line of JSON."),
     ]
 }

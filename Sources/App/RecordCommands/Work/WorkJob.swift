@@ -23,7 +23,7 @@ package final class WorkJob {
         case timedOut(Int)
         /// The job's grace period after SIGTERM has expired.
         case unresponsive(Int)
-        /// The `--idle` timeout may have expired.
+        /// The `--idle-timeout` timeout may have expired.
         case idle
         case stop
     }
@@ -65,7 +65,7 @@ package final class WorkJob {
     /// default stops after five idle seconds.
     package init(_ arguments: Arguments, queue: (topic: String, count: Int)? = nil) throws {
         self.arguments = arguments
-        idleTimeout = try arguments.duration("--idle") ?? (queue == nil ? nil : .seconds(5))
+        idleTimeout = try arguments.duration("--idle-timeout") ?? (queue == nil ? nil : .seconds(5))
         command = arguments.value("--exec")
         parallelism = try arguments.int("--parallel", in: 1...1000) ?? 1
         recordLimit = try queue?.count ?? arguments.int("-n", in: 1...Int.max)

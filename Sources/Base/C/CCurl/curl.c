@@ -39,7 +39,7 @@ static struct {
 
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 static int is_loaded;
-static const char not_installed[] = "libcurl 7.85 or later is not installed (Debian has it in the package libcurl4)";
+static const char not_installed[] = "libcurl 7.85 or later is not installed (Debian package libcurl4)";
 
 static void load(void) {
     void *library = dlopen("libcurl.so.4", RTLD_NOW | RTLD_LOCAL);
@@ -130,7 +130,7 @@ static void *run(void *argument) {
 void martlet_web_send(const martlet_web_request *request, martlet_web_handler handler, void *argument) {
     exchange *state = calloc(1, sizeof *state);
     if (!state) {
-        static const char reason[] = "no memory is left";
+        static const char reason[] = "out of memory";
         handler(argument, 0, reason, sizeof reason - 1);
         return;
     }
@@ -145,7 +145,7 @@ void martlet_web_send(const martlet_web_request *request, martlet_web_handler ha
     pthread_attr_t attributes;
     pthread_attr_init(&attributes);
     pthread_attr_setdetachstate(&attributes, PTHREAD_CREATE_DETACHED);
-    if (pthread_create(&thread, &attributes, run, state) != 0) finish(state, 0, "the system gives no other thread");
+    if (pthread_create(&thread, &attributes, run, state) != 0) finish(state, 0, "cannot create a thread");
     pthread_attr_destroy(&attributes);
 }
 

@@ -25,12 +25,12 @@ static const struct {
     int number;
     const char *name, *cause;
 } signals[] = {
-    {SIGILL, "SIGILL", "a check in the program failed"},
-    {SIGTRAP, "SIGTRAP", "a check in the program failed"},
-    {SIGSEGV, "SIGSEGV", "the program used memory that is not its own"},
-    {SIGFPE, "SIGFPE", "the program did an impossible division"},
-    {SIGABRT, "SIGABRT", "the program gave up"},
-    {SIGBUS, "SIGBUS", "memory of the program could not be read"},
+    {SIGILL, "SIGILL", "runtime check failed"},
+    {SIGTRAP, "SIGTRAP", "runtime check failed"},
+    {SIGSEGV, "SIGSEGV", "segmentation fault"},
+    {SIGFPE, "SIGFPE", "arithmetic error"},
+    {SIGABRT, "SIGABRT", "aborted"},
+    {SIGBUS, "SIGBUS", "bus error"},
 };
 #define SIGNAL_COUNT (sizeof signals / sizeof *signals)
 
@@ -125,14 +125,14 @@ void martlet_log_crash(int number, const siginfo_t *info, const void *context) {
     line.count = 0;
     add_time(&line);
     if (info->si_code == SI_USER && info->si_pid != getpid()) {
-        add(&line, " FATAL broker another process ended this one by a signal signal=");
+        add(&line, " FATAL broker killed by a signal from another process signal=");
         add(&line, signals[index].name);
         add(&line, " sender=");
         add_number(&line, (uint64_t)info->si_pid, 10, 1);
     } else {
         add(&line, " FATAL broker ");
         add(&line, signals[index].cause);
-        add(&line, "; this is a defect: please report it with this line signal=");
+        add(&line, "; this is a bug: please report it with this line signal=");
         add(&line, signals[index].name);
         // Only kernel-generated signals carry a fault address.
         if (info->si_code > 0) {

@@ -156,7 +156,7 @@ static void load(void) {
 
 int martlet_tls_load(void) {
     pthread_once(&once, load);
-    if (!is_loaded) snprintf(reason, sizeof reason, "OpenSSL 3 is not installed (Debian has it in the package libssl3)");
+    if (!is_loaded) snprintf(reason, sizeof reason, "OpenSSL 3 is not installed (Debian package libssl3)");
     return is_loaded;
 }
 
@@ -245,7 +245,7 @@ int martlet_tls_use_pem(
     EVP_PKEY *private_key = ssl.PEM_read_bio_PrivateKey(bio, NULL, copy_password, (void *)password);
     ssl.BIO_free(bio);
     if (!private_key) {
-        snprintf(reason, sizeof reason, "its private key cannot be read%s", password ? ", perhaps for a wrong password" : "");
+        snprintf(reason, sizeof reason, "its private key cannot be read%s", password ? "; check the password" : "");
         return 0;
     }
     int ok = ssl.SSL_CTX_use_PrivateKey(context->ctx, private_key) && ssl.SSL_CTX_check_private_key(context->ctx);
@@ -324,7 +324,7 @@ int martlet_tls_revoke(martlet_tls_context *context, const void *text, size_t si
     }
     ssl.BIO_free(bio);
     ssl.ERR_clear_error();
-    if (count == 0) snprintf(reason, sizeof reason, "it has no list of revoked certificates");
+    if (count == 0) snprintf(reason, sizeof reason, "it has no certificate revocation list");
     else ssl.X509_STORE_set_flags(store, X509_V_FLAG_CRL_CHECK);
     return count;
 }
@@ -427,7 +427,7 @@ int martlet_tls_handshake(martlet_tls_session *session) {
         if (!session->key_size) ssl.SSL_set_msg_callback(session->ssl, NULL);
         // OpenSSL does not verify the certificate again when it resumes a session, so check its expiration here.
         if (!ssl.SSL_session_reused(session->ssl) || !martlet_tls_peer_certificate(session, &peer) || peer.end > time(NULL)) return 1;
-        snprintf(reason, sizeof reason, "the certificate of the peer is refused: certificate has expired");
+        snprintf(reason, sizeof reason, "the peer certificate was rejected: certificate has expired");
         return -1;
     }
     int error = ssl.SSL_get_error(session->ssl, result);
@@ -436,7 +436,7 @@ int martlet_tls_handshake(martlet_tls_session *session) {
     int verifies = ssl.SSL_get_verify_mode(session->ssl) & SSL_VERIFY_PEER;
     long verify_result = verifies ? ssl.SSL_get_verify_result(session->ssl) : X509_V_OK;
     if (verify_result != X509_V_OK) {
-        snprintf(reason, sizeof reason, "the certificate of the peer is refused: %s", ssl.X509_verify_cert_error_string(verify_result));
+        snprintf(reason, sizeof reason, "the peer certificate was rejected: %s", ssl.X509_verify_cert_error_string(verify_result));
     }
     return -1;
 }

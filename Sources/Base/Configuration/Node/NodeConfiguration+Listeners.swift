@@ -107,7 +107,7 @@ extension NodeConfiguration {
         let names = open.map { "\($0.name)://\($0.host):\($0.port)" }.joined(separator: ", ")
         return """
             anyone who can reach \(names) can read and change everything, because no authentication is required; \
-            use SASL_SSL (Docs/security.md), or listen only on 127.0.0.1
+            use SASL_SSL (Docs/operations/security.md), or listen only on 127.0.0.1
             """
     }
 

@@ -107,7 +107,7 @@ struct Accounts: Sendable {
             return .refused(
                 """
                 \(name) cannot log in without permissions because this node has an authorizer: grant them with \
-                martlet amqp rights set
+                martlet amqp permissions set
                 """)
         }
         return .accepted(user)

@@ -101,7 +101,7 @@ struct Handshake {
                 "CONNECT", resource: .virtualHost(name), request: "connection.open", isAllowed: error == nil,
                 rule: error?.explanation ?? "vhost access")
             if let error {
-                refusalReason = "\(error.explanation); see martlet amqp vhost add, and martlet amqp rights set"
+                refusalReason = "\(error.explanation); see martlet amqp vhost add, and martlet amqp permissions set"
                 throw error.at(command.method.id)
             }
             expected = .nothing

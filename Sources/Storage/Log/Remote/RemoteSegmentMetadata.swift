@@ -76,11 +76,11 @@ package struct RemoteSegmentMetadata: Hashable, Sendable {
             let base = try reader.readOffset()
             let time = Timestamp(milliseconds: try reader.readInteger(Int64.self, "timestamp"))
             guard chunks.last.map({ $0.position < position && $0.base < base }) ?? (position == 0) else {
-                throw reader.failure(.invalidValue("order"), "pieces")
+                throw reader.failure(.invalidValue("order"), "chunks")
             }
             chunks.append(Chunk(position: position, base: base, maxTimestamp: time))
         }
-        guard !chunks.isEmpty else { throw reader.failure(.invalidValue("none"), "pieces") }
+        guard !chunks.isEmpty else { throw reader.failure(.invalidValue("none"), "chunks") }
         let size = try reader.readCount(of: TransactionIndex.entrySize) * TransactionIndex.entrySize
         aborted = try TransactionIndex.decode(try reader.readSlice(size, field: "aborted"))
     }

@@ -176,7 +176,7 @@ struct DamagedDirectory {
         let memory = MemoryFiles(files)
         var wrong: [String] = []
         do {
-            let checked = try DirectoryCheck(root, fileSystem: memory, isOnline: false)
+            let checked = try DirectoryCheck(root, fileSystem: memory, isBrokerRunning: false)
             var ends: [TopicPartition: Offset] = [:]
             for partition in try checked.partitions() {
                 let directory = checked.directory(of: partition)
@@ -187,7 +187,7 @@ struct DamagedDirectory {
                 ends[partition] = try repair.run(report.findings.contains { $0.damage != nil } ? mode : nil)
             }
             try checked.writeCheckpoints(ends)
-            let again = try DirectoryCheck(root, fileSystem: memory, isOnline: false)
+            let again = try DirectoryCheck(root, fileSystem: memory, isBrokerRunning: false)
             for partition in try again.partitions() {
                 // What was taken out is still missing, and nobody knows which is right where epochs and batches
                 // disagree.

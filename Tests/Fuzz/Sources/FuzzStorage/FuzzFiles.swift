@@ -13,7 +13,7 @@ func fuzzOffsetIndex(_ bytes: [UInt8]) {
     guard let window = try? whole.mapping(count: bytes.count - bytes.count % OffsetIndex.entrySize) else { return }
     for asked in [Int64(0), 1, 100, Int64(Int32.max), .max] {
         _ = try? index.neighbors(of: asked)
-        _ = try? OffsetIndex(window: window).neighbors(of: asked)
+        _ = try? OffsetIndex(mapping: window).neighbors(of: asked)
     }
 }
 
@@ -24,7 +24,7 @@ func fuzzTimeIndex(_ bytes: [UInt8]) {
     guard let window = try? whole.mapping(count: bytes.count - bytes.count % TimeIndex.entrySize) else { return }
     for asked in [Int64.min, 0, 1_795_000_000_000, .max] {
         _ = try? index.relativeOffset(below: Timestamp(milliseconds: asked), mayWait: true)
-        _ = try? TimeIndex(window: window).relativeOffset(below: Timestamp(milliseconds: asked), mayWait: true)
+        _ = try? TimeIndex(mapping: window).relativeOffset(below: Timestamp(milliseconds: asked), mayWait: true)
     }
 }
 

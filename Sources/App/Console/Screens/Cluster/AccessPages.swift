@@ -48,7 +48,8 @@ enum AccessPages {
         var table = Table(
             "ACLs",
             columns: [
-                .text("Principal"), .text("Permission"), .text("Do"), .text("Resource"), .text("Host"), .text(""),
+                .text("Principal"), .text("Permission"), .text("Operation"), .text("Resource"), .text("Host"),
+                .text(""),
             ])
         table.emptyMessage = searchTerm.isEmpty ? "No ACLs are defined." : "No ACLs match “\(searchTerm)”."
         table.fill(shown, query: request.query) { acl in

@@ -63,7 +63,7 @@ enum ClientMetricsPages {
         let shown = client.metrics.filter {
             searchTerm.isEmpty || "\($0.name) \($0.labels)".lowercased().contains(searchTerm)
         }
-        var table = Table("Metrics", columns: [.text("Metric"), .text("Of"), .number("Value")])
+        var table = Table("Metrics", columns: [.text("Metric"), .text("Labels"), .number("Value")])
         table.emptyMessage =
             client.pushedAt == nil
             ? "The client has sent no metrics yet." : "No metrics match “\(searchTerm)”."

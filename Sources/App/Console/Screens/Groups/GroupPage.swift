@@ -140,7 +140,7 @@ enum GroupPage {
     private static func members(_ report: GroupLagReport, query: Query) -> Table {
         var table = Table(
             "Members",
-            columns: [.text("Client"), .text("Address"), .number("Partitions"), .text("Last heartbeat"), .text("Id")])
+            columns: [.text("Client"), .text("Address"), .number("Partitions"), .text("Last heartbeat"), .text("ID")])
         table.emptyMessage = "The group has no members."
         table.fill(report.group.members, query: query, page: "members") { member in
             let activity = report.history?.members[member.id]

@@ -181,7 +181,7 @@ enum ShareGroupPage {
     }
 
     private static func members(_ group: DescribedGroup, query: Query) -> Table {
-        var table = Table("Members", columns: [.text("Client"), .text("Address"), .number("Partitions"), .text("Id")])
+        var table = Table("Members", columns: [.text("Client"), .text("Address"), .number("Partitions"), .text("ID")])
         table.emptyMessage = "The group has no members."
         table.fill(group.members, query: query, page: "members") { member in
             [

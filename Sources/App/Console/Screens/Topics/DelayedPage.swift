@@ -30,7 +30,7 @@ enum DelayedPage {
             var table = Table(
                 "Delayed records, earliest due first",
                 columns: [
-                    .text("Due"), .number("Partition"), .text("Key"), .text("Value"), .text("Id"), .text("Action"),
+                    .text("Due"), .number("Partition"), .text("Key"), .text("Value"), .text("ID"), .text("Action"),
                 ])
             table.emptyMessage =
                 key.isEmpty
