@@ -47,7 +47,7 @@ extension SharePartition {
     ) throws(ShareAcknowledgeError) -> NeededWrite {
         var accepted: [ShareAcknowledgement] = []
         accepted.reserveCapacity(acknowledgements.count)
-        // Ignore records that are complete or deleted.
+        // Ignore leading records that are below the start offset or deleted from the log.
         var next = max(startOffset, logStartOffset)
         for var acknowledgement in acknowledgements where acknowledgement.last >= next || !accepted.isEmpty {
             if accepted.isEmpty { acknowledgement.first = max(acknowledgement.first, next) }

@@ -1,6 +1,7 @@
-// Record-by-record acquisition without a lock timeout, for AMQP (`QueueCursor`). Unlike share consumer
-// acknowledgements, these changes take effect immediately. They are stored with the next state write, which the caller
-// must request.
+// Acquires, requeues, completes and purges records for AMQP (`QueueCursor`), without a lock timeout. Unlike share
+// consumer acknowledgements, these changes take effect immediately. The next state write, which the caller must
+// request, stores them, except for acquisitions: after a reload, an acquired record is available again with its
+// previous delivery count.
 //
 // `runs` tracks the window `startOffset..<endOffset` as ranges of equal state. Records beyond it have never been
 // delivered, and `extend` adds them as available. A record is ready (deliverable) if it is available and not in retry

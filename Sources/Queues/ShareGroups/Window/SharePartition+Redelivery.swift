@@ -105,7 +105,7 @@ extension ShareSettings {
         effects.isDeliverable = effects.isDeliverable || run.status.isDeliverable
     }
 
-    /// Archives or dead-letters an unacquired record.
+    /// Archives or dead-letters a record immediately, without waiting for a state write.
     func discard(_ status: inout InFlightState, cause: DeadLetterCause) {
         status.archive()
         status.cause = cause

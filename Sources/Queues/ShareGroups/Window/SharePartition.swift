@@ -1,6 +1,5 @@
 // The state machine of a share partition (KIP-932). It tracks a window of in-flight records, from the first incomplete
 // record to the last one that was delivered or read ahead:
-// record to the last delivered one:
 //
 //     available → acquired       fetched by a member
 //     acquired  → available      released, lock timed out, or member disconnected
@@ -12,6 +11,7 @@
 //
 // This is a value without I/O or locks. Its driver, `SharePartitionLeader`, reads the log, stores the writes and runs
 // the timers on one event loop. An acknowledgement takes effect when it is stored, and is rolled back if the write
+// fails. A lock timeout takes effect immediately.
 //
 // A record is complete (final, finished) once it is acknowledged or archived. `runs` stores the window as ranges of
 // equal state. A holder is the ID of one member on one connection.
