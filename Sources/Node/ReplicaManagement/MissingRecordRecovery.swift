@@ -179,11 +179,13 @@ package struct MissingRecordRecovery: Sendable {
             local.state.withLock { _ = $0.recovery.exemptFromStaleCheck.insert(id) }
         }
         // The node registered with a clean-shutdown epoch, yet its election was unclean (`isRecovering`). The
-        // controller therefore knows a later broker epoch, and this log may be a stale copy.
+        // controller therefore knows a later broker epoch, and this log may be a stale copy. An empty log is suspect
+        // too: the controller elects the last known leader even if its disk was replaced.
+        let isEmpty = replica.log.endOffset == .zero
         if partition.leader == local.localId, partition.isRecovering, partition.replicas.count > 1,
             replica.leader == nil,
             local.state.withLock({
-                $0.recovery.claimsCleanShutdown && $0.recovery.exemptFromStaleCheck.insert(id).inserted
+                ($0.recovery.claimsCleanShutdown || isEmpty) && $0.recovery.exemptFromStaleCheck.insert(id).inserted
             })
         {
             markPossiblyIncomplete(replica.log, topicId: replica.topicId)
@@ -195,7 +197,7 @@ package struct MissingRecordRecovery: Sendable {
         if partition.leader == local.localId {
             if found.missing.state == .refilling, replica.log.endOffset >= found.missing.end {
                 try clearMissingRecords(replica, missing: found.missing)
-                return true
+                return local.ensureBucketChecked(replica)
             }
             guard partition.replicas.count == 1 || allowsUnclean || found.mayLead else {
                 local.state.withLock { $0.recovery.incomplete[id]?.isWaitingToLead = true }
