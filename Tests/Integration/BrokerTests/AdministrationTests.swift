@@ -124,7 +124,7 @@ private func producerId(_ peer: Peer) throws -> Int64 {
             }
             let refused = try peer.call(request, version: 2).responses[0]
             #expect(refused.errorCode == .invalidConfig && refused.resourceType == 16 && refused.resourceName == "m")
-            #expect(refused.errorMessage?.contains("'(b' is not a regular expression") ?? false, "\(refused)")
+            #expect(refused.errorMessage?.contains("'(b' is not a valid regular expression") ?? false, "\(refused)")
             #expect(try peer.configure(16, "m", "match", "client_id=[") == .invalidConfig)
             #expect(try describeConfigs(peer, 16, "m", ["match"]).configs[0].value == "client_id=shop-.*")
             #expect(try peer.configure(16, "m", "match", nil) == .none)

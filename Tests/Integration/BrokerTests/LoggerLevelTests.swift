@@ -60,11 +60,11 @@ import Testing
                 guard case .closed = other.receive() else { throw TestFailure("a length below 0 is answered") }
             }
             try sendInvalidLength()
-            #expect(broker.log.containing("impossible length").isEmpty)
+            #expect(broker.log.containing("invalid request size").isEmpty)
             #expect(
                 try Self.change(peer, [Self.resource(8, "1", "connection", nil, operation: 1)])[0].errorCode == .none)
             try sendInvalidLength()
-            #expect(broker.log.containing("impossible length").count == 1)
+            #expect(broker.log.containing("invalid request size").count == 1)
             #expect(
                 try Self.change(peer, [Self.resource(8, "1", "root", "WARN")], validateOnly: true)[0].errorCode == .none
             )

@@ -58,16 +58,16 @@ import Testing
             }
             let reason = "until node 9 is upgraded"
             #expect(found.errorCode == .unsupportedVersion && found.nodeId == -1)
-            #expect(found.errorMessage == "The cluster offers no transactions \(reason).")
+            #expect(found.errorMessage == "The cluster cannot enable transactions \(reason).")
             #expect(try initProducerId(peer) == .unsupportedVersion)
             let refused = try join(peer)
             #expect(refused.errorCode == .unsupportedVersion)
-            #expect(refused.errorMessage == "The cluster offers no share groups \(reason).")
+            #expect(refused.errorMessage == "The cluster cannot enable share groups \(reason).")
             let streams = try peer.call(StreamsGroupHeartbeatRequest { $0.groupId = "counts" }, version: 1)
             #expect(streams.errorCode == .unsupportedVersion)
-            #expect(streams.errorMessage == "The cluster offers no streams groups \(reason).")
+            #expect(streams.errorMessage == "The cluster cannot enable streams groups \(reason).")
             #expect(try peer.partitionCount(of: "__transaction_state") == 0)
-            #expect(broker.log.containing("does not offer a feature yet").count == 9)
+            #expect(broker.log.containing("feature is not available yet").count == 9)
             #expect(
                 try peer.metric("martlet_feature_waiting", of: 1).contains {
                     $0.contains("transactions") && $0.contains("node 9")
@@ -78,7 +78,7 @@ import Testing
             _ = try peer.create("__transaction_state", on: [1])
             #expect(try peer.initProducer("tx").errorCode == .none)
             _ = try eventually("a member joins") { try join(peer).errorCode == .none ? true : nil }
-            #expect(broker.log.containing("offers a feature now").count == 9)
+            #expect(broker.log.containing("feature is now available").count == 9)
             #expect(try peer.metric("martlet_feature_waiting", of: 1).isEmpty)
         }
     }
@@ -156,7 +156,7 @@ import Testing
             }
             #expect(found.errorCode == .none)
             #expect(try peer.initProducer("tx").errorCode == .none)
-            let waiting = broker.log.containing("does not offer a feature yet")
+            let waiting = broker.log.containing("feature is not available yet")
             #expect(
                 waiting.allSatisfy {
                     ["delayed records", "object storage", "martlet.balance"].contains(where: $0.contains)

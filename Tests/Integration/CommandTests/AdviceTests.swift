@@ -32,14 +32,14 @@ import Testing
     ])
     func `commands of other tools suggest the Martlet equivalent`(arguments: [String], replacement: String) throws {
         let run = try Program.run(arguments)
-        #expect(run.code == 2 && run.errors.contains("; \(replacement) does that"), "\(run.errors)")
+        #expect(run.code == 2 && run.errors.contains("; use \(replacement) instead"), "\(run.errors)")
     }
 
     @Test func `a connection error starts with the address and ends with the fix`() throws {
         let run = try Program.run(["topic", "list", "-b", "127.0.0.1:1", "--timeout", "300ms"])
         #expect(
             run.code == 5 && run.errors.hasPrefix("martlet topic list: cannot connect to 127.0.0.1:1"), "\(run.errors)")
-        #expect(run.errors.contains("-b HOST:PORT names another"), "\(run.errors)")
+        #expect(run.errors.contains("specify another with -b HOST:PORT"), "\(run.errors)")
     }
 
     @Test func `the error for a quoted protocol points out the quotes`() throws {
@@ -50,6 +50,6 @@ import Testing
     @Test func `the error for JSON that is not a record suggests omitting --input json`() throws {
         let broker = try RunningBroker()
         let run = try broker.martlet("produce", "t", "--input", "json", input: Data("{\"id\":5}\n".utf8))
-        #expect(run.code == 1 && run.errors.contains("leave out --input json"), "\(run.errors)")
+        #expect(run.code == 1 && run.errors.contains("omit --input json"), "\(run.errors)")
     }
 }

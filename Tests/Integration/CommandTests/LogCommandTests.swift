@@ -15,7 +15,7 @@ import Testing
         let online = try Program.run(["log", "verify", "--online", data.path])
         #expect(online.code == 0 && online.output.isEmpty, "\(online.text)")
         let whileInUse = try Program.run(["log", "verify", data.path])
-        #expect(whileInUse.code == 1 && whileInUse.errors.contains("is used by a broker"))
+        #expect(whileInUse.code == 1 && whileInUse.errors.contains("is in use by a broker"))
         #expect(try Program.run(["log", "repair", data.path, "--truncate", "--execute"]).code == 1)
 
         let copy = broker.directory.url.appendingPathComponent("copy")

@@ -109,7 +109,9 @@ import Testing
         #expect(try broker.martlet("consume", "small", "-e").lines == lines)
         let long = lines.prefix(200).joined()
         let run = try broker.martlet("produce", "small", "-z", codec, input: Data("a\n\(long)\nb\n".utf8))
-        #expect(run.code == 1 && run.errors.contains("2 records stored, 1 not (line 2 of the input)"), "\(run.errors)")
+        #expect(
+            run.code == 1 && run.errors.contains("2 records stored, 1 not stored (line 2 of the input)"),
+            "\(run.errors)")
         #expect(run.errors.contains("the limit is 100000 (max.message.bytes)"), "\(run.errors)")
         #expect(try broker.martlet("consume", "small", "-e").lines == lines + ["a", "b"])
     }

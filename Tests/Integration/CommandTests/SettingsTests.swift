@@ -90,7 +90,7 @@ import Testing
         // A user who assumes that the unit is days would write this.
         let unconfirmed = try broker.martlet("topic", "set", "t", "retention.ms=7")
         #expect(
-            unconfirmed.code == 2 && unconfirmed.errors.contains("retention.ms=7 (7 ms) deletes all 200 records"),
+            unconfirmed.code == 2 && unconfirmed.errors.contains("retention.ms=7 (7 ms) will delete all 200 records"),
             "\(unconfirmed.errors)"
         )
         #expect(try value("retention.ms", "t", broker) == "604800000")
@@ -117,7 +117,8 @@ import Testing
         #expect(try broker.martlet("topic", "set", "kept", "retention.ms=30d").code == 0)
         let unconfirmed = try broker.martlet("cluster", "set", "log.retention.ms=7")
         #expect(
-            unconfirmed.code == 2 && unconfirmed.errors.contains("deletes all 4 records in 2 topics within minutes"),
+            unconfirmed.code == 2
+                && unconfirmed.errors.contains("will delete all 4 records in 2 topics within minutes"),
             "\(unconfirmed.errors)")
         #expect(try value("retention.ms", "a", broker) == "86400000")
         #expect(try broker.martlet("cluster", "set", "log.retention.bytes=10", "log.retention.ms=2d").code == 2)
@@ -157,7 +158,7 @@ import Testing
         #expect(narrowed.code == 2 && narrowed.errors.contains("--partitions"), "\(narrowed.errors)")
         let groupOffsets = try broker.martlet("topic", "delete-records", "--from-file", saved.path, "--execute")
         #expect(
-            groupOffsets.code == 2 && groupOffsets.errors.contains("offsets of groups, such as 'readers'"),
+            groupOffsets.code == 2 && groupOffsets.errors.contains("group offsets, such as for 'readers'"),
             "\(groupOffsets.errors)")
         let file = broker.directory.url.appendingPathComponent("offsets.json")
         try Data(

@@ -145,12 +145,12 @@ import Testing
             "sasl.enabled.mechanisms=PLAIN",
             "listener.name.clients.plain.sasl.jaas.config=\(jaasConfig)", "rsm.config.access.key=secret-2",
         ]
-        for format in ["table", "json"] {
+        for (format, support) in [("table", " supported"), ("json", "works")] {
             let run = try Program.run(
                 ["config", "check", "--changed", "-o", format] + settings.flatMap { ["--set", $0] })
             #expect(run.code == 0 && !run.text.contains("secret-"), "\(run.text)\(run.errors)")
             let line = run.lines.first { $0.contains("listener.name.clients") }
-            #expect(line?.contains("[hidden]") == true && line?.contains("works") == true, "\(run.text)")
+            #expect(line?.contains("[hidden]") == true && line?.contains(support) == true, "\(run.text)")
         }
     }
 
@@ -211,7 +211,7 @@ import Testing
         #expect(try format("5L6g3nShT-eMCtK--X86sw").code == 1)
         let second = try format(id)
         #expect(second.code == 0 && second.text.contains("formatted \(data[1].path) "), "\(second.text)")
-        #expect(second.text.contains("\(data[0].path) was formatted before"))
+        #expect(second.text.contains("\(data[0].path) is already formatted"))
         #expect(try identity(0) == before.0 && identity(1) != before.1 && identity(1).contains("cluster.id=\(id)"))
         try FileManager.default.removeItem(at: data[0])
         #expect(try format(id).code == 1)

@@ -22,7 +22,7 @@ import Testing
         #expect(try await known.topics().map(\.name) == ["t"])
         let stranger = try await cluster(password: "secre", timeout: .seconds(10))
         let error = await #expect(throws: ClusterError.self) { try await stranger.topics() }
-        #expect(error?.description.contains("the login failed") ?? false, "\(error?.description ?? "")")
+        #expect(error?.description.contains("authentication failed") ?? false, "\(error?.description ?? "")")
         await #expect(throws: ClusterError.self) {
             try await Cluster(bootstrap: "127.0.0.1:\(broker.port)", security: ["security.protocol": "KERBEROS"])
         }

@@ -18,8 +18,8 @@ import Testing
         ("", "semicolon"), ("\(module) username=\"a\"", "semicolon"), ("\(module) username=a, password=b;", "comma"),
         ("\(module) username=\"a\", password=\"b\";", "comma"), ("\(module) username=“a”;", "“"),
         ("\(module) username;", "no value"),
-        ("\(module) username=\"a;", "not closed"), ("Module username=a;", "required"),
-        ("\(module) a=b; \(module) a=b;", "one module"),
+        ("\(module) username=\"a;", "missing closing quotation mark"), ("Module username=a;", "required"),
+        ("\(module) a=b; \(module) a=b;", "a single login module"),
     ])
     func `syntax errors have descriptive messages`(text: String, reason: String) {
         do throws(JaasEntry.Failure) {

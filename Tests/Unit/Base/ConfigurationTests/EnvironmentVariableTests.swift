@@ -42,7 +42,7 @@ import Testing
         #expect(told.count == 3)
         #expect(told.first == "KAFKA_MIN_INSYNC_REPLICA is ignored; did you mean KAFKA_MIN_INSYNC_REPLICAS?")
         #expect(told.dropFirst().first?.hasSuffix("did you mean KAFKA_LOG_DIRS?") ?? false)
-        #expect(told.last?.contains("controllers keep the metadata") ?? false)
+        #expect(told.last?.contains("controllers store the metadata") ?? false)
     }
 
     @Test func `keystore and password variables name files in the secrets directory`() {
@@ -103,7 +103,8 @@ import Testing
         #expect(node.brokerListeners.map(\.port) == [9092, 19092] && node.interBrokerListener == "PLAINTEXT")
         #expect(node.configuredVoters.map(\.port) == [29093] && node.logDirectories == ["/var/lib/kafka"])
         #expect(
-            node.warnings.allSatisfy { $0.contains("no login is needed") } && ignoredVariableWarnings(variables).isEmpty
+            node.warnings.allSatisfy { $0.contains("no authentication is required") }
+                && ignoredVariableWarnings(variables).isEmpty
         )
     }
 }

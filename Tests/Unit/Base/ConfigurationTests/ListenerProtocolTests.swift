@@ -76,7 +76,7 @@ import Testing
         let listeners = ["listeners": "A://:9092,B://:9093", Self.map: "A:PLAINTEXT,B:SSL"]
         #expect(try Self.node(listeners.merging([key: "SSL"]) { $1 }).interBrokerListener == "B")
         let problem = Self.problem(listeners.merging([key: "SASL_SSL"]) { $1 })
-        #expect(problem?.key == key && problem?.reason.contains("would connect to A, which has PLAINTEXT") ?? false)
+        #expect(problem?.key == key && problem?.reason.contains("would connect to A, which uses PLAINTEXT") ?? false)
         #expect(Self.problem(listeners.merging([key: "SSL", "inter.broker.listener.name": "A"]) { $1 })?.key == key)
         // Kafka reports this value for every node that sets the listener name.
         #expect(

@@ -41,7 +41,9 @@ private func layers(
         let node = try NodeConfiguration(values)
         #expect(node.unknownKeys == ["offsets.topic.min.isr", "my.plug.in"] && node[BrokerKeys.numPartitions] == 2)
         let warnings = node.warnings.filter { $0.contains("unknown") }
-        #expect(warnings.count == 1 && warnings[0].hasPrefix("offsets.topic.min.isr, my.plug.in: "))
+        #expect(
+            warnings.count == 1
+                && warnings[0].hasPrefix("ignoring unknown settings: offsets.topic.min.isr, my.plug.in; "))
         let refused = #expect(throws: InvalidConfiguration.self) { try NodeConfiguration(values, rejectsUnknown: true) }
         #expect(refused?.problems.map(\.key) == ["offsets.topic.min.isr", "my.plug.in"])
     }

@@ -55,7 +55,7 @@ import Testing
 
     @Test func `public listeners without authentication yield one warning`() throws {
         func warnings(_ changes: [String: String?]) throws -> [String] {
-            try Self.node(changes).warnings.filter { $0.contains("no login is needed") }
+            try Self.node(changes).warnings.filter { $0.contains("no authentication is required") }
         }
         let everywhere = "A://:9092,B://10.0.0.1:9093"
         let open = try warnings([

@@ -54,7 +54,7 @@ private func problems(_ text: String) -> [String] {
     ])
     func `an invalid value is rejected with a suggested correction`(text: String, advice: String) {
         let found = problems(text)
-        #expect(found.count == 1 && found[0].hasPrefix("f:1: ") && found[0].hasSuffix("; write " + advice), "\(found)")
+        #expect(found.count == 1 && found[0].hasPrefix("f:1: ") && found[0].hasSuffix("; use " + advice), "\(found)")
     }
 
     @Test(arguments: [
@@ -65,7 +65,7 @@ private func problems(_ text: String) -> [String] {
     ])
     func `an invalid value with no obvious correction gets no suggestion`(_ text: String) {
         let found = problems(text)
-        #expect(found.count == 1 && !found[0].contains("; write \(text.split(separator: "=")[0])="), "\(found)")
+        #expect(found.count == 1 && !found[0].contains("; use \(text.split(separator: "=")[0])="), "\(found)")
     }
 
     @Test func `all problems are reported together`() {
@@ -80,7 +80,7 @@ private func problems(_ text: String) -> [String] {
             listeners=a,b
             """)
         #expect(found.map { $0.split(separator: ":")[1] } == ["1", "3", "6", "2", "7", "7"], "\(found)")
-        #expect(found[1].contains("controllers keep the metadata"))
+        #expect(found[1].contains("controllers store the metadata"))
     }
 
     @Test func `removed Kafka settings are reported with their replacements`() throws {
@@ -92,7 +92,7 @@ private func problems(_ text: String) -> [String] {
     @Test func `a duplicate setting yields a warning and the last value wins`() throws {
         let node = try read("num.partitions=3\nnum.partitions=5")
         #expect(node[BrokerKeys.numPartitions] == 5)
-        #expect(node.warnings.contains { $0.contains("f:2 counts, and f:1 is ignored") })
+        #expect(node.warnings.contains { $0.contains("f:2 takes precedence, and f:1 is ignored") })
     }
 
     @Test(arguments: [

@@ -23,7 +23,7 @@ import Testing
         }
         #expect(
             FileError(.inputOutput, operation: "pwritev", path: "/data/t-0", errno: 5).description
-                == "cannot write to /data/t-0: the disk failed to read or write (EIO)")
+                == "cannot write to /data/t-0: disk I/O error (EIO)")
     }
 
     @Test func `connection errors are readable with or without an errno`() {
@@ -38,7 +38,7 @@ import Testing
         }
         #expect(
             NetworkError(.other, operation: "listen", errno: 99).description
-                == "this machine does not have the address (EADDRNOTAVAIL)")
+                == "the address is not available on this host (EADDRNOTAVAIL)")
     }
 
     @Test func `decoding errors are readable`() {

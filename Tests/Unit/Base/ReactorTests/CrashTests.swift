@@ -26,9 +26,9 @@ import Testing
         }
         #expect([.signal(SIGILL), .signal(SIGTRAP)].contains(result.exitStatus))
         let line = Self.lastLine(result)
-        let start = #/20\d\d-\d\d-\d\dT\d\d:\d\d:\d\d\.\d\d\dZ FATAL broker a check in the program failed; /#
+        let start = #/20\d\d-\d\d-\d\dT\d\d:\d\d:\d\d\.\d\d\dZ FATAL broker runtime check failed; /#
         #expect(line.prefixMatch(of: start) != nil)
-        #expect(line.contains("this is a defect: please report it with this line signal=SIG"))
+        #expect(line.contains("this is a bug: please report it with this line signal=SIG"))
         #expect(line.contains(" address=0x") && line.contains(" calls=0x") && line.hasSuffix(" version=1.2.3"))
     }
 
@@ -40,7 +40,7 @@ import Testing
                 print(overflowStack(0, &known))
             }.join()
         }
-        #expect(Self.lastLine(result).contains("memory that is not its own; this is a defect"))
+        #expect(Self.lastLine(result).contains("segmentation fault; this is a bug"))
     }
 
     @Test func `an abort is logged`() async throws {

@@ -50,11 +50,11 @@ import Testing
         #expect(problems.map(\.kind) == ["fenced-broker", "silent-voter", "under-replicated"])
         #expect(
             problems[0].line
-                == "broker 3 is down: the controller gets no heartbeats from it; look at its log, and start it")
-        #expect(problems[2].line == "176 partitions lack the replica on broker 3")
+                == "broker 3 is down: the controller is not receiving its heartbeats; check its log and start it")
+        #expect(problems[2].line == "176 partitions have an out-of-sync replica on broker 3")
         #expect(
             problems[2].perPartition.count == 176
-                && problems[2].perPartition[5].line == "t-5 lacks the replica on broker 3")
+                && problems[2].perPartition[5].line == "t-5 has an out-of-sync replica on broker 3")
     }
 
     @Test func `metrics and topic metadata yield the same problem`() {
@@ -73,14 +73,14 @@ import Testing
         #expect(problems.map(\.severity) == [.offline, .degraded])
         #expect(
             problems[0].sentences
-                == "T-0 has no leader: nobody can read or write there. Start the brokers with the replicas.")
+                == "T-0 has no leader: clients cannot produce or consume. Start the brokers that host the replicas.")
     }
 
     @Test func `a nearly full disk is a problem`() {
         let metrics = [#"martlet_folder_nearly_full{folder="/data"}"#: 1.0, #"martlet_folder_full{folder="/data"}"#: 0]
         let problems = Self.condition([Self.topic(1, inSync: [1, 2, 3])], metrics: metrics).problems
         #expect(problems.map(\.kind) == ["nearly-full-disk"] && problems[0].severity == .degraded)
-        #expect(problems[0].text == "broker 1 throttles producers, since the disk of /data is nearly full")
+        #expect(problems[0].text == "broker 1 is throttling producers because the disk containing /data is nearly full")
     }
 
     @Test func `missing permission to describe the quorum is only a warning`() {
@@ -88,6 +88,6 @@ import Testing
         condition.quorum = .failure(.refused(.clusterAuthorizationFailed, ""))
         #expect(condition.problems.map(\.severity) == [.warning])
         condition.quorum = .failure(.refused(.notController, ""))
-        #expect(condition.problems.map(\.text) == ["no controller leads the metadata quorum"])
+        #expect(condition.problems.map(\.text) == ["the metadata quorum has no leader"])
     }
 }

@@ -311,7 +311,7 @@ import Testing
             Issue.record("\(String(describing: box.only))")
             return
         }
-        #expect(last.description.contains("no process listens at this address"))
+        #expect(last.description.contains("nothing is listening at this address"))
         #expect(cluster.world.loop.now == Instant(nanoseconds: 3_000_000_000))
     }
 

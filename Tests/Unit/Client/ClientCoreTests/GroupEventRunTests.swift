@@ -25,7 +25,7 @@ import Testing
         let runs = history([("paused", "")] + (1...5).flatMap { visit($0) } + [("resumed", "")]).runs
         #expect(runs.map(\.count) == [1, 5, 1] && runs.map(\.events.count) == [1, 3, 1])
         #expect(runs[1].since == Timestamp(milliseconds: 1) && runs[1].events[0].number == 13)
-        #expect(runs[1].text?.contains("3 events came 5 times") == true && runs[0].text == nil)
+        #expect(runs[1].text?.contains("3 events have occurred 5 times") == true && runs[0].text == nil)
     }
 
     @Test func `a repeating single event collapses into one entry`() {

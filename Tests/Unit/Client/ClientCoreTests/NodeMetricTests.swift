@@ -18,7 +18,7 @@ import Testing
         #expect(ClusterProblem(NodeMetric(NodeId(1), series: name, value: 119)) == nil)
         let text = try #require(ClusterProblem(NodeMetric(NodeId(1), series: name, value: 130.5))?.line)
         #expect(
-            text.hasPrefix("group billing has committed nothing of topic orders for 2m10s")
+            text.hasPrefix("group billing has not committed offsets for topic orders for 2m10s")
                 && text.contains("group explain billing"))
     }
 
@@ -27,7 +27,7 @@ import Testing
         let metrics = [1, 2].map { NodeMetric(NodeId($0), series: series, value: 1) }
         let failure = ClientError.refused(.unsupportedVersion, "")
         let problems = ClusterCondition(nodes: [], quorum: .failure(failure), metrics: metrics).problems
-        #expect(problems.map(\.text) == ["the cluster does not offer transactions until node 3 is upgraded"])
+        #expect(problems.map(\.text) == ["the cluster cannot enable transactions until node 3 is upgraded"])
         #expect(problems.allSatisfy { $0.severity == .warning && $0.kind == "waiting-feature" })
     }
 }

@@ -71,13 +71,13 @@ import Testing
         let index = healthy.cluster.partitions.firstIndex { $0.replicas.count > 1 } ?? 0
         let faults: [(reason: String, cause: (inout ModelCluster) -> Void)] = [
             ("broker 2 is down", { $0.stop(2, for: .seconds(599)) }),
-            ("broker 3 stops", { $0[broker: 3].state = .stopping }),
+            ("broker 3 is shutting down", { $0[broker: 3].state = .stopping }),
             ("broker 4 has not reported", { $0[broker: 4].capacity = 0 }),
             ("until node 9 is upgraded", { $0.cluster.pendingUpgradeCondition = "node 9 is upgraded" }),
             ("t-\(index) has no leader", { $0.cluster.partitions[index].leader = .none }),
-            ("t-\(index) lacks the replica", { $0.cluster.partitions[index].inSync.removeLast() }),
+            ("t-\(index) has an out-of-sync replica", { $0.cluster.partitions[index].inSync.removeLast() }),
             (
-                "somebody else reassigns t-\(index)",
+                "t-\(index) is being reassigned outside the balancer",
                 { $0.cluster.partitions[index].removing = [$0.cluster.partitions[index].leader] }
             ),
         ]

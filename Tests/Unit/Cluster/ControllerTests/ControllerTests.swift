@@ -475,7 +475,8 @@ private struct ControllerFixture {
             BlockedFeatures(fixture.controller.image, voters: voters, local: NodeId(1), software: [NodeId(7): .kafka])
         }
         fixture.controller.blockedFeatures = blockedFeatures(voters: [NodeId(1), NodeId(7)])
-        let reason = "cannot be set until node 7 of Apache Kafka votes no more: not all nodes would keep and obey it."
+        let reason =
+            "cannot be set until node 7 of Apache Kafka votes no more: some nodes would not persist or enforce it."
         let created = fixture.create("t", ["durability": "fsync"])
         #expect(created.errorCode == .invalidConfig && created.errorMessage == "durability \(reason)")
         for (type, name, key, value) in [

@@ -100,7 +100,7 @@ import Testing
         #expect(placed.code == .policyViolation && placed.replicas.isEmpty)
         let message = try #require(placed.message)
         #expect(message.contains("Broker 2 would get 30 more partitions") && message.contains("only 4 more"))
-        #expect(message.contains("Raise the limit of broker 2"))
+        #expect(message.contains("Raise the limit on broker 2"))
         // The limit includes existing replicas and the other topics in the request.
         #expect(Self.place(&cluster, "q", partitions: 4, factor: 3, limits: [NodeId(2): 4]).code == .none)
         #expect(Self.place(&cluster, "r", partitions: 1, factor: 3, limits: [NodeId(2): 4]).code == .policyViolation)

@@ -80,7 +80,8 @@ import Testing
         let path = root.path + "/checkpoint"
         try Data("0\n\(count)\norders 0 12\n".utf8).write(to: URL(fileURLWithPath: path))
         #expect(
-            throws: StorageError.malformed(path: path, reason: "the file has fewer entries than its second line says")
+            throws: StorageError.malformed(
+                path: path, reason: "the entry count on line 2 is invalid or exceeds the number of entries")
         ) {
             try OffsetCheckpoint(reading: path, fileSystem: RealFileSystem())
         }

@@ -59,8 +59,7 @@ import Testing
 
     @Test func `rejects a snappy block with an impossible decompressed size`() {
         let malformed = ByteSlice([0xff, 0xff, 0xff, 0xff, 0x0f, 0, 1])
-        #expect(throws: CompressionError.malformed(.snappy, "a block claims more decompressed bytes than it can have"))
-        {
+        #expect(throws: CompressionError.malformed(.snappy, "a block declares an impossibly large decompressed size")) {
             try CompressionType.snappy.decompress(malformed, limit: .max - 1)
         }
     }

@@ -122,7 +122,7 @@ private final class HandshakeFixture {
         client.verifiesServer = false
         let fixture = try HandshakeFixture(server: server, client: client)
         let reason = "\(String(describing: fixture.connect("hello").listener.reason))"
-        #expect(reason.contains("alert") && !reason.contains("the certificate of the peer is refused"), "\(reason)")
+        #expect(reason.contains("alert") && !reason.contains("the peer certificate was rejected"), "\(reason)")
     }
 
     @Test(arguments: [1, 16_383, 16_384, 65_024, 300_000, 3_000_000])

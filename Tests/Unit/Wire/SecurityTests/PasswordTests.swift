@@ -67,12 +67,12 @@ import Testing
             ("alice", "secre"), ("alice", "secret1"), ("alice", "Secret"), ("bob", "secret"),
             (Self.decomposed, "secret"),
         ] {
-            #expect(throws: SecurityError("an unknown user or a wrong password: \(name)")) {
+            #expect(throws: SecurityError("unknown user or wrong password: \(name)")) {
                 try Self.authenticate(SaslAccount(mechanism, user: name, password: password), users)
             }
         }
         let long = String(repeating: "x", count: Principal.maxNameBytes + 1)
-        #expect(throws: SecurityError("the name of the user has 4097 bytes; at most 4096 are allowed")) {
+        #expect(throws: SecurityError("the user name has 4097 bytes; at most 4096 are allowed")) {
             try Self.authenticate(SaslAccount(mechanism, user: long, password: "secret"), Self.users([long: "secret"]))
         }
         #expect(throws: Never.self) {
@@ -95,7 +95,8 @@ import Testing
             return
         }
         let error = #expect(throws: SecurityError.self) { try client.respond(to: challenge) }
-        #expect(error?.description.contains("hashed \(iterations) times; expected 4096 to 1000000") ?? false)
+        #expect(
+            error?.description.contains("requested \(iterations) SCRAM iterations; expected 4096 to 1000000") ?? false)
     }
 
     @Test(arguments: [ScramMechanism.sha256, .sha512])

@@ -218,7 +218,8 @@ import Testing
             broker.rejection(of: alice, allowsDnChanges: false, allowsSanChanges: true)?.contains("CN=broker")
                 ?? false)
         #expect(
-            broker.rejection(of: alice, allowsDnChanges: true, allowsSanChanges: false)?.contains("host names")
+            broker.rejection(of: alice, allowsDnChanges: true, allowsSanChanges: false)?.contains(
+                "subject alternative names")
                 ?? false)
         #expect(broker.rejection(of: alice, allowsDnChanges: true, allowsSanChanges: true) == nil)
         // The new certificate may add host names.

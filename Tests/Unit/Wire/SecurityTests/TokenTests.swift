@@ -32,7 +32,7 @@ import Testing
         // Combine another user's claims with the original signature.
         let parts = token.split(separator: ".")
         let body = Base64.encode(Array(#"{"sub":"root","iat":1700000000,"exp":1700003600}"#.utf8)).prefix { $0 != "=" }
-        #expect(throws: SecurityError("the signature of the token is wrong")) {
+        #expect(throws: SecurityError("the token's signature is invalid")) {
             try Self.check("\(parts[0]).\(body).\(parts[2])") {
                 $0.audiences = []
                 $0.issuer = nil
@@ -41,17 +41,20 @@ import Testing
     }
 
     @Test(arguments: [
-        (ExampleTokens.unsigned, "has no signature"), (ExampleTokens.symmetric, "is signed by HS256"),
-        (ExampleTokens.wrongSigningKey, "signature of the token is wrong"),
-        (ExampleTokens.unknownKey, "has no key 'new'"),
-        (ExampleTokens.curveForRsa, "signature of the token is wrong"),
-        (ExampleTokens.otherAudience, "is for others: else"), (ExampleTokens.noAudience, "is for others"),
-        (ExampleTokens.otherIssuer, "of another issuer"), (ExampleTokens.noExpiry, "has no end"),
-        (ExampleTokens.noIssueTime, "has no time of issue"), (ExampleTokens.notYetValid, "not valid yet"),
-        (ExampleTokens.noUser, "the claim sub is missing"), (ExampleTokens.blankUser, "the claim sub is empty"),
-        (ExampleTokens.duplicateScope, "scopes of the token are malformed"),
-        (ExampleTokens.critical, "extensions that are not served"),
-        ("", "no JSON Web Token"), ("a.b", "no JSON Web Token"), ("e30.e30.", "does not say how it is signed"),
+        (ExampleTokens.unsigned, "has no signature"),
+        (ExampleTokens.symmetric, "unsupported signature algorithm HS256"),
+        (ExampleTokens.wrongSigningKey, "token's signature is invalid"),
+        (ExampleTokens.unknownKey, "signing key 'new' is not in the issuer's JWKS"),
+        (ExampleTokens.curveForRsa, "token's signature is invalid"),
+        (ExampleTokens.otherAudience, "unexpected audience (aud): else"),
+        (ExampleTokens.noAudience, "unexpected audience (aud)"),
+        (ExampleTokens.otherIssuer, "unexpected issuer"), (ExampleTokens.noExpiry, "has no expiration time"),
+        (ExampleTokens.noIssueTime, "has no issued-at time"), (ExampleTokens.notYetValid, "not valid yet"),
+        (ExampleTokens.noUser, "the sub claim is missing"), (ExampleTokens.blankUser, "the sub claim is empty"),
+        (ExampleTokens.duplicateScope, "has empty or duplicate scopes"),
+        (ExampleTokens.critical, "requires unsupported extensions"),
+        ("", "not a valid JSON Web Token"), ("a.b", "not a valid JSON Web Token"),
+        ("e30.e30.", "has no signature algorithm"),
     ])
     func `an invalid token is rejected with the reason`(token: String, reason: String) throws {
         let error = #expect(throws: SecurityError.self) { try Self.check(token) }
@@ -171,7 +174,7 @@ import Testing
         "n,,\u{1}auth=Bearer x\u{1}auth=Bearer y\u{1}\u{1}",
     ])
     func `malformed OAUTHBEARER messages are rejected`(text: String) {
-        #expect(throws: SecurityError("a malformed message of OAUTHBEARER")) { try BearerMessage(Array(text.utf8)) }
+        #expect(throws: SecurityError("malformed OAUTHBEARER message")) { try BearerMessage(Array(text.utf8)) }
     }
 
     @Test func `a token endpoint response yields the token and its lifetime`() throws {

@@ -63,7 +63,7 @@ enum StreamsDifference: CaseIterable {
         case .existingTopics: change { String($0.split(separator: "; Creation failed")[0]) }
         case .subtopologyTwice where recorded.errorCode == .unknownServerError:
             recorded.errorCode = .streamsInvalidTopology
-            recorded.errorMessage = "Subtopology 0 comes twice in the topology."
+            recorded.errorMessage = "Subtopology 0 appears more than once in the topology."
         case .topologyAdvice:
             guard let kafka = recorded.errorMessage, let ours = actual.errorMessage else { break }
             if ours.hasPrefix(kafka), ours.contains("martlet group delete") { recorded.errorMessage = ours }

@@ -74,7 +74,7 @@ import Testing
         let huge = try join(
             .streams(["t": 1]),
             [.subtopology("0", reads: ["t"], writes: ["r"]), .subtopology("1", repartitions: ["r": .max])])
-        #expect(huge.topicsToCreate.isEmpty && huge.response.details.first?.contains("At most 50000") == true)
+        #expect(huge.topicsToCreate.isEmpty && huge.response.details.first?.contains("the limit is 50000") == true)
 
         let coordinator = TestCoordinator.streams(["t": 1]) {
             $0.streams.maxSize = 1
@@ -91,7 +91,7 @@ import Testing
     @Test func `long ids, too many tasks and a negative topology epoch are rejected`() throws {
         let coordinator = TestCoordinator.streams(["t": 1])
         let long = try join(coordinator, [.subtopology(String(repeating: "s", count: 256), reads: ["t"])])
-        #expect(long.response.errorMessage?.contains("at most 255 bytes") == true)
+        #expect(long.response.errorMessage?.contains("the limit is 255 bytes") == true)
         #expect(try coordinator.send(Heartbeat("a", 0)).response.errorCode == .none)
         #expect(
             try coordinator.send(Heartbeat("b", 0, topology: .init { $0.epoch = -1 })).response.errorCode

@@ -96,7 +96,7 @@ import Testing
         let error = #expect(throws: StorageError.self) {
             try LogRepair.recoverInterruptedSwaps(directory.path, fileSystem: RealFileSystem())
         }
-        #expect("\(try #require(error))".contains("Move one of the two"))
+        #expect("\(try #require(error))".contains("Move one of two files"))
         #expect(try Self.names(directory) == before)
     }
 
