@@ -1,5 +1,6 @@
-// The Host header allowlist of the admin listener, which prevents DNS rebinding: a website can resolve its name to the
-// loopback address, but the browser still sends that site's name.
+// The Host header allowlist of the admin and management listeners, which prevents DNS rebinding: a website can resolve
+// its name to the loopback address, but the browser still sends that site's name. Requests for other hosts get a 403,
+// except that the management API serves them as non-local requests.
 
 package import Configuration
 

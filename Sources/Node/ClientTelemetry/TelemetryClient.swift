@@ -5,7 +5,7 @@ import Configuration
 package import Environment
 
 package struct TelemetryClient: Hashable, Sendable {
-    /// The client instance ID, assigned by a broker.
+    /// The client instance ID that the client sent, or a random one if it subscribed with the zero UUID.
     package var instance: Uuid
     package var software: ClientSoftware
     package var address: SocketAddress

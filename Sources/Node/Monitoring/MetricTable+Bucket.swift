@@ -4,7 +4,7 @@ package import Environment
 
 /// A snapshot of a broker's tiered storage activity.
 package struct BucketSample: Sendable {
-    /// Totals since startup.
+    /// Totals since startup. A topic's totals are dropped when the topic is deleted.
     package struct Traffic: Sendable {
         package var requests: [BucketRequest.Operation: Int] = [:]
         package var errors: [BucketRequest.Operation: Int] = [:]

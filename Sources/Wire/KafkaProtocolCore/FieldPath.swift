@@ -4,13 +4,13 @@
 package enum FieldPath {
     @inline(never)
     @_semantics("optimize.sil.specialize.generic.never")
-    package static func unsupported(_ value: some WireStruct, version: Int16) -> String? {
+    package static func unsupported(_ value: some WireStruct, _ version: Int16) -> String? {
         value.unsupportedField(version: version).map { ".\($0)" }
     }
 
     @inline(never)
     @_semantics("optimize.sil.specialize.generic.never")
-    package static func unsupported<Value: WireStruct>(_ value: Value?, version: Int16) -> String? {
+    package static func unsupported<Value: WireStruct>(_ value: Value?, _ version: Int16) -> String? {
         value?.unsupportedField(version: version).map { ".\($0)" }
     }
 

@@ -1,5 +1,5 @@
-// Request and response headers. All request header versions start with the same eight bytes, which determine the header
-// version.
+// Request and response headers. Every request header starts with the API key and API version, which determine the
+// header version.
 
 package import Bytes
 

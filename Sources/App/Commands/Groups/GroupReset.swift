@@ -165,7 +165,8 @@ enum GroupReset {
                 throw UsageError(description: "--group and --all-groups cannot be combined")
             }
             return Selection(
-                groups: try session.allGroups(includingRedriveGroups: arguments.has("--export")),
+                groups: try session.allGroups(
+                    includingRedriveGroups: arguments.has("--export") && !arguments.shouldExecute),
                 scope: try TopicScope(arguments.positional + topics),
                 allowsNewTopics: allowsNewTopics)
         }

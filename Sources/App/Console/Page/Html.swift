@@ -1,4 +1,4 @@
-// XSS-safe HTML. Untrusted text can enter only through string interpolation, which escapes it.
+// XSS-safe HTML. String interpolation escapes untrusted text; a direct call of `init(stringLiteral:)` does not.
 
 /// An HTML fragment. Literals are markup; interpolated strings are escaped.
 package struct Html: Sendable, ExpressibleByStringInterpolation {

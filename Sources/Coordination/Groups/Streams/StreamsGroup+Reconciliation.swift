@@ -7,7 +7,7 @@
 // then so that its commits remain valid. A task that only changes role on the same member is not closed and keeps its
 // state.
 //
-// `owned` is the set of tasks that the member reported in its heartbeat, or nil if it omitted them.
+// `owned` maps each task that the member reported in its heartbeat to its role. It is nil if the member omitted them.
 
 import Basics
 import CoordinatorKit
