@@ -101,7 +101,7 @@ def test_swapped_partition_directories_are_not_served_and_lose_nothing(make_brok
         swap(broker.directory, one, other)
         broker.start()
         missing_range = broker.log.read_text()
-        assert f"has the log of {other}" in missing_range or f"has a log of the topic {other[0]}" in missing_range
+        assert f"contains the log of {other}" in missing_range or f"contains a log of topic {other[0]}" in missing_range
         broker.stop()
         swap(broker.directory, one, other)
         broker.start()
@@ -135,7 +135,8 @@ def test_last_node_to_stop_recovers_lost_records_from_other_replicas(nodes, dama
     assert len(set(sizes.values())) == 1, sizes
 
 
-def test_broker_restored_from_an_old_backup_does_not_truncate_other_replicas(nodes, make_node):  # noqa: F811
+@pytest.mark.parametrize("has_backup", [True, False])
+def test_broker_with_a_replaced_disk_does_not_truncate_other_replicas(nodes, make_node, has_backup):  # noqa: F811
     servers = ",".join(server.split("@")[1] for server in nodes[0].settings["controller.quorum.voters"].split(","))
     # The victim is not a controller, because metadata that a voter loses may have been committed with its vote.
     victim = make_node(controller_quorum_bootstrap_servers=servers)
@@ -155,7 +156,8 @@ def test_broker_restored_from_an_old_backup_does_not_truncate_other_replicas(nod
     for node in [*nodes, victim]:
         stop(node)
     shutil.rmtree(victim.directory)
-    yesterday.rename(victim.directory)
+    if has_backup:
+        yesterday.rename(victim.directory)
     for node in reversed(all_nodes):
         node.start()
     in_sync(all_nodes, "t", 4)
@@ -202,4 +204,4 @@ def test_corrupt_replica_is_rebuilt_from_its_leader(nodes):  # noqa: F811
     in_sync(nodes, "t", 3)
     assert log.stat().st_size == logs(nodes[0].directory / "t-0")[0].stat().st_size
     kept = [directory.name for directory in victim.directory.glob("t-0.*-stray")]
-    assert len(kept) == 1 and any(kept[0] in line for line in victim.log.read_text().splitlines() if "filled anew" in line)
+    assert len(kept) == 1 and any(kept[0] in line for line in victim.log.read_text().splitlines() if "replacing a damaged log" in line)
