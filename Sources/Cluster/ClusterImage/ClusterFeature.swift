@@ -28,11 +28,12 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
     case balance
     case queueRecovery
     case bucketWriters
+    case largeQueues
 
     /// The feature name under which nodes register their level.
     package static let levelName = "martlet.version"
     /// The level of this release.
-    package static let latestLevel: Int16 = 4
+    package static let latestLevel: Int16 = 5
 
     /// The lowest `martlet.version` level that supports the feature; 0 if all releases do.
     var level: Int16 {
@@ -42,6 +43,7 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
         case .delaysAndIds: 2
         case .objectStorage, .streamsGroups, .balance: 3
         case .queueRecovery, .bucketWriters: 4
+        case .largeQueues: 5
         }
     }
 
@@ -63,6 +65,7 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
         case .streamsGroups: "streams groups"
         case .balance: "martlet.balance"
         case .bucketWriters: "writer IDs in object storage"
+        case .largeQueues: "large numbers of unacked messages and disk reclamation for queues"
         case .queueRecovery: "fsync by default and exact redelivered flags for queues"
         }
     }

@@ -22,6 +22,7 @@ package final class NodeContext: Sendable {
     package let access: NodeAccess?
     /// The listeners' TLS and SASL state; nil if all are plaintext.
     package let security: (any ListenerSecurity)?
+    package let memory: MemoryBudget
     private let state = Mutex(State())
 
     /// The node's mutable state.
@@ -55,6 +56,8 @@ package final class NodeContext: Sendable {
         self.audit = audit
         self.access = access
         self.security = security
+        let configuredBytes = configuration[BrokerKeys.memoryBudgetBytes]
+        memory = MemoryBudget(limit: configuredBytes > 0 ? configuredBytes : environment.memoryBytes / 8 * 3)
     }
 
     /// The network that `listener` listens on. It is also used to connect to the same listener on other nodes.

@@ -51,9 +51,9 @@ final class AmqpEngine {
     private(set) lazy var clusterQueries = ClusterQueries(self)
     private(set) lazy var delayed = DelayedMessages(self)
     /// For temporary queues and open transactions.
-    let messageMemory: MemoryBudget
+    let messageMemory: MemoryLimit
     /// For channels and consumers. The definition table counts against the same limit.
-    let definitionMemory: MemoryBudget
+    let definitionMemory: MemoryLimit
     private var clients: [UInt64: AmqpConnectionState] = [:]
     private var handles: [Uuid: QueueHandle] = [:]
     /// Handles with something to send.
@@ -93,8 +93,8 @@ final class AmqpEngine {
         lastSerial = max(0, node.wallClock.milliseconds) << 16
         let configuredBytes = node.configuration[BrokerKeys.amqpQueuesMaxBytes]
         let memory = node.environment.memoryBytes
-        messageMemory = MemoryBudget(max: configuredBytes > 0 ? configuredBytes : memory / 8)
-        definitionMemory = MemoryBudget(max: min(memory / 8, 256 << 20))
+        messageMemory = MemoryLimit(max: configuredBytes > 0 ? configuredBytes : memory / 8)
+        definitionMemory = MemoryLimit(max: min(memory / 8, 256 << 20))
         updateView()
     }
 
@@ -439,7 +439,7 @@ final class AmqpEngine {
 typealias QueueLocation = (node: NodeId, epoch: LeaderEpoch)
 
 /// Tracks memory use against a limit, in bytes.
-final class MemoryBudget {
+final class MemoryLimit {
     let max: Int
     /// Never negative.
     var used = 0

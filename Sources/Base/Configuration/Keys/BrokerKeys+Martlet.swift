@@ -101,6 +101,9 @@ extension BrokerKeys {
         "martlet.amqp.linger.ms", default: "40", range: .between(0, 1000),
         summary:
             "The maximum time that messages from a fast AMQP publisher wait to be batched into one write and fsync.")
+    package static let memoryBudgetBytes = Setting<Int>(
+        "martlet.memory.budget.bytes", kind: .long, default: "0", range: .atLeast(0),
+        summary: "Memory for queues, delayed delivery, deduplication and the management API; 0 is 3/8 of the memory.")
     package static let amqpQueuesMaxBytes = Setting<Int>(
         "martlet.amqp.queues.max.bytes", kind: .long, default: "0", range: .atLeast(0),
         summary: """
@@ -151,7 +154,8 @@ extension BrokerKeys {
         balanceIntervalMs.key, maxBalanceMoves.key, balanceReplaceAfterMs.key, balanceStayMs.key,
         balanceTolerancePercent.key, delayMaxMs.key, delayTopicMinIsr.key, delayTopicNumPartitions.key,
         delayTopicReplicationFactor.key, amqpListeners.key, amqpDefaultUser.key, amqpDefaultPassword.key,
-        amqpDefaultVhost.key, amqpGuestRemote.key, amqpConsumerTimeoutMs.key, amqpLingerMs.key, amqpQueuesMaxBytes.key,
+        amqpDefaultVhost.key, amqpGuestRemote.key, amqpConsumerTimeoutMs.key, amqpLingerMs.key, memoryBudgetBytes.key,
+        amqpQueuesMaxBytes.key,
         managementListener.key, console.key, consoleListener.key, auditLog.key, diskReserveBytes.key,
         maxOpenSegments.key, diskThrottleBytes.key,
     ]

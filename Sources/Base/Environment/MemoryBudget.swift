@@ -1,0 +1,104 @@
+// The node's memory budget for work whose size depends on stored data or on routing: copies of messages, deliveries,
+// indexes and management responses. Incoming requests have their own limit (`RequestMemory`), so that clients are still
+// served when this budget is spent.
+//
+// The limit is soft. A reservation is granted while the budget has space left, whatever its size, so that the largest
+// message can always make progress. A caller that is refused waits and tries again, or rejects its request.
+//
+// Three rules prevent one use from starving the others:
+// - Each use has a maximum share, and a small minimum that is always granted.
+// - Uses that clients can hold indefinitely leave a quarter of the budget to those that end by themselves.
+// - Other uses wait for appends and reads, so one of each is always granted.
+
+import Synchronization
+
+/// Thread-safe.
+package final class MemoryBudget: Sendable {
+    package enum Use: Int, CaseIterable, Sendable {
+        /// Routed messages that wait to be appended to their queues.
+        case publishes
+        /// Record batches being appended to queues.
+        case appends
+        /// Messages being read from queue logs, or cached.
+        case reads
+        case deadLetters
+        case delayedReleases
+        case management
+        /// Deliveries that clients have not read from their sockets.
+        case deliveries
+        /// The entries of unacked messages.
+        case unacked
+        case priorityIndexes
+        /// The messages of temporary queues and open AMQP transactions.
+        case temporaryMessages
+        case deduplication
+
+        fileprivate var isHeldIndefinitely: Bool {
+            switch self {
+            case .publishes, .appends, .reads, .deadLetters, .delayedReleases, .management: false
+            case .deliveries, .unacked, .priorityIndexes, .temporaryMessages, .deduplication: true
+            }
+        }
+
+        /// The use may take up to `1 / divisor` of the budget.
+        fileprivate var divisor: Int {
+            switch self {
+            case .unacked: 2
+            case .temporaryMessages: 3
+            case .management, .deliveries, .deduplication, .reads: 4
+            case .publishes, .appends, .deadLetters, .delayedReleases, .priorityIndexes: 8
+            }
+        }
+    }
+
+    private struct Usage {
+        var byUse = [Int](repeating: 0, count: Use.allCases.count)
+        var total = 0
+        var heldIndefinitely = 0
+
+        mutating func add(_ bytes: Int, to use: Use) {
+            byUse[use.rawValue] += bytes
+            total += bytes
+            if use.isHeldIndefinitely { heldIndefinitely += bytes }
+            assert(byUse[use.rawValue] >= 0, "released more memory for \(use) than was reserved")
+        }
+    }
+
+    /// How long to wait before trying a refused reservation again.
+    package static let retryDelay = Duration.milliseconds(10)
+
+    /// In bytes.
+    package let limit: Int
+    private let usage = Mutex(Usage())
+
+    package init(limit: Int) { self.limit = limit }
+
+    /// The share beyond which `use` is refused even if the budget has space.
+    package func limit(of use: Use) -> Int { limit / use.divisor }
+
+    package func usedBytes(of use: Use) -> Int { usage.withLock { $0.byUse[use.rawValue] } }
+
+    /// Whether `tryReserve` would succeed now.
+    package func allows(_ bytes: Int, for use: Use) -> Bool { usage.withLock { allows(bytes, for: use, given: $0) } }
+
+    package func tryReserve(_ bytes: Int, for use: Use) -> Bool {
+        usage.withLock { usage in
+            guard allows(bytes, for: use, given: usage) else { return false }
+            usage.add(bytes, to: use)
+            return true
+        }
+    }
+
+    /// Accounts for memory that is already allocated, or that cannot be refused.
+    package func reserve(_ bytes: Int, for use: Use) { usage.withLock { $0.add(bytes, to: use) } }
+
+    package func release(_ bytes: Int, for use: Use) { usage.withLock { $0.add(-bytes, to: use) } }
+
+    private func allows(_ bytes: Int, for use: Use, given usage: Usage) -> Bool {
+        let used = usage.byUse[use.rawValue]
+        if used + bytes <= limit / 64 { return true }
+        if used == 0, use == .appends || use == .reads { return true }
+        if use.isHeldIndefinitely, usage.heldIndefinitely >= limit / 4 * 3 { return false }
+        return usage.total < limit && used < limit(of: use)
+    }
+}
