@@ -105,7 +105,7 @@ package struct KeyTable: Sendable {
 }
 
 /// Trims whitespace, including Unicode spaces pasted from editors and web pages.
-func trimmed(_ text: some StringProtocol) -> String {
+package func trimmed(_ text: some StringProtocol) -> String {
     let scalars = text.unicodeScalars
     guard let first = scalars.firstIndex(where: { !isBlank($0) }), let last = scalars.lastIndex(where: { !isBlank($0) })
     else {

@@ -19,6 +19,13 @@ package enum Process {
         return found
     }
 
+    /// The file name by which the program was started, which may be that of a symbolic link.
+    package static var invokedName: String {
+        // Safety: argv holds null-terminated strings, followed by a null pointer.
+        guard let path = unsafe CommandLine.unsafeArgv[0] else { return "" }
+        return String(unsafe String(cString: path).split(separator: "/").last ?? "")
+    }
+
     /// The environment variables, in `environ` order.
     package static var environmentVariables: [(name: String, value: String)] {
         var found: [(name: String, value: String)] = []

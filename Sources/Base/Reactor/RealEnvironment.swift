@@ -32,7 +32,7 @@ package final class RealEnvironment: Sendable {
 
     package let environment: Environment
     private let settings: Settings
-    private let loops: [RealLoop]
+    let loops: [RealLoop]
     private let pool: ThreadPool
     private let background: BackgroundPool
     private let threads = Mutex<[Thread]>([])

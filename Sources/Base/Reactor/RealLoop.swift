@@ -8,7 +8,7 @@
 // Socket errors go to the affected connection; an unexpected epoll failure is fatal. After `stop`, the loop closes all
 // event sources and discards timers and later messages.
 //
-// Invariant: only the loop's thread uses the state, except `mailbox`, `connectionCount`, `threadId` and the constants.
+// Invariant: only the loop's thread uses the state, except `mailbox`, the atomics and the constants.
 // Timers have the resolution of epoll_pwait2: nanoseconds, or on older kernels milliseconds, rounded up.
 
 package import Basics
@@ -39,6 +39,8 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
     let connectionCount = Atomic<Int>(0)
     private let mailbox: Mailbox
     private let threadId = Atomic<UInt>(0)
+    /// `busySince` in nanoseconds, or 0 while the loop is idle.
+    private let busyStart = Atomic<Int64>(0)
     private let clock = SystemClock()
 
     package private(set) var now: Instant
@@ -59,6 +61,8 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
     /// Connections that `DeferredPoller` reported as readable.
     private var readable: [SocketTransport] = []
     private var isStopping = false
+    private var watchdog: LoopWatchdog?
+    private var nextWatchdogCheck = Instant.distantFuture
     private var iterationObserver: ((Instant, Instant) -> Void)?
     /// Whether the current iteration has been reported to the observer.
     private var isIterationObserved = false
@@ -123,6 +127,27 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
         iterationObserver = observer
     }
 
+    // MARK: Stall detection
+
+    /// When the current iteration began or `ping` asked for one. Nil while the loop is idle. Thread-safe.
+    var busySince: Instant? {
+        let start = busyStart.load(ordering: .relaxed)
+        return start == 0 ? nil : Instant(nanoseconds: start)
+    }
+
+    /// Wakes an idle loop, which counts as busy until it has run an iteration. Thread-safe.
+    func ping() {
+        guard busyStart.compareExchange(expected: 0, desired: clock.now.nanoseconds, ordering: .relaxed).exchanged
+        else { return }
+        post {}
+    }
+
+    func attach(_ watchdog: LoopWatchdog) {
+        assertInside()
+        self.watchdog = watchdog
+        nextWatchdogCheck = now + LoopWatchdog.checkInterval
+    }
+
     // MARK: Running
 
     /// Runs the loop until `stop`, on the calling thread.
@@ -142,6 +167,11 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
         isIterationObserved = false
         let count = unsafe poller.wait(pollTimeout(), ready: ready)
         now = clock.now
+        busyStart.store(now.nanoseconds, ordering: .relaxed)
+        if now >= nextWatchdogCheck {
+            nextWatchdogCheck = now + LoopWatchdog.checkInterval
+            watchdog?.check()
+        }
         // The loop did not block, so the previous iteration ended when this one began.
         if !isIterationObserved { iterationObserver?(last, now) }
         mailbox.markAwake()
@@ -157,6 +187,7 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
         resumeSends()
         runMessages()
         runTimers()
+        busyStart.store(0, ordering: .relaxed)
     }
 
     /// Polls `DeferredPoller`, and keeps polling at intervals until it has no events.
@@ -275,6 +306,7 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
         pendingResumes = []
         timers = TimerHeap()
         iterationObserver = nil
+        watchdog = nil
         _ = dropped
     }
 }

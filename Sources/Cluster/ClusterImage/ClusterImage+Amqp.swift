@@ -7,12 +7,14 @@ package enum StoredDefinitions {
     /// A special key in a definition change that deletes the topic whose ID is the value. If a space and a leader epoch
     /// follow the ID, the deletion is skipped when the leader has since changed.
     package static let deleteTopicKey = "topic"
+    /// Holds the hash of the definitions that a broker last imported at startup.
+    package static let startupHashKey = "startup-hash"
 
-    /// The guest policy is not treated as a definition: it is never deleted, and must not block migrating back to
-    /// Apache Kafka.
+    /// The guest policy and the startup hash are not treated as definitions: they are never deleted, and must not block
+    /// migrating back to Apache Kafka.
     fileprivate static func hasDefinitions(_ group: String, values: [String: String]) -> Bool {
         MetadataKeyValueStore(owning: group) == .amqpDefinitions
-            && values.keys.contains { $0 != GuestPolicy.definitionKey }
+            && values.keys.contains { $0 != GuestPolicy.definitionKey && $0 != startupHashKey }
     }
 }
 

@@ -88,6 +88,22 @@ extension BrokerKeys {
     package static let amqpDefaultPassword = Setting<String>(
         "martlet.amqp.default.password", kind: .password, default: "guest",
         summary: "The password of martlet.amqp.default.user.")
+    package static let amqpDefinitions = Setting<String>(
+        "martlet.amqp.definitions", default: "",
+        summary: "A RabbitMQ definitions file, or a directory of them, to import before the AMQP listeners open.")
+    package static let amqpDefinitionsSkipIfUnchanged = Setting<Bool>(
+        "martlet.amqp.definitions.skip.if.unchanged", default: "false",
+        summary: "Whether to skip martlet.amqp.definitions if the cluster's last startup import had the same content.")
+    package static let amqpDefinitionsMinBrokers = Setting<Int>(
+        "martlet.amqp.definitions.min.brokers", default: "0", range: .atLeast(0),
+        summary: """
+            How many brokers must be registered before the first import of martlet.amqp.definitions creates queues; \
+            0 derives the number from the quorum settings.
+            """)
+    package static let loopStallTimeoutMs = Setting<Int>(
+        "martlet.loop.stall.timeout.ms", default: "10000", range: .atLeast(100),
+        summary: "How long an event loop can be unresponsive before the node logs an error and fails its health probes."
+    )
     package static let amqpDefaultVhost = Setting<String>(
         "martlet.amqp.default.vhost", default: "/",
         summary: "An AMQP virtual host that exists automatically, in addition to /.")
@@ -154,6 +170,7 @@ extension BrokerKeys {
         balanceIntervalMs.key, maxBalanceMoves.key, balanceReplaceAfterMs.key, balanceStayMs.key,
         balanceTolerancePercent.key, delayMaxMs.key, delayTopicMinIsr.key, delayTopicNumPartitions.key,
         delayTopicReplicationFactor.key, amqpListeners.key, amqpDefaultUser.key, amqpDefaultPassword.key,
+        amqpDefinitions.key, amqpDefinitionsSkipIfUnchanged.key, amqpDefinitionsMinBrokers.key, loopStallTimeoutMs.key,
         amqpDefaultVhost.key, amqpGuestRemote.key, amqpConsumerTimeoutMs.key, amqpLingerMs.key, memoryBudgetBytes.key,
         amqpQueuesMaxBytes.key,
         managementListener.key, console.key, consoleListener.key, auditLog.key, diskReserveBytes.key,

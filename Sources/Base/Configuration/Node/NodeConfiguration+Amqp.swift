@@ -47,6 +47,17 @@ extension NodeConfiguration {
         ["martlet.amqp.default.user", "martlet.amqp.default.password"].contains { origin(of: $0) != .defaultValue }
     }
 
+    /// The definitions file or directory to import at startup. Nil on a controller-only node.
+    package var startupDefinitionsPath: String? {
+        let path = self[BrokerKeys.amqpDefinitions]
+        return isBroker && !path.isEmpty ? path : nil
+    }
+
+    package mutating func disableDefaultUser() {
+        let key = BrokerKeys.amqpDefaultUser.name
+        configured[key] = ConfiguredValue(key: key, value: "", origin: .defaultValue)
+    }
+
     func checkAmqpListeners() -> ConfigurationProblem? {
         let names = ["AMQP", NodeConfiguration.secureAmqpName]
         return list(NodeConfiguration.amqpListenersKey).first { !names.contains(Listener($0)?.name ?? "") }.map {

@@ -4,7 +4,7 @@ import Basics
 
 /// Unset settings take their default from `KeyTable`.
 package struct NodeConfiguration: Sendable {
-    package private(set) var configured: [String: ConfiguredValue] = [:]
+    package internal(set) var configured: [String: ConfiguredValue] = [:]
     /// Warnings to log at startup: settings with no effect and likely mistakes.
     package internal(set) var warnings: [String] = []
     package internal(set) var listeners: [Listener] = []
